@@ -100,8 +100,3 @@ def test_every_variable_in_the_server_is_documented():
     variables = {name for path in sources for name in re.findall(r'"(KLAMM_[A-Z_]+)"', text(path))}
     page = text(ROOT / "docs/reference/environment-variables.md")
     assert variables and [name for name in variables if f"`{name}" not in page] == []
-
-
-def test_the_readme_has_the_figures_of_the_stored_benchmark():
-    rows = text(ROOT / "README.md").partition("(docs/internals/benchmarks.md)")[2].partition("\n\n")[0].splitlines()[2:]
-    assert len(rows) == 3 and [row for row in rows if row not in text(ROOT / "docs/internals/benchmarks.md")] == []

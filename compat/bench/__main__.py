@@ -18,76 +18,23 @@ import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
-from compat.bench import brokers, cluster, goals, plot, protection, report
-from compat.bench.measure import load_average
+from compat.bench import brokers, cluster, goals, plot, protection, publishing, report
+from compat.bench.measure import busy_cores, load_average
 from compat.bench.metrics import SENDERS
-from compat.bench.run import COLD_SHARE, Run, Servers, note
+from compat.bench.run import Run, Servers, note
+from compat.bench.sets import PUBLISHED, PUBLISHED_IN_CLUSTERS, SETS, SHORT_TURNS, SUBJECTS
 from compat.bench.side import loadgen
 from compat.bench.subject import FULL, SHORT, TURN, Subject
-from compat.bench.workloads import growth
 from compat.bench.workloads.clients import ClientSends, sent_by
-from compat.bench.workloads.cluster_ready import ClusterReady
-from compat.bench.workloads.connections import Connections, IdleConnections
-from compat.bench.workloads.fetch import Fetch, FetchSealed, Read1, Read100
-from compat.bench.workloads.groups import GroupMemory, Groups
-from compat.bench.workloads.java_perf import JavaConsume, JavaLz4, JavaProduce, JavaTuned
-from compat.bench.workloads.latency import BesideLarge, EndToEnd, Rate, Rates
-from compat.bench.workloads.librdkafka import LibrdkafkaConsume, LibrdkafkaProduce
-from compat.bench.workloads.loaded_memory import LoadedMemory
-from compat.bench.workloads.log_scale import ManyPartitions, Recovery
-from compat.bench.workloads.metadata import Metadata
-from compat.bench.workloads.other_rules import OtherRules
-from compat.bench.workloads.produce import (
-    Append1,
-    Append100,
-    ManyConnections,
-    Produce1m,
-    Produce16k,
-    SyncedProduce,
-    SyncedProduce32,
-    TinyPipelined,
-    TinyProduce,
-)
-from compat.bench.workloads.rebalance import Rebalance, Rebalance1000
-from compat.bench.workloads.services import ServicesStart, WatchedProduce
-from compat.bench.workloads.share_groups import ShareGroups
-from compat.bench.workloads.sizes import FetchSizes, ProduceSizes
-from compat.bench.workloads.startup import IdleMemory, Restart, Startup
-from compat.bench.workloads.transactions import ReadCommitted, Transactions
 from compat.harness.kafka_jars import ROOT
+from klamm.kproto.release import KAFKA_VERSION
 
-_STARTS = (ClusterReady(), Startup(), IdleMemory())
-_SMALL = (OtherRules(), TinyProduce(), TinyPipelined(), ManyConnections())
-_CLIENTS = tuple(map(ClientSends, SENDERS))
-_CLIENTS_WITH_GOALS = tuple(
-    one for one in _CLIENTS if any(goal.metric == f"{one.sender.key}_cpu_us" for goal in goals.GOALS)
-)
-_LARGE = (Rebalance(), Rebalance1000(), Produce16k(), Produce1m(), Fetch())
-_ACLS = tuple(ClientSends(sender, has_acls=True) for sender in SENDERS if sender.is_also_with_acls)
-SETS: Mapping[str, tuple[Subject, ...]] = {
-    "table": (*_STARTS, *_SMALL, *_CLIENTS, *_LARGE, LoadedMemory()),
-    "goals": (*_STARTS, *_SMALL, *_CLIENTS_WITH_GOALS, *_LARGE),
-    "clients": _CLIENTS,
-    "acls": _ACLS,
-    "growth": growth.SUBJECTS,
-    "apps": (EndToEnd(), ShareGroups(), Transactions()),
-    "broker": (
-        Restart(), FetchSealed(), Rate(), BesideLarge(), JavaProduce(), JavaTuned(), JavaLz4(), JavaConsume(),
-        LibrdkafkaProduce(), LibrdkafkaConsume(), Connections(), IdleConnections(), Rates(), ReadCommitted(), Groups(),
-        GroupMemory(), ProduceSizes(), FetchSizes(), Metadata(),
-    ),
-    "log": (
-        Append1(), Append100(), SyncedProduce(), SyncedProduce32(), Read1(), Read100(), Recovery(), ManyPartitions(),
-    ),
-    "http": (ServicesStart(), WatchedProduce()),
-}  # fmt: skip
-"""Names for several subjects."""
-SUBJECTS: Mapping[str, Subject] = {subject.name: subject for some in SETS.values() for subject in some}
-_WARM_S, _WARM_SUBJECT_S = 90.0, 6.0
-"""Kafka is warmed up for at most this long, and then with each subject for at most that long."""
+_WARM_S, _SHORT_WARM_S = (180.0, 180.0), (20.0, 1.5)
+"""The time limits for warming up a new Kafka, and for warming it up with each subject."""
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -100,6 +47,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--rounds", type=int, help="rounds of every subject (default: 5; with --short: 3)")
     add("--short", action="store_true", help="a look, not a measurement: shorter rounds, less warming")
     add("--cluster", action="store_true", help=f"clusters of three nodes, with the subjects {', '.join(cluster.NAMES)}")
+    add("--published", action="store_true", help="all subjects of the benchmarks page; takes half an hour")
     add("--log", dest="only", action="store_const", const="log", help="the same as --only log")
     add("--protection", choices=protection.KINDS, help="over TLS, or with 1,000 ACLs")
     add("--json", metavar="FILE", type=Path, help="write the figures there, too, and a plot of them beside it (.svg)")
@@ -121,58 +69,69 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         parser.error(f"--before: {options.before} is not a checkout of klamm")
     if options.json and not options.json.resolve().parent.is_dir():
         parser.error(f"--json: the directory {options.json.parent} does not exist")
-    if options.cluster and (options.before or options.protection):
-        parser.error("--cluster cannot be combined with --before or --protection")
+    if options.cluster and options.protection:
+        parser.error("--cluster cannot be combined with --protection")
+    if options.published and any(
+        (options.only, options.sides, options.busy, options.short, options.cluster, options.protection)
+    ):
+        parser.error("--published can only be combined with --before, --rounds and --json")
+    if options.published and options.rounds is not None and options.rounds < publishing.ROUNDS_MIN:
+        parser.error(f"the benchmarks page needs at least {publishing.ROUNDS_MIN} rounds")
     options.rounds = options.rounds or (3 if options.short else 5)
     options.makers = brokers.makers(options.before and options.before.resolve())
-    sides = list(cluster.SIDES if options.cluster else options.makers)
-    if options.protection:
-        sides = [name for name in sides if name in Subject.sides]
-    options.sides = chosen(options.sides, sides, "side") if options.sides else sides
+    sides = [name for name in options.makers if name in Subject.sides or not (options.protection or options.cluster)]
+    default = [name for name in sides if name != "pure" or not options.cluster]
+    options.sides = chosen(options.sides, sides, "side") if options.sides else default
     options.length = SHORT if options.short else FULL
+    options.subjects, options.in_clusters = [], ()
+    if options.published:
+        options.subjects, options.in_clusters, options.length = PUBLISHED, PUBLISHED_IN_CLUSTERS, TURN
+        return options
     if options.cluster:
-        options.subjects = chosen(options.only, cluster.NAMES, "subject") if options.only else cluster.NAMES
+        options.in_clusters = chosen(options.only, cluster.NAMES, "subject") if options.only else cluster.NAMES
         return options
     names = chosen(options.only or "table", [*SETS, *SUBJECTS], "subject")
     wanted = {subject.name for name in names for subject in SETS.get(name) or [SUBJECTS[name]]}
     options.subjects = [one for one in SUBJECTS.values() if one.name in wanted and set(one.sides) & set(options.sides)]
     if not options.subjects:
         parser.error(f"{options.only or 'table'} measures none of the sides {', '.join(options.sides)}")
-    if all(subject in (*SETS["table"], *_ACLS) for subject in options.subjects):
+    if all(subject in SHORT_TURNS for subject in options.subjects):
         options.length = TURN
     return options
 
 
 def commit(tree: Path) -> str:
-    """With a + if the server has changes that are not committed."""
+    """With a + if the server or the benchmarks have changes that are not committed."""
 
     def git(*arguments: str) -> str:
         return subprocess.run(["git", *arguments], cwd=tree, capture_output=True, text=True, check=False).stdout.strip()
 
-    return (git("rev-parse", "--short=8", "HEAD") or "unknown") + ("+" if git("status", "-s", "klamm") else "")
+    return (git("rev-parse", "--short=8", "HEAD") or "unknown") + (
+        "+" if git("status", "-s", "klamm", "compat") else ""
+    )
 
 
-def _one_node(options: argparse.Namespace, run: Run) -> dict[str, Any]:
+def _one_node(options: argparse.Namespace, run: Run, warm_s: float) -> dict[str, Any]:
     """Measure the subjects. Returns what else the run has seen."""
     sent, native = {}, {}
-    with ExitStack() as running:
-        servers = Servers(options.makers, loadgen(), running, _WARM_S / (4 if options.short else 1))
-        for subject in options.subjects:
-            note(subject.name)
-            sides = []
-            for name in (name for name in options.sides if name in subject.sides):
-                with run.attempt(f"{subject.name} {name}"):
-                    sides.append(servers.side(name, subject, options.protection))
-            run.measure(subject, sides)
-            if isinstance(subject, ClientSends) and not subject.protection and sides:
-                with run.attempt(f"{subject.name} through the proxy"):
-                    sent[subject.sender.key] = sent_by(subject.sender, sides[0])
-        for (name, _), side in servers.started.items():
-            if isinstance(side.target, brokers.Klamm):
-                with run.attempt(f"native modules of {name}"):
-                    native[name] = side.target.native_modules()
-    shares = {name: round(statistics.median(values), 2) for name, values in run.compiler_shares.items()}
-    return {"sent": sent, "native_modules": native, "compiler_shares": shares}
+    for _, subjects in groupby(options.subjects, lambda subject: subject.protection):
+        with ExitStack() as running:  # servers that are no longer needed must not use the cores
+            servers = Servers(options.makers, loadgen(), running, warm_s)
+            for subject in subjects:
+                note(subject.name)
+                sides = []
+                for name in (name for name in options.sides if name in subject.sides):
+                    with run.attempt(f"{subject.name} {name}"):
+                        sides.append(servers.side(name, subject, options.protection))
+                run.measure(subject, sides)
+                if isinstance(subject, ClientSends) and subject.sender in SENDERS and not subject.protection and sides:
+                    with run.attempt(f"{subject.name} through the proxy"):
+                        sent[subject.sender.key] = sent_by(subject.sender, sides[0])
+            for (name, _), side in servers.started.items():
+                if isinstance(side.target, brokers.Klamm):
+                    with run.attempt(f"native modules of {name}"):
+                        native[name] = side.target.native_modules()
+    return {"sent": sent, "native_modules": native}
 
 
 def bench(options: argparse.Namespace) -> dict[str, Any]:
@@ -184,35 +143,42 @@ def bench(options: argparse.Namespace) -> dict[str, Any]:
         "date": time.strftime("%Y-%m-%d"),
         "commit": commit(ROOT),
         **({"before": commit(options.before)} if options.before else {}),
+        "kafka": KAFKA_VERSION,
         "machine": {"cores": os.cpu_count(), "python": platform.python_version(), "system": platform.system()},
+        "is_published_set": options.published,
+        "is_short": options.short,
         "load_before": round(load_average(), 1),
+        "busy_cores": [round(busy_cores(), 2)],
         "rounds": options.rounds,
         "seconds": options.length.seconds,
     }
-    warm_s = 0 if options.cluster else _WARM_SUBJECT_S / (4 if options.short else 1)
+    new_warm_s, warm_s = _SHORT_WARM_S if options.short else _WARM_S
     run = Run(options.rounds, options.length, warm_s, 2 if options.busy else 0)
-    if options.cluster:
-        cluster.bench(run, options.subjects, options.length, loadgen(), options.sides)
-    else:
-        result |= _one_node(options, run)
+    result |= _one_node(options, run, new_warm_s)
+    sides = [name for name in options.sides if name in Subject.sides]
+    cluster.bench(run, options.in_clusters, loadgen(), sides, options.before and options.before.resolve())
+    result["busy_cores"].append(round(busy_cores(), 2))
     result["minutes"] = round((time.monotonic() - began) / 60, 1)
-    return result | {"failed": run.failed, "rows": report.rows(run.samples), "samples": run.samples}
+    shares = {name: round(statistics.median(values), 2) for name, values in run.compiler_shares.items()}
+    result |= {"compiler_shares": shares, "cold": run.cold, "failed": run.failed}
+    return result | {"rows": report.rows(run.samples), "samples": run.samples}
 
 
 def lines(result: Mapping[str, Any]) -> Iterator[str]:
     yield report.table(result["rows"]) + "\n"
-    for key, sent in result.get("sent", {}).items():
+    for key, sent in result["sent"].items():
         yield f"{key} sends Produce {report.form(sent)}"
-    for name, modules in result.get("native_modules", {}).items():
+    for name, modules in result["native_modules"].items():
         if not name.startswith("pure"):
             yield f"{name} has loaded {', '.join(modules) or 'NO NATIVE MODULE'}"
-    columns = {name: (goals.medians(result["rows"]), name) for name in brokers.ON_DISK}
+    columns = {name: name for name in brokers.ON_DISK}
     for title, some in (("klamm to Kafka", goals.GOALS), ("CPU for ten times as many", goals.GROWTH_GOALS)):
-        if table := "\n".join(goals.table(title, some, columns)):
+        if table := "\n".join(goals.table(title, some, result["samples"], columns)):
             yield "\n" + table
-    shares = result.get("compiler_shares", {})
-    if cold := [f"{name} {share:.0%}" for name, share in shares.items() if share > COLD_SHARE]:
-        yield f"\nKafka was not warm, so these ratios favour klamm (its compilers to its other CPU): {', '.join(cold)}"
+    if result["is_short"]:
+        yield "\nA short run does not warm up Kafka, so its ratios favour klamm."
+    else:
+        yield from (f"doubtful: {key}: {side} {why}" for (key, side), why in publishing.doubts(result).items())
     for what, error in result["failed"].items():
         yield f"failed: {what}: {error.splitlines()[0]}"
 

@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import IO, Final
+from typing import Final
 
 from compat.harness.kafka_jars import ROOT, cache_dir, cache_lock, program
 from compat.harness.targets import PYTHON, KafkaTarget, KlammTarget, ProcessTarget, answers_api_versions
@@ -40,6 +40,12 @@ OVERRIDES: Final[Mapping[str, str]] = {
 }
 
 
+def environment_of(name: str) -> dict[str, str]:
+    """Return the environment variables of a klamm side."""
+    others = {key: value for key, value in os.environ.items() if key != "KLAMM_PURE_PYTHON"}
+    return others | ({"KLAMM_PURE_PYTHON": "1"} if name.startswith("pure") else {})
+
+
 class Klamm(KlammTarget):
     """klamm from the checkout `tree`. Like the other servers, it is ready with its first response."""
 
@@ -48,9 +54,7 @@ class Klamm(KlammTarget):
         self.name, self.tree = name, tree
         self.options: list[str] = []
         """Further options of `klamm start`."""
-        self.environment = {key: value for key, value in os.environ.items() if key != "KLAMM_PURE_PYTHON"}
-        if name.startswith("pure"):
-            self.environment["KLAMM_PURE_PYTHON"] = "1"
+        self.environment = environment_of(name)
 
     def _command(self) -> Sequence[str]:
         command = [*super()._command(), *self.options]
@@ -58,12 +62,6 @@ class Klamm(KlammTarget):
             at = command.index("--data-dir")
             command[at : at + 2] = ["--memory"]
         return command
-
-    def _spawn(self, command: Sequence[str], log: IO[bytes]) -> subprocess.Popen[bytes]:
-        # `python -m` looks in its directory first.
-        return subprocess.Popen(
-            command, cwd=self.tree, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT
-        )
 
     def _is_ready(self) -> bool:
         return answers_api_versions(self.port)

@@ -11,13 +11,14 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, cast
 
-from compat.bench.brokers import KAFKA_HEAP, KAFKA_JVM, OVERRIDES
-from compat.bench.measure import cpu_s, memory
+from compat.bench.brokers import KAFKA_HEAP, KAFKA_JVM, OVERRIDES, environment_of
+from compat.bench.measure import compiler_cpu_s, cpu_s, memory
 from compat.bench.side import Side
 from compat.chaos.load import SETTINGS
 from compat.harness.cluster import ClusterTarget
 from compat.harness.cluster_view import View, view
 from compat.harness.kafka_cluster import KafkaCluster
+from compat.harness.kafka_jars import ROOT
 from compat.harness.klamm_cluster import KlammCluster
 
 NODES = 3
@@ -28,11 +29,14 @@ CLUSTER_OVERRIDES: Mapping[str, str] = {**OVERRIDES, **SETTINGS}
 """With the timers of cluster_kill: Kafka's own hide everything else behind 9 s of waiting."""
 
 
-def fresh_cluster(name: str, overrides: Mapping[str, str] = CLUSTER_OVERRIDES) -> ClusterTarget:
-    """A cluster of "klamm" or "kafka" that is not started yet; Kafka has its default heap and the JVM's compilers."""
-    if name == "klamm":
-        return KlammCluster(NODES, overrides)
-    return KafkaCluster(NODES, overrides, heap=KAFKA_HEAP, jvm_options=KAFKA_JVM)
+def fresh_cluster(name: str, overrides: Mapping[str, str] = CLUSTER_OVERRIDES, tree: Path = ROOT) -> ClusterTarget:
+    """A side's cluster that is not started yet. klamm runs from the checkout `tree`, and Kafka has its default heap."""
+    if name == "kafka":
+        return KafkaCluster(NODES, overrides, heap=KAFKA_HEAP, jvm_options=KAFKA_JVM)
+    cluster = KlammCluster(NODES, overrides)
+    for node in cluster.nodes.values():
+        node.tree, node.environment = tree, environment_of(name)
+    return cluster
 
 
 class ClusterSide(Side):
@@ -40,16 +44,18 @@ class ClusterSide(Side):
 
     replicas = NODES
 
-    def __init__(self, cluster: ClusterTarget, loadgen: Path) -> None:
+    def __init__(self, cluster: ClusterTarget, loadgen: Path, name: str | None = None) -> None:
         super().__init__(cast(Any, cluster), loadgen)  # what a side asks of its one broker is overridden here
-        self.cluster = cluster
+        self.cluster, self.name = cluster, name or cluster.name
 
     def log_tail(self) -> str:
         return "\n".join(f"--- {node.name}\n{node.log_tail(2000)}" for node in self.cluster.nodes.values())
 
     def cpu_s(self) -> float:
-        """CPU seconds of all nodes so far."""
-        return sum(cpu_s(node.pid) for node in self.cluster.nodes.values())
+        return sum(cpu_s(node.pid) for node in self.cluster.nodes.values()) - self.compiler_cpu_s()
+
+    def compiler_cpu_s(self) -> float:
+        return sum(compiler_cpu_s(node.pid) for node in self.cluster.nodes.values())
 
     def anonymous_mb(self) -> float:
         """Memory of all nodes, without pages of files."""

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+import statistics
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from compat.bench.measure import Spread
 from compat.bench.metrics import GROWTH, GROWTH_SIZES, MORE_IS_BETTER
-
-Medians = Mapping[tuple[str, str], float]
-"""(Metric, side) -> median."""
+from compat.bench.report import Samples
 
 
 class Goal(NamedTuple):
@@ -21,11 +21,19 @@ class Goal(NamedTuple):
     side: str | None = "kafka"
     base: str | None = None
 
-    def value(self, medians: Medians, klamm: str) -> float | None:
-        """None if the run has not measured it. `klamm` is one of brokers.ON_DISK."""
-        ours = medians.get((self.metric, f"{klamm}-memory" if self.side == "kfake" else klamm))
-        divisor = medians.get((self.base or self.metric, self.side or klamm)) if self.side or self.base else 1
-        return ours / divisor if ours is not None and divisor else None
+    def value(self, samples: Samples, klamm: str) -> Spread | None:
+        """Return the ratio of the medians, with the lowest and highest ratio within a round, or None if it is unknown.
+
+        `klamm` is one of brokers.ON_DISK.
+        """
+        ours = samples.get(self.metric, {}).get(f"{klamm}-memory" if self.side == "kfake" else klamm)
+        if not (self.side or self.base):
+            return Spread.of(ours) if ours else None
+        theirs = samples.get(self.base or self.metric, {}).get(self.side or klamm)
+        if not ours or not theirs or not all(theirs):
+            return None
+        rounds = [one / other for one, other in zip(ours, theirs, strict=False)]
+        return Spread(min(rounds), statistics.median(ours) / statistics.median(theirs), max(rounds), len(rounds))
 
     def is_missed(self, value: float) -> bool:
         if self.bound is None:
@@ -34,16 +42,24 @@ class Goal(NamedTuple):
 
 
 GOALS: Final = (
-    Goal("broker CPU, librdkafka with lz4, one record at a time", "librdkafka_lz4_cpu_us", 0.4),
-    Goal("broker CPU, idempotent aiokafka, one record at a time", "aiokafka_idempotent_cpu_us", 0.4),
-    Goal("broker CPU, idempotent aiokafka, 12 partitions per request", "aiokafka_12_cpu_us", 0.4),
-    Goal("broker CPU to produce, fetch and commit one record", "round_trip_cpu_us", 0.4),
-    Goal("small requests per second, 32 connections", "tiny_per_s", 1.3),
-    Goal("small requests per second, 1,000 connections", "many_connections_per_s", 1),
-    Goal("small requests per second, pipelined", "tiny_pipelined_per_s", 2),
+    Goal("transactions per second, 10 partitions", "txn_10_per_s", 1.2),
+    Goal("broker CPU for such a transaction from librdkafka", "librdkafka_txn_cpu_us", 0.5),
+    Goal("records per second in an exactly-once loop, Java", "exactly_once_per_s", 1.2),
+    Goal("broker CPU, librdkafka with lz4, one record at a time", "librdkafka_lz4_cpu_us", 0.3),
+    Goal("broker CPU, idempotent aiokafka, one record at a time", "aiokafka_idempotent_cpu_us", 0.3),
+    Goal("broker CPU, idempotent aiokafka, 12 partitions per request", "aiokafka_12_cpu_us", 0.3),
+    Goal("broker CPU to produce, fetch and commit one record", "round_trip_cpu_us", 0.3),
+    Goal("small requests per second, 32 connections", "tiny_per_s", 2.5),
+    Goal("small requests per second, 1,000 connections", "many_connections_per_s", 1.5),
+    Goal("small requests per second, pipelined", "tiny_pipelined_per_s", 3),
+    Goal("small requests per second over TLS", "tls_tiny_per_s", 1.2),
+    Goal("small requests per second with three replicas", "replicated_tiny_per_s", 1.2),
     Goal("MB/s, batches of 16 KB", "produce_16k_mb_s", 3),
-    Goal("MB/s, batches of 1 MB", "produce_1m_mb_s", 1.3),
+    Goal("MB/s, batches of 1 MB", "produce_1m_mb_s", 1.2),
+    Goal("MB/s, batches of 16 KB over TLS", "tls_produce_16k_mb_s", None),
+    Goal("MB/s from librdkafka with three replicas", "replicated_librdkafka_mb_s", None),
     Goal("MB/s, fetch", "fetch_mb_s", 1.5),
+    Goal("median end-to-end latency at 500 records/s", "e2e_p50_us", None),
     Goal("rebalance time, 100 members", "rebalance_p50_ms", 1),
     Goal("rebalance time, 1,000 members", "rebalance_1000_p50_ms", 1),
     Goal("startup to the first response", "start_fresh_s", 0.05),
@@ -57,7 +73,7 @@ GOALS: Final = (
     Goal("vs. the floor: CPU per pipelined request", "tiny_pipelined_cpu_us", 2, "floor"),
     Goal("vs. itself: CPU when another client has a quota and a fault rule", "other_rules_cpu_us", 1.1, None,
          "no_rules_cpu_us"),
-    Goal("not a ratio: CPU for the first `Cluster()` in a process, in ms", "cluster_first_cpu_ms", 150, None),
+    Goal("not a ratio: CPU for the first `Cluster()` in a process, in ms", "cluster_first_cpu_ms", 165, None),
 )  # fmt: skip
 GROWTH_FACTOR_MAX: Final = 12
 GROWTH_GOALS: Final = tuple(
@@ -68,19 +84,12 @@ GROWTH_GOALS: Final = tuple(
 )  # fmt: skip
 
 
-def medians(rows: Iterable[Mapping[str, Any]]) -> Medians:
-    """Of the rows of `report.rows`."""
-    return {
-        (row["metric"], side): cell["median"] for row in rows for side, cell in row.items() if isinstance(cell, dict)
-    }
-
-
-def table(title: str, goals: Iterable[Goal], columns: Mapping[str, tuple[Medians, str]]) -> Iterator[str]:
-    """Lines of Markdown, with missed goals in bold. `columns`: heading -> a run, and the side of a klamm in it.
+def table(title: str, goals: Iterable[Goal], samples: Samples, columns: Mapping[str, str]) -> Iterator[str]:
+    """Lines of Markdown, with missed goals in bold. `columns`: heading -> the side of a klamm.
 
     Rows and columns without a figure are left out.
     """
-    values = {goal: {name: goal.value(*column) for name, column in columns.items()} for goal in goals}
+    values = {goal: {name: goal.value(samples, side) for name, side in columns.items()} for goal in goals}
     names = [name for name in columns if any(row[name] is not None for row in values.values())]
     if names:
         yield f"| {title} | goal | {' | '.join(names)} |"
@@ -91,8 +100,12 @@ def table(title: str, goals: Iterable[Goal], columns: Mapping[str, tuple[Medians
             yield f"| {' | '.join([goal.label, bound, *(cell(goal, row[name]) for name in names)])} |"
 
 
-def cell(goal: Goal, value: float | None) -> str:
+def cell(goal: Goal, value: Spread | None, *, with_rounds: bool = True) -> str:
     if value is None:
         return ""
-    text = f"{value:.{3 if value < 0.1 else 2 if value < 10 else 1 if value < 100 else 0}f}"
-    return f"**{text}**" if goal.is_missed(value) else text
+    least, median, most = (
+        f"{each:.{3 if value.median < 0.1 else 2 if value.median < 10 else 1 if value.median < 100 else 0}f}"
+        for each in (value.least, value.median, value.most)
+    )
+    rounds = f" ({least} to {most})" if with_rounds and value.count > 1 else ""
+    return (f"**{median}**" if goal.is_missed(value.median) else median) + rounds

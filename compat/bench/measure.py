@@ -57,6 +57,21 @@ def load_average() -> float:
     return os.getloadavg()[0]
 
 
+def busy_cores() -> float:
+    """Return how many cores the whole machine uses, as the median of the next three seconds."""
+
+    def idle_s() -> float:
+        idle, waiting_for_disk = Path("/proc/stat").read_text().split(maxsplit=6)[4:6]
+        return (int(idle) + int(waiting_for_disk)) / os.sysconf("SC_CLK_TCK")
+
+    def busy() -> float:
+        began, idle = time.monotonic(), idle_s()
+        time.sleep(1)
+        return max(0.0, (os.cpu_count() or 1) - (idle_s() - idle) / (time.monotonic() - began))
+
+    return statistics.median(busy() for _ in range(3))
+
+
 @dataclass(frozen=True)
 class Spread:
     """The samples of one metric."""

@@ -130,6 +130,10 @@ METRICS: tuple[Metric, ...] = (
     _less("tiny_cpu_us", "  broker CPU", "us/req"),
     _more("tiny_pipelined_per_s", "produce 1 x 100 B, 16 connections x 5", "req/s"),
     _less("tiny_pipelined_cpu_us", "  broker CPU", "us/req"),
+    _more("tls_tiny_per_s", "over TLS: produce 1 x 100 B, 32 connections", "req/s"),
+    _less("tls_tiny_cpu_us", "  broker CPU", "us/req"),
+    _more("tls_produce_16k_mb_s", "over TLS: produce 16 KB batches", "MB/s"),
+    _less("tls_produce_16k_cpu", "  broker CPU", "s/GB"),
     _more("synced_1_per_s", "produce 1 x 100 B, flush.messages=1, 32 connections, 1 partition", "req/s"),
     _less("synced_1_p99_ms", "  p99 latency", "ms"),
     _more("synced_32_per_s", "produce 1 x 100 B, flush.messages=1, 32 connections, 32 partitions", "req/s"),
@@ -173,6 +177,9 @@ METRICS: tuple[Metric, ...] = (
     _more("share_10_per_s", "share group, 10 members", "records/s"),
     _less("share_10_cpu_us", "  broker CPU", "us/record"),
     *_transactions("txn", ""),
+    _less("librdkafka_txn_cpu_us", "broker CPU of a transaction with 10 partitions, librdkafka", "us"),
+    _more("exactly_once_per_s", "exactly-once loop, Java", "records/s"),
+    _less("exactly_once_cpu_us", "  broker CPU", "us/record"),
     *(
         metric
         for kind, topic in (("committed", "committed transactions"), ("aborted", "every second transaction aborted"))
@@ -217,6 +224,8 @@ METRICS: tuple[Metric, ...] = (
             _less(f"partitions_{count}_files", "  open files", ""),
         )
     ),
+    _more("replicated_tiny_per_s", "3 nodes: produce 1 x 100 B, acks=all, 32 connections", "req/s"),
+    _less("replicated_tiny_cpu_us", "  CPU of all nodes", "us/req"),
     _more("replicated_java_mb_s", "3 nodes: ProducerPerformance acks=all, batch 128 K, linger 5", "MB/s"),
     _less("replicated_java_cpu", "  CPU of all nodes", "s/GB"),
     _more("replicated_librdkafka_mb_s", "3 nodes: confluent-kafka acks=all, linger 5", "MB/s"),

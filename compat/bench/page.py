@@ -1,41 +1,36 @@
-"""Generates docs/internals/benchmarks.md and its plot from benchmarks.json, whose parts come from separate runs.
-
-python -m compat.bench.page --measure table busy     # renew these parts first; needs a quiet machine
-"""
+"""Generates docs/internals/benchmarks.md, its plot and the README's table from the one run in benchmarks.json."""
 
 from __future__ import annotations
 
 import argparse
 import json
+import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from textwrap import fill
+from pathlib import Path
 from typing import Any, Final
 
-from compat.bench import goals, plot, report, steps_page
+from compat.bench import goals, plot, publishing, report, steps_page
 from compat.bench.metrics import GROWTH, GROWTH_SIZES, SENDERS
-from compat.bench.run import COLD_SHARE
+from compat.bench.publishing import Result
 from compat.harness.kafka_jars import ROOT
-from klamm.kproto.release import KAFKA_VERSION
 
-Data = Mapping[str, Any]
-"""benchmarks.json: `parts`, the circumstances of each run by its name, and `rows`, each with its `part`."""
+Rows = Mapping[str, Mapping[str, Any]]
+"""Metric -> its row of `report.rows`, without the doubtful references."""
 
 DOCS: Final = ROOT / "docs" / "internals"
-_TWO: Final = "--sides klamm,kafka --rounds 3"
-PARTS: Final = {
-    "table": "",
+_README: Final = ROOT / "README.md"
+_README_ROWS: Final = re.compile(r"(\(docs/internals/benchmarks\.md\)\) \|.*\n.*\n)(\|.*\n)+")
+_HEADLINES: Final = ("start_fresh_s", "rest_resident_mb", "txn_10_per_s")
+_LAST_RUN: Final = ROOT / ".cache" / "bench-published.json"
+_UNPUBLISHED: Final = {
     "busy": "--only goals --busy",
-    "acls": "--only acls",
-    "growth": "--only growth --sides klamm",
-    "apps": f"--only apps {_TWO}",
-    "tls": f"--only tiny,produce-16k,fetch --protection tls {_TWO}",
-    "services": "--only http --rounds 3",
-    "broker": f"--only broker {_TWO}",
-    "log": f"--only log {_TWO}",
-    "cluster": "--cluster --rounds 3",
+    "broker": "--only broker --sides klamm,kafka",
+    "log": "--only log --sides klamm,kafka",
+    "cluster": "--cluster",
 }
-"""With their options for `python -m compat.bench`."""
+"""Parts that `--measure` only prints, with their options for `python -m compat.bench`."""
+_PARTS: Final = ("table", "acls", "growth", "apps", "tls", "services", *_UNPUBLISHED)
 _FIGURES: Final = {
     "start_fresh_s": "startup to the first response",
     "start_acknowledged_s": "startup to the first acknowledged record",
@@ -48,50 +43,40 @@ _FIGURES: Final = {
     "tiny_pipelined_per_s": "requests with one record, 16 connections with 5 in flight each",
     "tiny_pipelined_cpu_us": "broker CPU per request in that benchmark",
     "many_connections_per_s": "requests with one record, 1,000 connections",
+    "tls_tiny_per_s": "requests with one record, 32 connections, over TLS",
+    "replicated_tiny_per_s": "requests with one record, 32 connections, three replicas",
+    "txn_10_per_s": "transactions with 10 partitions",
+    "librdkafka_txn_cpu_us": "broker CPU for such a transaction from librdkafka",
+    "exactly_once_per_s": "exactly-once loop, Java",
     "produce_16k_mb_s": "produce, batches of 16 KB",
     "produce_1m_mb_s": "produce, batches of 1 MB",
+    "tls_produce_16k_mb_s": "produce, batches of 16 KB, over TLS",
+    "replicated_librdkafka_mb_s": "produce with librdkafka, three replicas",
     "fetch_mb_s": "fetch, one connection",
+    "e2e_p50_us": "median end-to-end latency at 500 records/s",
     "rebalance_p50_ms": "rebalance of 100 members",
     "rebalance_1000_p50_ms": "rebalance of 1,000 members",
     "cluster_first_ms": "the first `Cluster()` of a test process, with its imports",
     "cluster_ready_ms": "the second `Cluster()`, including garbage collection after those imports",
 }
-"""Metric of the part "table" -> its label on the page."""
-_OTHERS: Final = {
-    ("apps", "e2e_p50_us"): "median end-to-end latency at 500 records/s",
-    ("apps", "txn_10_per_s"): "transactions with 10 partitions",
-    ("apps", "share_10_per_s"): "share group with 10 members",
-    ("tls", "tiny_per_s"): "over TLS: requests with one record, 32 connections",
-    ("tls", "produce_16k_mb_s"): "over TLS: produce, batches of 16 KB",
-    ("log", "partitions_5000_start_s"): "startup with 5,000 partitions",
-    ("log", "recovery_2000_s"): "startup after SIGKILL with 2 GB to recover",
-    ("cluster", "replicated_librdkafka_mb_s"): "three nodes: produce with acks=all",
-    ("cluster", "leader_killed_ms"): "three nodes: write outage after killing a leader",
-}
+"""Metric -> its label on the page."""
 _HEADINGS: Final = {
     "klamm": "klamm", "kafka": "Kafka", "pure": "klamm, pure", "klamm-memory": "klamm in memory", "kfake": "kfake",
     "floor": "floor", "asyncio": "asyncio alone",
 }  # fmt: skip
 _DECISION: Final = "decisions/0007-how-far-one-node-goes.md"
-_NOISE: Final = 1.25
-"""Runs on one machine differ by this factor."""
 
 _GOALS: Final = """\
-This page compares klamm's speed and memory use with Apache Kafka {kafka}. [Method](#method) describes the machine and
-the workloads.
+This page compares klamm's speed and memory use with Apache Kafka {kafka}. All results come from one run of commit
+{commit} on {date}, on a quiet {machine[system]} machine with {machine[cores]} cores and Python {machine[python]}.
+[Method](#method) describes the workloads.
 
 ## Ratios and goals
 
-Each number is klamm's result divided by Kafka's in the same run, unless the row names another baseline. A **bold**
-number misses its goal. "Native" is klamm with its C extension, and "pure" is klamm with `KLAMM_PURE_PYTHON=1`. In the
-"busy" columns, two CPU-bound processes ran at the same time.
+Each number is klamm's median divided by Kafka's, unless the row names another baseline. The parentheses have the lowest
+and highest ratio within one of the {rounds} rounds. A **bold** number misses its goal. "Native" is klamm with its C
+extension, and "pure" is klamm with `KLAMM_PURE_PYTHON=1`.
 """
-_COLD: Final = (
-    "On the {machine} machine, Kafka's JIT compiler was still active during {subjects}. These ratios favour klamm."
-)
-_COLD_PRODUCE: Final = """
-Kafka had not fully warmed up for the Produce benchmarks. With 16 KB batches it reached {plain} here, but {tls}
-over TLS in another run. The ratios for small requests and for batches therefore overstate klamm's lead."""
 _PROFILES: Final = """\
 Profiling shows where the time goes in the benchmarks that miss or barely meet their goal:
 
@@ -118,17 +103,22 @@ the requests as a proxy recorded them.
 _METHOD: Final = """\
 ## Method
 
-All servers in a run share the cores with each other and with the load generator. They take turns in the order A B C
-and then C B A, so that a temporary slowdown affects all of them. Each result is the median of several rounds.
-[benchmarks.json](benchmarks.json) has all {rows} results, with their best and worst rounds. On two cores, differences
-below 25 % are not significant.
+All servers share the cores with each other and with the load generator. They take turns in the order A B C and then
+C B A, so that a temporary slowdown affects all of them. [benchmarks.json](benchmarks.json) has the result of every
+round. On two cores, differences below 25 % are not significant.
+
+Before each benchmark, every server gets a round that does not count. Kafka repeats that round for at least 10 s, until
+its speed has stopped rising and its JIT compiler is nearly idle. A result of Kafka or another baseline is not published
+if that takes more than three minutes, if the compiler is still active in the counted rounds, or if the middle rounds
+differ by more than 25 %. Nothing is published from a run that began or ended on a busy machine, or that had uncommitted
+changes.
 
 | Topic | Details |
 | --- | --- |
 | settings | There is no fsync, replication, TLS or authorizer unless the row says otherwise. Kafka has its default \
 heap size. |
-| CPU time | This is the total for all of the server's threads, as counted by the scheduler in nanoseconds. Kafka's \
-JVM is warmed up until its compiler threads are idle, for at most 90 s. Their CPU time is not counted. |
+| CPU time | This is the total for all of the server's threads, as counted by the scheduler in nanoseconds. The \
+JVM's compiler threads are not counted. |
 | rows that name no client | `compat/bench/loadgen` sends the same batch repeatedly, with `acks=all` and no producer \
 id. A small request has one 100-byte record. Its rate and CPU time exclude connection setup. |
 | floor | The floor is a minimal C server, `compat/bench/floor.c`, that shows the lowest possible cost. It reads each \
@@ -136,64 +126,34 @@ request, appends the batch to a file and responds, without any validation. |
 | kfake | kfake is franz-go's fake cluster. It keeps its data in memory, so it is compared with \
 `klamm start --memory`. |
 | ACLs | Kafka's standard authorizer is enabled, with one ACL for the benchmark's topics and 1,000 for other topics. |
-| transactions | Ten producers each send one 100-byte record to every partition. Both servers have \
+| transactions | Ten producers each send one record to every partition. Both servers have \
 `add.partitions.to.txn.retry.backoff.ms=1`, because Kafka's result would otherwise mostly measure the default 20 ms \
 backoff. |
+| exactly-once loop | 1,000 records circulate in a topic with 10 partitions. Each transaction of the Java client reads \
+up to 100 of them, writes them back, and commits their offsets. The producer has `retry.backoff.ms=1`. |
 | groups | Members send their next request immediately, so the result measures the coordinator. The rebalance rows use \
-a classic group. For other group types, both servers are configured to wait 1 s between assignments. |
+a classic group. |
 | startup | Kafka's times include starting the JVM, but not `kafka-storage format`. All files are in the page cache. \
 Startup is measured in at most three rounds, and memory in one. The first records use the requests of an idempotent \
 producer and a classic consumer, retried every 5 ms. |
-| three nodes | The cluster has combined nodes, three replicas, `min.insync.replicas=2`, a 2 s broker session timeout \
-and a 1 s quorum fetch timeout. The results for 100 to 10,000 partitions are from one round, with one server running \
-at a time. |
-
-The results come from these runs, called parts:
+| three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The small requests go to one \
+partition. librdkafka sends records of 1,000 bytes to six partitions. |
+| scaling | The results for 10,000 are from one round, and the others from three. |
 """
-_COMMANDS: Final = """
+_COMMANDS: Final = """\
 To run the benchmarks, you need Linux, Java 17, Maven, Go and a C compiler:
 
 ```bash
 make bench                                                # a short run; writes .cache/bench.json and a plot
 python -m compat.bench --only java --sides klamm,pure     # some benchmarks and servers; --help lists them
 python -m compat.bench --only tiny --before ../klamm-old  # compares with another checkout
-python -m compat.bench.page --measure table busy          # reruns these parts and updates this page
+python -m compat.bench --only log                         # recovery, and startup with many partitions
+python -m compat.bench --cluster                          # three nodes, with failovers
+python -m compat.bench --published --json run.json        # all benchmarks of this page; takes half an hour
+python -m compat.bench.page --store run.json              # updates this page and the README from that run
+python -m compat.bench.page --compare run.json            # lists the ratios that differ by more than 25 %
 ```
 """
-
-
-def renewed(data: Data, part: str, result: Mapping[str, Any], *, is_whole: bool = True) -> Data:
-    """`data` with the result of a run as `part`. If it is not whole, the part keeps its other rows."""
-    run = {key: result[key] for key in ("date", "commit", "machine", "load_before", "rounds", "seconds")}
-    rows = [
-        {"part": part} | {key: cell for key, cell in row.items() if not key.startswith("before")}
-        for row in result["rows"]
-    ]
-    metrics = {row["metric"] for row in rows}
-    if not is_whole:
-        run = dict(data["parts"][part])
-    for key in ("sent", "compiler_shares"):
-        if result.get(key):
-            run[key] = run.get(key, {}) | result[key]
-    kept = [row for row in data["rows"] if row["part"] != part or not (is_whole or row["metric"] in metrics)]
-    parts = {**data["parts"], part: run}
-    return {
-        "kafka": KAFKA_VERSION,
-        "parts": {name: parts[name] for name in PARTS if name in parts},
-        "rows": sorted(kept + rows, key=lambda row: list(PARTS).index(row["part"])),
-    }
-
-
-def data_file(data: Data) -> str:
-    """JSON with a line for each part and row."""
-    parts = ",\n".join(f"{json.dumps(name)}: {json.dumps(run)}" for name, run in data["parts"].items())
-    rounded = json.loads(json.dumps(data["rows"]), parse_float=lambda text: float(f"{float(text):.4g}"))
-    rows = ",\n".join(map(json.dumps, rounded))
-    return f'{{"kafka": "{data["kafka"]}", "parts": {{\n{parts}\n}}, "rows": [\n{rows}\n]}}\n'
-
-
-def _rows(data: Data, part: str) -> dict[str, dict[str, Any]]:
-    return {row["metric"]: row for row in data["rows"] if row["part"] == part}
 
 
 def _cell(row: Mapping[str, Any], side: str) -> str:
@@ -212,47 +172,66 @@ def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[s
     yield ""
 
 
-def _goals(data: Data) -> Iterator[str]:
-    quiet, busy = (goals.medians(_rows(data, part).values()) for part in ("table", "busy"))
-    columns = {
-        "native": (quiet, "klamm"), "pure": (quiet, "pure"),
-        "native, busy": (busy, "klamm"), "pure, busy": (busy, "pure"),
-    }  # fmt: skip
-    yield _GOALS.format(kafka=data["kafka"])
-    yield from goals.table("klamm to Kafka", goals.GOALS, columns)
-    for part, machine in (("table", "quiet"), ("busy", "busy")):
-        shares = data["parts"].get(part, {}).get("compiler_shares", {})
-        if cold := [f"`{subject}`" for subject, share in shares.items() if share > COLD_SHARE]:
-            yield "\n" + fill(_COLD.format(machine=machine, subjects=", ".join(cold)), 120, break_on_hyphens=False)
-    rows = _rows(data, "table")
-    plain, tls = (_rows(data, part).get("produce_16k_mb_s", {}) for part in ("table", "tls"))
-    if "kafka" in plain and "kafka" in tls and plain["kafka"]["median"] < tls["kafka"]["median"]:
-        yield _COLD_PRODUCE.format(plain=_cell(plain, "kafka"), tls=_cell(tls, "kafka"))
-    yield "\n## Absolute results\n\nThese are the results behind the ratios, from the quiet machine:\n"
+def _goals(result: Result) -> Iterator[str]:
+    yield _GOALS.format(**result)
+    yield from goals.table(
+        "klamm to Kafka", goals.GOALS, publishing.trusted(result), {"native": "klamm", "pure": "pure"}
+    )
+    yield "\n![The native ratios as a bar chart](benchmarks.svg)\n"
+    labels = {key: label for key, label, _ in _client_rows(result)} | {
+        goal.metric: goal.label for goal in goals.GOALS[::-1]
+    }
+    labels = _FIGURES | labels
+    refused = [
+        f"- {labels[metric]}: {_HEADINGS[side]} {reason}."
+        for (metric, side), reason in publishing.doubts(result).items()
+        if metric in labels
+    ]
+    if refused:
+        yield "These baselines were cold or too noisy, so their results are left out:\n"
+        yield from (*refused, "")
+
+
+def _absolute(rows: Rows) -> Iterator[str]:
+    yield "## Absolute results\n\nThese are the medians behind the ratios:\n"
     cells = [[label, *(_cell(rows[key], side) for side in _HEADINGS)] for key, label in _FIGURES.items() if key in rows]
     yield from _table(["", *_HEADINGS.values()], cells)
+    medians = {key: row["klamm"]["median"] for key, row in rows.items() if key.startswith("services_")}
+    if medians:
+        yield (
+            f"All HTTP services together add "
+            f"{1000 * (medians['services_http_start_s'] - medians['services_none_start_s']):.0f} ms to startup and "
+            f"{medians['services_http_anonymous_mb'] - medians['services_none_anonymous_mb']:.0f} MB of memory.\n"
+        )
     yield _PROFILES
 
 
-def _clients(data: Data) -> Iterator[str]:
-    rows, sent = _rows(data, "table") | _rows(data, "acls"), data["parts"]["table"].get("sent", {})
+def _client_rows(result: Result) -> Iterator[tuple[str, str, str]]:
+    """Yield the metric, label and form of requests of each measured client."""
+    for sender in SENDERS:
+        form = report.form(result["sent"][sender.key]) if sender.key in result["sent"] else ""
+        plain, with_acls = f"{sender.key}_cpu_us", f"{sender.key}_acls_cpu_us"
+        for row in (plain, sender.label, form), (with_acls, f"{sender.label}, with ACLs", ""):
+            if row[0] in result["samples"]:
+                yield row
+
+
+def _clients(result: Result, rows: Rows) -> Iterator[str]:
     sides = "klamm", "kafka", "pure", "kfake"
-    cells = [
-        [label, form, *(_cell(rows[key], side) for side in sides)]
-        for sender in SENDERS
-        for key, label, form in (
-            (f"{sender.key}_cpu_us", sender.label, report.form(sent[sender.key]) if sender.key in sent else ""),
-            (f"{sender.key}_acls_cpu_us", f"{sender.label}, with ACLs", ""),
-        )
-        if key in rows
-    ]
-    if cells:
+    if cells := [
+        [label, form, *(_cell(rows[key], side) for side in sides)] for key, label, form in _client_rows(result)
+    ]:
         yield _CLIENTS
         yield from _table(["client", "Produce requests", *(_HEADINGS[side] for side in sides)], cells)
 
 
-def _growth(data: Data) -> Iterator[str]:
-    if not (rows := _rows(data, "growth")):
+def _growth(result: Result, rows: Rows) -> Iterator[str]:
+    factors = {
+        goal.metric: f" ({goals.cell(goal, factor, with_rounds=False)} times)"
+        for goal in goals.GROWTH_GOALS
+        if (factor := goal.value(result["samples"], "klamm"))
+    }
+    if not factors:
         return
     yield "## Scaling\n"
     yield (
@@ -260,12 +239,6 @@ def _growth(data: Data) -> Iterator[str]:
         f"is that\nten times as many cost at most {goals.GROWTH_FACTOR_MAX} times as much.\n"
         f"[The limits of one node]({_DECISION}) explains when to switch to Kafka.\n"
     )
-    medians = goals.medians(rows.values())
-    factors = {
-        goal.metric: f" ({goals.cell(goal, factor)} times)"
-        for goal in goals.GROWTH_GOALS
-        if (factor := goal.value(medians, "klamm"))
-    }
     keys = {label: [f"growth_{kind}_{size}_ms" for size in GROWTH_SIZES] for kind, label in GROWTH.items()}
     cells = [
         [label, *(_cell(rows.get(key, {}), "klamm") + factors.get(key, "") for key in row)]
@@ -274,94 +247,103 @@ def _growth(data: Data) -> Iterator[str]:
     yield from _table(["", *(f"{size:,}" for size in GROWTH_SIZES)], cells)
 
 
-def _other_rows(data: Data) -> list[dict[str, Any]]:
-    rows = {(row["part"], row["metric"]): row for row in data["rows"] if row["ratio"]}
-    return [rows[key] | {"label": label} for key, label in _OTHERS.items() if key in rows]
-
-
-def _verdict(row: Mapping[str, Any]) -> str:
-    advantage = plot.advantage(row)
-    assert advantage is not None
-    factor = max(advantage[0], 1 / advantage[0])
-    if factor < _NOISE:
-        return "about equal"
-    return f"{factor:.2g} times better" if advantage[0] > 1 else f"**{factor:.2g} times worse**"
-
-
-def _others(data: Data) -> Iterator[str]:
-    yield "## Other workloads\n"
-    cells = [
-        [row["label"], _cell(row, "klamm"), _cell(row, "kafka"), _verdict(row), row["part"]]
-        for row in _other_rows(data)
-    ]
-    yield from _table(["", "klamm", "Kafka", "klamm is", "part"], cells)
-    yield "![The same results as a bar chart](benchmarks.svg)\n"
-    medians = {key: row["klamm"]["median"] for key, row in _rows(data, "services").items()}
-    if "services_http_start_s" in medians:
-        yield (
-            f"All HTTP services together add "
-            f"{1000 * (medians['services_http_start_s'] - medians['services_none_start_s']):.0f} ms to startup and "
-            f"{medians['services_http_anonymous_mb'] - medians['services_none_anonymous_mb']:.0f} MB of memory.\n"
-        )
-
-
-def _parts(data: Data) -> Iterator[list[str]]:
-    for name, run in data["parts"].items():
-        machine = "{system}, {cores} cores, Python {python}".format(**run["machine"])
-        yield [name, run["date"], run["commit"], machine, str(run["rounds"])]
-
-
-def _lines(data: Data) -> Iterator[str]:
+def _lines(result: Result, rows: Rows) -> Iterator[str]:
     yield "# Benchmarks\n"
     yield "<!-- Generated by `python -m tools.docs` from compat/bench/ and benchmarks.json; do not edit. -->\n"
-    for section in (_goals, _clients, _growth, _others):
-        yield from section(data)
-    yield _METHOD.format(rows=len(data["rows"]))
-    yield from list(_table(["part", "date", "commit", "machine", "rounds"], _parts(data)))[:-1]
-    yield _COMMANDS
-    yield steps_page.SECTION
+    yield from _goals(result)
+    yield from _absolute(rows)
+    yield from _clients(result, rows)
+    yield from _growth(result, rows)
+    yield from (_METHOD, _COMMANDS, steps_page.SECTION)
 
 
-def files(data: Data) -> dict[str, str]:
-    """Name in docs/internals/ -> content."""
-    return {"benchmarks.md": "\n".join(_lines(data)), "benchmarks.svg": plot.svg(_other_rows(data))}
+def _readme(rows: Rows) -> str:
+    """Return the README with the headline results that may be published."""
+    shown = [key for key in _HEADLINES if "kafka" in rows.get(key, {})]
+    table = "".join(
+        f"| {_FIGURES[key]} | {_cell(rows[key], 'klamm')} | {_cell(rows[key], 'kafka')} |\n" for key in shown
+    )
+    return _README_ROWS.sub(lambda found: found[1] + table, _README.read_text(encoding="utf-8"))
 
 
-def _stored() -> Data:
-    data: Data = json.loads((DOCS / "benchmarks.json").read_text(encoding="utf-8"))
-    return data
+def files(result: Result) -> dict[Path, str]:
+    """Return the content of each generated file."""
+    rows = {row["metric"]: row for row in report.rows(publishing.trusted(result))}
+    bars = [
+        {**rows[goal.metric], "label": goal.label}
+        for goal in goals.GOALS
+        if goal.side == "kafka" and goal.metric in rows
+    ]
+    return {
+        DOCS / "benchmarks.md": "\n".join(_lines(result, rows)),
+        DOCS / "benchmarks.svg": plot.svg(bars),
+        _README: _readme(rows),
+    }
 
 
-def _measure(part: str, further: list[str], is_whole: bool) -> bool:
-    """Run a part and store its figures, also if some rows fail. Returns whether none has."""
-    from compat.bench.__main__ import bench, commit, lines, parse
+def stored() -> Result:
+    result: Result = json.loads((DOCS / "benchmarks.json").read_text(encoding="utf-8"))
+    return result
 
-    if not is_whole and (stored := _stored()["parts"].get(part, {}).get("commit")) != commit(ROOT):
-        sys.exit(f"--only needs the commit of the part {part}, {stored}; without it, the whole part is measured")
-    result = bench(parse([*PARTS[part].split(), *further]))
+
+def _measure(options: argparse.Namespace) -> Result:
+    from compat.bench.__main__ import bench, lines, parse
+
+    if options.measure or options.only:
+        print("The page comes from one run, so all of its rows are measured.", file=sys.stderr)
+    further = [f"--{name}={value}" for name in ("rounds", "before") if (value := getattr(options, name))]
+    result = bench(parse(["--published", *further]))
     print("\n".join(lines(result)), flush=True)
-    text = data_file(renewed(_stored(), part, result, is_whole=is_whole))
-    (DOCS / "benchmarks.json").write_text(text, encoding="utf-8")
-    return not result["failed"]
+    _LAST_RUN.parent.mkdir(exist_ok=True)
+    _LAST_RUN.write_text(json.dumps(result), encoding="utf-8")
+    print(f"The run is saved in {_LAST_RUN}.")
+    for part in filter(_UNPUBLISHED.__contains__, options.measure):
+        print(f"\nThe page has no rows of the part {part}. Its results are:", flush=True)
+        print("\n".join(lines(bench(parse([*_UNPUBLISHED[part].split(), *further])))))
+    return result
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m compat.bench.page", description=__doc__.partition("\n")[0])
-    parser.add_argument("--measure", nargs="*", choices=PARTS, help="renew these parts first; without a name, all")
-    parser.add_argument("--only", metavar="NAMES", help="with one part: only these of its subjects, on its commit")
-    parser.add_argument("--rounds", metavar="N", help="with --measure: in place of the rounds of the parts")
+def _run_in(name: str) -> Result:
+    try:
+        result: Result = json.loads(Path(name).read_text(encoding="utf-8"))
+    except (OSError, ValueError) as error:
+        raise argparse.ArgumentTypeError(f"cannot read {name}: {error}") from error
+    if not isinstance(result, dict) or not {"samples", "cold"} <= result.keys():
+        raise argparse.ArgumentTypeError(f"{name} is not from python -m compat.bench --published --json")
+    return result
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(prog="python -m compat.bench.page", description=__doc__)
+    add = parser.add_mutually_exclusive_group().add_argument
+    add(
+        "--measure",
+        nargs="*",
+        choices=_PARTS,
+        metavar="PART",
+        help=f"first measure the whole page; the parts {', '.join(_UNPUBLISHED)} are also measured and printed",
+    )
+    add("--store", type=_run_in, metavar="FILE", help="first store a run of python -m compat.bench --published --json")
+    add("--compare", type=_run_in, metavar="FILE", help="only list the stored ratios that such a run does not confirm")
+    parser.add_argument("--only", metavar="NAMES", help=argparse.SUPPRESS)
+    parser.add_argument("--rounds", metavar="N", help="with --measure: the number of rounds")
     parser.add_argument("--before", metavar="DIR", help="with --measure: another checkout, whose figures are printed")
-    options = parser.parse_args()
-    parts = list(PARTS) if options.measure == [] else options.measure or []
-    further = [f"--{name}={value}" for name in ("only", "rounds", "before") if (value := getattr(options, name))]
-    if further and not parts:
-        parser.error(f"{further[0].partition('=')[0]} requires --measure")
-    if options.only and (len(parts) > 1 or options.rounds):
-        parser.error("--only requires a single part, with its own rounds")
-    succeeded = [_measure(part, further, not options.only) for part in parts]
-    for name, text in files(_stored()).items():
-        (DOCS / name).write_text(text, encoding="utf-8")
-    return 0 if all(succeeded) else 1
+    options = parser.parse_args(arguments)
+    for name in ("only", "rounds", "before"):
+        if getattr(options, name) and options.measure is None:
+            parser.error(f"--{name} requires --measure")
+    if options.compare:
+        found = list(publishing.disagreements(stored(), options.compare))
+        print("\n".join(found) or "All published ratios agree within 25 %.")
+        return 1 if found else 0
+    if new := options.store or (options.measure is not None and _measure(options)):
+        if reason := publishing.refusal(new):
+            print(f"The run is not published, because {reason}.", file=sys.stderr)
+            return 1
+        (DOCS / "benchmarks.json").write_text(publishing.data_file(new), encoding="utf-8")
+    for path, text in files(stored()).items():
+        path.write_text(text, encoding="utf-8")
+    return 0
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from typing import Any
 from compat.bench.metrics import MORE_IS_BETTER
 from klamm.kproto.release import KAFKA_VERSION
 
-_LEFT, _WIDTH, _ROW, _TOP = 330, 560, 20, 46
+_LEFT, _WIDTH, _ROW, _TOP = 380, 560, 20, 46
 _FACTOR_MAX = 100.0
 _TICKS = (0.01, 0.1, 0.5, 1, 2, 10, 100)
 

@@ -4,6 +4,7 @@ all of them.
 
 from __future__ import annotations
 
+import statistics
 import subprocess
 import sys
 import time
@@ -16,20 +17,12 @@ from pathlib import Path
 from compat.bench import protection
 from compat.bench.brokers import Make
 from compat.bench.measure import load_average
+from compat.bench.metrics import MORE_IS_BETTER
 from compat.bench.side import Side
 from compat.bench.subject import Length, Subject
+from compat.bench.warming import COLD_SHARE, compiler_share, warm, warm_new_broker
 
 _BUSY = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(1_000_000))"
-_WARM_SHARE = 0.05
-"""A JVM is warm when its compilers need less than this, compared with the CPU time of its other threads."""
-COLD_SHARE = 0.15
-"""Above this in the rounds that count, a run warns."""
-_WARM_LOADS: tuple[tuple[object, ...], ...] = (
-    ("produce", "-conns", 4),
-    ("produce", "-conns", 2, "-in-flight", 5),
-    ("fetch", "-conns", 3, "-partition-max-bytes", 200),
-)
-"""Far more requests than a real client sends in that time, on so few connections that the compilers get a core."""
 
 
 def note(what: str) -> None:
@@ -46,20 +39,6 @@ def busy_processes(count: int) -> Iterator[None]:
         for process in processes:
             process.kill()
             process.wait()
-
-
-def compiler_share(side: Side, load: Callable[[], object]) -> float:
-    """The CPU time of a JVM's compilers during a load, divided by that of its other threads."""
-    compiling, serving = side.compiler_cpu_s(), side.cpu_s()
-    load()
-    return (side.compiler_cpu_s() - compiling) / max(side.cpu_s() - serving, 0.01)
-
-
-def warm(side: Side, load: Callable[[], object], limit_s: float) -> None:
-    """Repeat a load until the JVM has been warm twice in a row, or the time is up."""
-    deadline, times = time.monotonic() + limit_s, 0
-    while times < 2 and time.monotonic() < deadline:
-        times = times + 1 if compiler_share(side, load) < _WARM_SHARE else 0
 
 
 class Servers:
@@ -85,19 +64,9 @@ class Servers:
                 protection.add_acls(side)
             self.started[name, kind] = side
             if name == "kafka":
-                self._warm(side)
+                note("warming Kafka")
+                warm_new_broker(side, self._warm_s)
         return side
-
-    def _warm(self, side: Side) -> None:
-        note("warming Kafka")
-        topic = side.create(6)
-
-        def load() -> None:
-            for mode, *options in _WARM_LOADS:
-                side.load(str(mode), "-topic", topic, "-partitions", 6, *options, seconds=0.7)
-
-        warm(side, load, self._warm_s)
-        side.delete(topic)
 
 
 class Run:
@@ -111,6 +80,8 @@ class Run:
         self.failed: dict[str, str] = {}
         self.compiler_shares: dict[str, list[float]] = {}
         """Subject -> `compiler_share` of each of Kafka's rounds."""
+        self.cold: dict[str, str] = {}
+        """Metric -> why Kafka does not count as warm in it."""
 
     @contextmanager
     def attempt(self, what: str) -> Iterator[None]:
@@ -141,7 +112,8 @@ class Run:
                 load()
 
         each(partial(subject.prepare, length=self._length))
-        each(partial(self._warm, subject))
+        is_warm: dict[Side, bool] = {}
+        each(lambda side: is_warm.setdefault(side, self._warm(subject, side)))
         with busy_processes(self._busy):
             for number in range(min(self._rounds, subject.rounds_max or self._rounds)):
                 each(turn, sides[::-1] if number % 2 else sides)
@@ -149,16 +121,37 @@ class Run:
             for figures in rounds[side] if f"{subject.name} {side.name}" not in self.failed else ():
                 for key, value in figures.items():
                     self.samples.setdefault(key, {}).setdefault(side.name, []).append(value)
+                    if not is_warm[side]:
+                        self.cold[key] = f"was still warming up after {self._warm_s:.0f} s"
+                    elif _is_jvm(subject, side) and self._is_compiling(subject):
+                        self.cold[key] = "was still compiling"
             with self.attempt(f"{subject.name} {side.name}"):
                 subject.clean(side)
 
-    def _warm(self, subject: Subject, side: Side) -> None:
-        if subject.warms_itself:
+    def warm_up(self, subject: Subject, sides: Sequence[Side]) -> None:
+        """Warm up the servers with a subject that is not measured."""
+        for side in sides:
+            subject.prepare(side, self._length)
+            self._warm(subject, side)
+            subject.clean(side)
+
+    def _warm(self, subject: Subject, side: Side) -> bool:
+        """Run the rounds that do not count. Return False if a JVM's time is up before it is warm."""
+
+        def speed() -> float:
+            key, value = next(iter(subject.measure(side, self._length).items()))
+            return value if MORE_IS_BETTER[key] else 1 / max(value, 1e-9)
+
+        if self._warm_s and _is_jvm(subject, side):
+            return warm(side, speed, self._warm_s, subject.warm_least_s)
+        if subject.warms_itself or (self._warm_s and subject.is_warmed):
             subject.measure(side, self._length)
-        if _is_jvm(subject, side):
-            warm(side, partial(subject.measure, side, self._length), self._warm_s)
+        return True
+
+    def _is_compiling(self, subject: Subject) -> bool:
+        return statistics.median(self.compiler_shares.get(subject.name, [0])) > COLD_SHARE
 
 
 def _is_jvm(subject: Subject, side: Side) -> bool:
-    """Whether the subject measures a Kafka that keeps running."""
-    return side.name == "kafka" and not subject.has_own_brokers
+    """Whether the subject measures a Kafka that must be warmed up."""
+    return side.name == "kafka" and subject.is_warmed

@@ -21,7 +21,6 @@ class Length:
 
 FULL = Length(seconds=3.0, records=300_000)
 SHORT = Length(seconds=1.0, records=60_000)
-WARM = Length(seconds=3.0, records=150_000)
 TURN = Length(seconds=0.6, records=60_000)
 """For runs with many sides: short turns and more rounds keep the sides close in time."""
 
@@ -42,13 +41,21 @@ class Subject:
     rounds_max: int | None = None
     """For figures that hardly vary."""
     warms_itself = False
-    """Whether its first round does not count on any side. A JVM is warmed up in any case."""
+    """Whether its first round does not count, although it starts its own brokers."""
+    warm_least_s = 10.0
+    """More for a slow load, under which a JVM looks warm before it has compiled the code."""
+    needs_warming = True
+    """False if it restarts its brokers, or measures no time."""
+
+    @property
+    def is_warmed(self) -> bool:
+        return self.needs_warming and not self.has_own_brokers
 
     def prepare(self, side: Side, length: Length) -> None:
         """Before the first round."""
 
     def measure(self, side: Side, length: Length) -> Figures:
-        """One round."""
+        """One round. The first figure shows whether a JVM is warm."""
         raise NotImplementedError
 
     def clean(self, side: Side) -> None:

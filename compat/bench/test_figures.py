@@ -3,80 +3,117 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from compat.bench import goals, page, report
-from compat.bench.__main__ import SETS, parse
+from compat.bench import goals, page, publishing
+from compat.bench.__main__ import parse
 from compat.bench.metrics import METRICS
+from compat.bench.sets import SETS
 
 SAMPLES = {
-    "tiny_per_s": {"klamm": [30.0, 10.0, 90.0], "pure": [12.0], "before": [8.0], "kafka": [20.0]},
+    "tiny_per_s": {"klamm": [60.0, 20.0, 90.0], "pure": [12.0], "before": [8.0], "kafka": [20.0, 20.0, 18.0]},
     "tiny_cpu_us": {"klamm": [15.0], "klamm-memory": [12.0], "kfake": [10.0], "floor": [10.0], "kafka": [60.0]},
+    "txn_10_per_s": {"klamm": [900.0], "kafka": [600.0]},
     "no_rules_cpu_us": {"klamm": [20.0]},
     "other_rules_cpu_us": {"klamm": [30.0]},
     "cluster_first_cpu_ms": {"klamm": [120.0]},
 }
+RUN: dict[str, Any] = {
+    "date": "2027-01-01", "commit": "c0ffee00", "kafka": "4.4.0", "is_published_set": True, "busy_cores": [0.0, 0.1],
+    "machine": {"cores": 16, "python": "3.14.0", "system": "Linux"}, "rounds": 5, "minutes": 30, "sent": {},
+    "native_modules": {"klamm": ["_native.so"]}, "cold": {}, "failed": {}, "samples": SAMPLES,
+}  # fmt: skip
 
 
-def result(samples: report.Samples, commit: str = "c0ffee00") -> dict[str, Any]:
-    machine = {"cores": 16, "python": "3.14.0", "system": "Linux"}
-    run = {"date": "2027-01-01", "commit": commit, "machine": machine, "load_before": 0.1, "rounds": 5, "seconds": 1}
-    return run | {"rows": report.rows(samples)}
-
-
-def stored() -> Any:
-    return json.loads((page.DOCS / "benchmarks.json").read_text(encoding="utf-8"))
+def page_and_readme(**changes: Any) -> tuple[str, str]:
+    files = page.files(json.loads(publishing.data_file(RUN | changes)))
+    return files[page.DOCS / "benchmarks.md"], files[page.DOCS.parents[1] / "README.md"]
 
 
 def test_each_goal_divides_by_its_own_side_and_is_missed_in_its_own_direction() -> None:
-    medians = goals.medians(report.rows(SAMPLES))
-    columns = {name: (medians, name) for name in ("klamm", "pure", "absent")}
-    assert list(goals.table("ratio", goals.GOALS, columns)) == [
+    assert list(goals.table("ratio", goals.GOALS, SAMPLES, {name: name for name in ("klamm", "pure", "absent")})) == [
         "| ratio | goal | klamm | pure |",
         "| --- | --- | --- | --- |",
-        "| small requests per second, 32 connections | ≥ 1.3 | 1.50 | **0.60** |",
+        "| transactions per second, 10 partitions | ≥ 1.2 | 1.50 |  |",
+        "| small requests per second, 32 connections | ≥ 2.5 | 3.00 (1.00 to 5.00) | **0.60** |",
         "| vs. kfake, in memory: CPU per small request | ≤ 0.8 | **1.20** |  |",
         "| vs. the floor (a minimal C server): CPU per small request | ≤ 2 | 1.50 |  |",
         "| vs. itself: CPU when another client has a quota and a fault rule | ≤ 1.1 | **1.50** |  |",
-        "| not a ratio: CPU for the first `Cluster()` in a process, in ms | ≤ 150 | 120 |  |",
+        "| not a ratio: CPU for the first `Cluster()` in a process, in ms | ≤ 165 | 120 |  |",
     ]
 
 
 def test_goals_and_stored_rows_name_known_metrics() -> None:
     named = {key for goal in (*goals.GOALS, *goals.GROWTH_GOALS) for key in (goal.metric, goal.base) if key}
-    assert (named | {row["metric"] for row in stored()["rows"]}) - {metric.key for metric in METRICS} == set()
+    assert (named | set(page.stored()["samples"])) - {metric.key for metric in METRICS} == set()
 
 
-def test_a_part_is_renewed_with_its_commit_and_leaves_the_others_alone() -> None:
-    before = stored()
-    after = json.loads(page.data_file(page.renewed(before, "table", result(SAMPLES))))
-    rows = [row for row in after["rows"] if row["part"] == "table"]
-    assert {row["metric"] for row in rows} == set(SAMPLES) and not any("before" in row for row in rows)
-    assert [row for row in after["rows"] if row not in rows] == [r for r in before["rows"] if r["part"] != "table"]
-    text = page.files(after)["benchmarks.md"]
-    assert "| table | 2027-01-01 | c0ffee00 | Linux, 16 cores, Python 3.14.0 | 5 |" in text
-    assert f"| log | {before['parts']['log']['date']} | {before['parts']['log']['commit']} |" in text
+def test_the_page_and_the_readme_come_from_the_same_run() -> None:
+    text, readme = page_and_readme()
+    row = "| transactions with 10 partitions | 900/s | 600/s |"
+    assert "c0ffee00 on 2027-01-01" in text and row in text and "left out" not in text
+    assert f"| --- | --- | --- |\n{row}\n\n" in readme
+    assert "before" not in publishing.data_file(RUN)
 
 
-def test_a_row_that_is_measured_again_replaces_only_itself() -> None:
-    whole = page.renewed(stored(), "table", result(SAMPLES))
-    again = page.renewed(whole, "table", result({"tiny_per_s": {"klamm": [50.0], "kafka": [25.0]}}), is_whole=False)
-    ratios = [(row["metric"], row["ratio"]) for row in again["rows"] if row["part"] == "table"]
-    assert len(ratios) == len(SAMPLES) and {("tiny_per_s", 2.0), ("tiny_cpu_us", 0.25)} < set(ratios)
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"cold": {"txn_10_per_s": "was still compiling"}}, "Kafka was still compiling"),
+        (
+            {"samples": SAMPLES | {"txn_10_per_s": {"klamm": [900.0] * 5, "kafka": [600, 400, 500, 680, 690]}}},
+            "Kafka varied by 30 % between its middle rounds",
+        ),
+    ],
+)
+def test_a_cold_or_noisy_reference_is_not_published(changes: dict[str, Any], reason: str) -> None:
+    text, readme = page_and_readme(**changes)
+    assert f"- transactions per second, 10 partitions: {reason}." in text
+    assert "| transactions per second" not in text and "600/s" not in text and "900/s" not in readme
+    assert "| small requests per second, 32 connections" in text
 
 
-def test_the_page_has_a_run_beside_busy_processes_in_columns_of_its_own() -> None:
-    quiet = page.renewed(stored(), "table", result(SAMPLES))
-    both = page.renewed(quiet, "busy", result({"tiny_per_s": {"klamm": [14.0], "pure": [5.0], "kafka": [10.0]}}))
-    row = "| small requests per second, 32 connections | ≥ 1.3 | 1.50 | **0.60** | 1.40 | **0.50** |"
-    assert row in page.files(both)["benchmarks.md"]
+def test_one_slow_round_does_not_make_a_reference_noisy() -> None:
+    assert publishing.doubts(RUN | {"samples": {"tiny_per_s": {"kafka": [100, 10, 105, 95, 110]}}}) == {}
+    assert publishing.doubts(RUN | {"samples": {"tiny_per_s": {"kafka": [75, 100, 124]}}}) != {}
 
 
-@pytest.mark.parametrize("part", page.PARTS)
-def test_the_options_of_a_part_select_subjects(part: str) -> None:
-    assert parse(page.PARTS[part].split()).subjects
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"is_published_set": False}, "not made with --published"),
+        ({"commit": "c0ffee00+"}, "not committed"),
+        ({"busy_cores": [0.0, 0.9]}, "kept 0.9 cores busy"),
+        ({"rounds": 2}, "fewer than 3 rounds"),
+        ({"native_modules": {"klamm": []}}, "without its native code"),
+        ({"failed": {"tiny pure": "gone"}}, "have failed: tiny pure"),
+    ],
+)
+def test_a_doubtful_run_is_not_stored(
+    changes: dict[str, Any],
+    reason: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setattr(page, "DOCS", tmp_path / "docs")
+    (file := tmp_path / "run.json").write_text(json.dumps(RUN | changes))
+    assert page.main(["--store", str(file)]) == 1 and reason in capsys.readouterr().err
+    assert publishing.refusal(RUN) is None
+
+
+def test_two_runs_agree_within_a_quarter() -> None:
+    def disagreements(klamm: float, **changes: Any) -> list[str]:
+        samples = SAMPLES | {"txn_10_per_s": {"klamm": [klamm], "kafka": [600.0]}}
+        return list(publishing.disagreements(RUN, RUN | {"samples": samples} | changes))
+
+    label = "transactions per second, 10 partitions (klamm)"
+    assert disagreements(1100) == disagreements(750) == []
+    assert disagreements(1200) == [f"{label}: 1.5 and 2"] and disagreements(600) == [f"{label}: 1.5 and 1"]
+    assert disagreements(900, cold={"txn_10_per_s": "cold"}) == [f"{label}: the other run has no trusted result"]
 
 
 def test_the_default_is_the_whole_table() -> None:
@@ -91,6 +128,8 @@ def test_the_default_is_the_whole_table() -> None:
         ("--only fetch --sides floor", "fetch measures none of the sides floor"),
         ("--before docs", "docs is not a checkout of klamm"),
         ("--json missing/run.json", "the directory missing does not exist"),
+        ("--published --short", "can only be combined with"),
+        ("--published --rounds 2", "needs at least 3 rounds"),
         ("--rounds 0", "at least 1"),
     ],
 )

@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 import pytest
+from confluent_kafka import Consumer, TopicPartition
 
 from compat.bench import brokers, first_record, report
 from compat.bench.measure import cpu_s
 from compat.bench.metrics import SENDERS
-from compat.bench.run import Run, warm
+from compat.bench.run import Run
 from compat.bench.side import Side, loadgen
 from compat.bench.subject import TURN, Figures, Length, Subject
-from compat.bench.workloads.clients import sent_by
+from compat.bench.workloads.client_transactions import ExactlyOnce, LibrdkafkaTransactions
+from compat.bench.workloads.clients import ClientSends, SenderProcess, sent_by
 from compat.bench.workloads.startup import started
 from klamm.client.wire_client import WireClient
 
@@ -63,12 +65,46 @@ def test_busy_processes_run_during_the_rounds_and_end_with_them() -> None:
     assert run.samples["busy"] == {"a": [2, 2]} and children() == before
 
 
-def test_a_jvm_is_warmed_until_its_compilers_have_rested_twice_in_a_row() -> None:
-    compiling = [0.5, 0.01, 0.2, 0.01, 0.01, 0.5]
-    used: list[float] = []
-    jvm: Any = SimpleNamespace(cpu_s=lambda: len(used), compiler_cpu_s=lambda: sum(used))
-    warm(jvm, lambda: used.append(compiling.pop(0)), limit_s=60)
-    assert compiling == [0.5]
+class Jvm(Subject):
+    """Both a subject and its side. Each turn takes the next speed and the next CPU time of the compilers."""
+
+    name = "kafka"
+    warm_least_s = 0
+
+    def __init__(self, speeds: Sequence[float], compiling: Sequence[float]) -> None:
+        self.speeds, self.compiling, self.turns = speeds, compiling, 0
+
+    def cpu_s(self) -> float:
+        return self.turns
+
+    def compiler_cpu_s(self) -> float:
+        return sum(self.compiling[: self.turns])
+
+    def measure(self, side: Side, length: Length) -> Figures:
+        self.turns += 1
+        speed = self.speeds[self.turns - 1] if self.turns <= len(self.speeds) else 2.0**self.turns
+        return {self.metric: speed if self.metric.endswith("per_s") else 100 / speed}
+
+    def measured(self, metric: str = "tiny_per_s", warm_s: float = 60) -> Run:
+        self.metric, run = metric, Run(2, TURN, warm_s)
+        run.measure(self, [cast(Side, self)])
+        return run
+
+
+@pytest.mark.parametrize(("metric", "counted"), [("tiny_per_s", [20, 25]), ("rebalance_p50_ms", [5, 4])])
+def test_a_jvm_is_warmed_until_its_speed_has_stopped_rising(metric: str, counted: list[float]) -> None:
+    run = Jvm([1, 2, 3, 4, 6, 8, *[10] * 5, 20, 25], []).measured(metric)
+    assert run.samples == {metric: {"kafka": counted}} and run.cold == {}
+
+
+def test_a_jvm_is_warmed_until_its_compilers_rest() -> None:
+    run = Jvm([10] * 10 + [20, 25], [0.5] * 7).measured()
+    assert run.samples["tiny_per_s"] == {"kafka": [20, 25]} and run.cold == {}
+
+
+def test_a_jvm_is_cold_if_its_time_is_up_or_its_compilers_return() -> None:
+    assert "still warming up" in Jvm([], []).measured(warm_s=1e-9).cold["tiny_per_s"]
+    assert Jvm([10] * 11, [0] * 9 + [0.5, 0.5]).measured().cold == {"tiny_per_s": "was still compiling"}
 
 
 @pytest.mark.needs("cc")
@@ -103,6 +139,27 @@ def test_the_first_record_comes_back_from_a_side_without_native_code_and_files(p
         first_record.produce(client)
         first_record.consume(client)
     assert pure.native_modules() == [] and not pure.data_dir.exists()
+
+
+@pytest.mark.needs("go", "java")
+@pytest.mark.parametrize("subject", [LibrdkafkaTransactions(), ExactlyOnce()], ids=lambda subject: subject.name)
+def test_a_transactional_client_commits_what_it_counts(pure: brokers.Klamm, subject: ClientSends) -> None:
+    side = Side(pure, loadgen())
+    side.create_named(topic := subject.name, subject.sender.partitions)
+    sending = SenderProcess(subject.sender, side.bootstrap, topic)
+    try:
+        count = sum(sending.steps(0) for _ in range(3))
+    finally:
+        sending.close()
+    consumer = Consumer({"bootstrap.servers": pure.bootstrap, "group.id": "reader", "enable.partition.eof": True})
+    consumer.assign([TopicPartition(topic, number, 0) for number in range(10)])
+    read = [0, 0]  # records, and ends of partitions
+    while read[1] < 10:
+        message = consumer.poll(30)
+        assert message is not None
+        read[message.error() is not None] += 1
+    consumer.close()
+    assert read[0] == (1000 + count if isinstance(subject, ExactlyOnce) else 100 * count)
 
 
 WITH_GOALS = {"librdkafka_lz4": "v10, acks=all, lz4", "aiokafka_12": "v7, acks=all, producer id"}

@@ -158,6 +158,9 @@ class KlammTarget(ProcessTarget):
     """`python -m klamm start` with its default profile."""
 
     name = "klamm"
+    tree = kafka_jars.ROOT
+    """The working directory. `python -m` looks there first, so a checkout need not be installed."""
+    environment: Mapping[str, str] | None = None
 
     def __init__(self, overrides: Mapping[str, str] | None = None, python: str = PYTHON,
                  directory: Path | None = None) -> None:  # fmt: skip
@@ -175,9 +178,8 @@ class KlammTarget(ProcessTarget):
         ]  # fmt: skip
 
     def _spawn(self, command: Sequence[str], log: IO[bytes]) -> Process:
-        # From the repository's root, so that a checkout that is not installed is importable.
         return subprocess.Popen(
-            command, cwd=kafka_jars.ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT
+            command, cwd=self.tree, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT
         )
 
     def _is_ready(self) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import Final
 
@@ -18,7 +17,6 @@ REFERENCE: Final = ROOT / "docs" / "reference"
 
 def generated() -> dict[Path, str]:
     """Return the current text of every generated file, by path. Nothing is measured: results are read from files."""
-    measurements = json.loads((benchmarks.DOCS / "benchmarks.json").read_text(encoding="utf-8"))
     return {
         REFERENCE / "python-api.md": python_api.page(),
         REFERENCE / "commands.md": commands.page(),
@@ -28,5 +26,5 @@ def generated() -> dict[Path, str]:
         REFERENCE / "settings.md": settings.page(),
         recovery.PAGE: recovery.page(),
         **compatibility.generated(),
-        **{benchmarks.DOCS / name: text for name, text in benchmarks.files(measurements).items()},
+        **benchmarks.files(benchmarks.stored()),
     }

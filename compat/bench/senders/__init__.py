@@ -4,3 +4,8 @@ Each takes the arguments BOOTSTRAP TOPIC PARTITIONS VALUE [SETTING=VALUE]... One
 first PARTITIONS partitions. Each input line is a number of seconds: the program repeats the step for that long, at
 least once, and prints the number of steps.
 """
+
+from typing import Final
+
+TRANSACTIONAL_PRODUCERS: Final = 10
+"""In one step of the sender "transactions", this many producers each commit a transaction."""

@@ -7,8 +7,11 @@ import json
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any, NamedTuple
+
+from compat.bench.senders import TRANSACTIONAL_PRODUCERS
 
 Step = Callable[[], object]
 _TIMEOUT_S = 30
@@ -64,6 +67,29 @@ def round_trip(task: Task) -> Iterator[Step]:
 
 
 @contextmanager
+def transactions(task: Task) -> Iterator[Step]:
+    """librdkafka: several producers at once each write their records in a transaction."""
+    from confluent_kafka import Producer
+
+    def start(number: int) -> Producer:
+        settings = {"transactional.id": f"{task.topic}-{number}", "log_level": 3, **task.settings}
+        producer = Producer({"bootstrap.servers": task.bootstrap, **settings})
+        producer.init_transactions(_TIMEOUT_S)
+        producer.list_topics(task.topic, timeout=_TIMEOUT_S)
+        return producer
+
+    def transact(producer: Producer) -> None:
+        producer.begin_transaction()
+        for partition in task.partitions:
+            producer.produce(task.topic, task.value, partition=partition)
+        producer.commit_transaction(_TIMEOUT_S)
+
+    with ThreadPoolExecutor(TRANSACTIONAL_PRODUCERS) as threads:
+        producers = list(threads.map(start, range(TRANSACTIONAL_PRODUCERS)))
+        yield lambda: list(threads.map(transact, producers))
+
+
+@contextmanager
 def kafka_python(task: Task) -> Iterator[Step]:
     from kafka import KafkaProducer
 
@@ -97,7 +123,13 @@ def aiokafka(task: Task) -> Iterator[Step]:
     loop.run_until_complete(producer.stop())
 
 
-LIBRARIES = {"librdkafka": librdkafka, "round-trip": round_trip, "kafka-python": kafka_python, "aiokafka": aiokafka}
+LIBRARIES = {
+    "librdkafka": librdkafka,
+    "round-trip": round_trip,
+    "transactions": transactions,
+    "kafka-python": kafka_python,
+    "aiokafka": aiokafka,
+}
 
 
 def main(library: str, bootstrap: str, topic: str, partitions: str, value: str, *pairs: str) -> None:

@@ -38,10 +38,10 @@ _FIRST_S: Final = 0.2
 def _program(library: str) -> list[str]:
     if library == "franz-go":
         return [str(go_program(_SOURCES / "franz"))]
-    if library == "java":
-        classpath = kafka_jars.classpath(kafka_jars.KAFKA, compiled("Sender", kafka_jars.KAFKA, _SOURCES))
+    if main := {"java": "Sender", "relay": "Relay"}.get(library):
+        classpath = kafka_jars.classpath(kafka_jars.KAFKA, compiled(main, kafka_jars.KAFKA, _SOURCES))
         # With its second compiler, the client would take a core for the whole measurement.
-        return [kafka_jars.program("java"), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classpath, "Sender"]
+        return [kafka_jars.program("java"), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classpath, main]
     return [sys.executable, "-m", "compat.bench.senders", library]
 
 

@@ -24,9 +24,9 @@ _ANSWER_TIMEOUT_S = 30.0
 _GIVE_UP_S = 600.0
 
 
-def scale(name: str, size: int, loadgen: Path) -> Figures:
-    """All figures of one size for "klamm" or "kafka"."""
-    cluster = fresh_cluster(name, {**CLUSTER_OVERRIDES, "auto.leader.rebalance.enable": "false"})
+def scale(name: str, size: int, loadgen: Path, tree: Path) -> Figures:
+    """All figures of one size for a side. klamm runs from the checkout `tree`."""
+    cluster = fresh_cluster(name, {**CLUSTER_OVERRIDES, "auto.leader.rebalance.enable": "false"}, tree)
     try:
         cluster.start()
         side = ClusterSide(cluster, loadgen)

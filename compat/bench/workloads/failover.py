@@ -76,6 +76,7 @@ class TopicProbe(threading.Thread):
 class _Failover(Subject):
     """One node goes and comes back."""
 
+    needs_warming = False
     key: str
     is_killed: bool
     of_controller: bool

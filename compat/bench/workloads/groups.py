@@ -27,7 +27,6 @@ class Groups(Subject):
     """From the first request until all members have their part of an assignment for all of them; then one leaves."""
 
     name = "groups"
-    warms_itself = True
 
     def prepare(self, side: Side, length: Length) -> None:
         topics = side.state[self.name] = {size: f"bench-groups-{size}" for size in SIZES}

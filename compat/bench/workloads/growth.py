@@ -112,12 +112,11 @@ def _heartbeats(client: WireClient, members: list[Any], owned: dict[str, int]) -
 
 
 class Growth(Subject):
-    sides = ON_DISK
     has_own_brokers = True
     rounds_max = 3
 
-    def __init__(self, cpu_s: Callable[[Side, int], float]) -> None:
-        self._cpu_s = cpu_s
+    def __init__(self, cpu_s: Callable[[Side, int], float], sides: tuple[str, ...] = ON_DISK) -> None:
+        self._cpu_s, self.sides = cpu_s, sides
         self.name = f"growth-{cpu_s.__name__}"
 
     def measure(self, side: Side, length: Length) -> Figures:
@@ -135,4 +134,4 @@ class Growth(Subject):
         return figures
 
 
-SUBJECTS: Final = tuple(map(Growth, (connections, partitions, classic, consumer)))
+KINDS: Final = (connections, partitions, classic, consumer)

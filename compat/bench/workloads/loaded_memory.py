@@ -10,6 +10,7 @@ from compat.bench.subject import Figures, Length, Subject
 class LoadedMemory(Subject):
     name = "memory"
     rounds_max = 1
+    needs_warming = False
 
     def measure(self, side: Side, length: Length) -> Figures:
         now = memory(side.target.pid)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
+from compat.bench import protection
 from compat.bench.brokers import IN_MEMORY
 from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
@@ -45,6 +46,13 @@ class TinyPipelined(TinyProduce):
     options = ("-conns", 16, "-in-flight", 5, "-warmup", "150ms")
 
 
+class TinyOverTls(TinyProduce):
+    name = "tls-tiny"
+    key = "tls_tiny"
+    sides = Subject.sides
+    protection = protection.TLS
+
+
 class ManyConnections(_Produce):
     """Each of 1,000 connections has one request of one record under way."""
 
@@ -61,11 +69,19 @@ class ManyConnections(_Produce):
 
 class Produce16k(_Produce):
     name = "produce-16k"
+    key = "produce_16k"
     sides = (*Subject.sides, "floor")
     options = ("-conns", 2, "-in-flight", 5, "-batch-bytes", 16384)
 
     def figures(self, report: dict[str, Any]) -> Figures:
-        return {"produce_16k_mb_s": report["mb_per_s"], "produce_16k_cpu": report["cpu_s"] / report["bytes"] * 1e9}
+        return {f"{self.key}_mb_s": report["mb_per_s"], f"{self.key}_cpu": report["cpu_s"] / report["bytes"] * 1e9}
+
+
+class Produce16kOverTls(Produce16k):
+    name = "tls-produce-16k"
+    key = "tls_produce_16k"
+    sides = Subject.sides
+    protection = protection.TLS
 
 
 class Produce1m(_Produce):

@@ -1,5 +1,5 @@
-"""Measures acks=all with three replicas on one machine: the throughput of two client libraries, and latency at 500
-requests a second.
+"""Measures acks=all with three replicas on one machine: small requests, the throughput of two client libraries, and
+latency at 500 requests a second.
 """
 
 from __future__ import annotations
@@ -41,13 +41,35 @@ class ReplicatedLibrdkafka(Subject):
         }
 
 
-class ReplicatedRate(Subject):
-    """Open loop, to the leader of one partition; every answer waits for both followers."""
-
-    name = "replicated-rate"
+class _OnePartition(Subject):
+    """Requests to the leader of one partition. Every response waits for both followers."""
 
     def prepare(self, side: Side, length: Length) -> None:
         side.state[self.name] = side.create()
+
+    def clean(self, side: Side) -> None:
+        side.delete(side.state[self.name])
+
+
+class ReplicatedTiny(_OnePartition):
+    name = "replicated-tiny"
+    warm_least_s = 30
+
+    def measure(self, side: Side, length: Length) -> Figures:
+        assert isinstance(side, ClusterSide)
+        topic = side.state[self.name]
+        options = ("-topic", topic, "-conns", 32, "-warmup", "150ms")
+        report = side.at_leader(topic).load("produce", *options, seconds=length.seconds)
+        return {
+            "replicated_tiny_per_s": report["requests_per_s"],
+            "replicated_tiny_cpu_us": report["cpu_s"] / report["requests"] * 1e6,
+        }
+
+
+class ReplicatedRate(_OnePartition):
+    """An open loop."""
+
+    name = "replicated-rate"
 
     def measure(self, side: Side, length: Length) -> Figures:
         assert isinstance(side, ClusterSide)
@@ -59,6 +81,3 @@ class ReplicatedRate(Subject):
             "replicated_p99_us": report["latency_us"]["p99"],
             "replicated_request_cpu_us": report["cpu_s"] / report["requests"] * 1e6,
         }
-
-    def clean(self, side: Side) -> None:
-        side.delete(side.state[self.name])

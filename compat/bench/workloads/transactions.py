@@ -10,7 +10,8 @@ from typing import Any, Final
 from compat.bench.side import Side
 from compat.bench.subject import SHORT, Figures, Length, Subject
 
-PARTITIONS: Final = (1, 10)
+PARTITIONS: Final = (10, 1)
+"""The rate with the first number shows whether a JVM is warm."""
 PRODUCERS: Final = 10
 _READ_BYTES: Final = 16_384
 """Of a batch that is read; a transaction has one."""
@@ -20,7 +21,6 @@ class Transactions(Subject):
     """One producer for the latency, ten for the rate."""
 
     name = "transactions"
-    warms_itself = True
     prefix = "txn"
 
     def prepare(self, side: Side, length: Length) -> None:
@@ -60,7 +60,6 @@ class ReadCommitted(Subject):
     """Both isolation levels, on a topic of committed transactions and on one where each second is aborted."""
 
     name = "read-committed"
-    warms_itself = True
 
     def prepare(self, side: Side, length: Length) -> None:
         count = 500 if length is SHORT else 2000

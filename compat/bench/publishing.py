@@ -1,0 +1,96 @@
+"""Decides which results of a run may be published, and whether two runs agree."""
+
+from __future__ import annotations
+
+import json
+import statistics
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from compat.bench import goals, report
+from compat.bench.report import Samples
+
+Result = Mapping[str, Any]
+"""What `python -m compat.bench --json` writes, or the part of it that benchmarks.json keeps."""
+
+NOISE_MAX: Final = 0.25
+"""The limit for the spread of a reference's middle rounds, and for the difference between two runs."""
+ROUNDS_MIN: Final = 3
+_BUSY_CORES_MAX: Final = 0.2
+_REFERENCES: Final = ("kafka", "kfake", "floor", "asyncio")
+_OWN_BASELINES: Final = frozenset(goal.base for goal in goals.GOALS)
+_KEPT: Final = ("kafka", "date", "commit", "machine", "rounds", "minutes", "sent", "cold")
+
+
+def refusal(result: Result) -> str | None:
+    """Return why nothing of a new run may be published."""
+    if not result.get("is_published_set"):
+        return "it was not made with --published"
+    if result["commit"].endswith("+") or result["commit"] == "unknown":
+        return "it has measured changes that are not committed"
+    if (busy := max(result["busy_cores"])) > _BUSY_CORES_MAX:
+        return f"other processes kept {busy:g} cores busy"
+    if result["rounds"] < ROUNDS_MIN:
+        return f"it has fewer than {ROUNDS_MIN} rounds"
+    if not result["native_modules"].get("klamm"):
+        return "klamm ran without its native code"
+    if failed := [what for what in result["failed"] if "before" not in what]:
+        return f"these benchmarks have failed: {', '.join(failed)}"
+    return None
+
+
+def noise(values: Sequence[float]) -> float:
+    """Return the range of the middle rounds, as a share of their median. Of five, the best and worst do not count."""
+    outer = len(values) // 4
+    middle = sorted(values)[outer : len(values) - outer]
+    median = statistics.median(middle)
+    return (middle[-1] - middle[0]) / abs(median) if median else 0.0
+
+
+def doubts(result: Result) -> dict[tuple[str, str], str]:
+    """Return the results that cannot serve as a reference, as (metric, side) -> reason."""
+    noisy = {
+        (metric, side): f"varied by {100 * noise(values):.0f} % between its middle rounds"
+        for metric, sides in result["samples"].items()
+        for side, values in sides.items()
+        if (side in _REFERENCES or metric in _OWN_BASELINES) and noise(values) > NOISE_MAX
+    }
+    return noisy | {(metric, "kafka"): reason for metric, reason in result["cold"].items()}
+
+
+def trusted(result: Result) -> Samples:
+    """Return the samples without those of the doubtful references."""
+    refused = doubts(result)
+    return {
+        metric: {side: values for side, values in sides.items() if (metric, side) not in refused}
+        for metric, sides in result["samples"].items()
+    }
+
+
+def data_file(result: Result) -> str:
+    """Return the text of benchmarks.json, which has a line for each metric in `samples` and in `rows`."""
+
+    def line(value: object) -> str:
+        return json.dumps(json.loads(json.dumps(value), parse_float=lambda text: float(f"{float(text):.4g}")))
+
+    kept = {
+        metric: {side: values for side, values in sides.items() if not side.startswith("before")}
+        for metric, sides in result["samples"].items()
+    }
+    run = "".join(f'"{key}": {line(result[key])},\n' for key in _KEPT)
+    samples = ",\n".join(f'"{metric}": {line(sides)}' for metric, sides in kept.items())
+    rows = ",\n".join(map(line, report.rows(trusted({**result, "samples": kept}))))
+    return f'{{\n{run}"samples": {{\n{samples}\n}},\n"rows": [\n{rows}\n]}}\n'
+
+
+def disagreements(stored: Result, other: Result) -> Iterator[str]:
+    """Describe each published ratio that another run does not confirm."""
+    ours, theirs = trusted(stored), trusted(other)
+    for goal in (*goals.GOALS, *goals.GROWTH_GOALS):
+        for side in ("klamm", "pure"):
+            if (first := goal.value(ours, side)) is None:
+                continue
+            if (second := goal.value(theirs, side)) is None:
+                yield f"{goal.label} ({side}): the other run has no trusted result"
+            elif max(first.median, second.median) > (1 + NOISE_MAX) * min(first.median, second.median):
+                yield f"{goal.label} ({side}): {first.median:.3g} and {second.median:.3g}"
