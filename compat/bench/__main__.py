@@ -153,7 +153,7 @@ def bench(options: argparse.Namespace) -> dict[str, Any]:
         "seconds": options.length.seconds,
     }
     new_warm_s, warm_s = _SHORT_WARM_S if options.short else _WARM_S
-    run = Run(options.rounds, options.length, warm_s, 2 if options.busy else 0)
+    run = Run(options.rounds, options.length, warm_s, 2 if options.busy else 0, tries=3 if options.published else 1)
     result |= _one_node(options, run, new_warm_s)
     sides = [name for name in options.sides if name in Subject.sides]
     cluster.bench(run, options.in_clusters, loadgen(), sides, options.before and options.before.resolve())

@@ -9,6 +9,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
+
+NOISE_MAX: Final = 0.25
+"""The limit for the `noise` of a baseline, and for the difference between two runs."""
 
 
 def cpu_s(pid: int) -> float:
@@ -84,3 +88,11 @@ class Spread:
     @classmethod
     def of(cls, samples: Sequence[float]) -> Spread:
         return cls(min(samples), statistics.median(samples), max(samples), len(samples))
+
+
+def noise(values: Sequence[float]) -> float:
+    """Return the range of the middle rounds, as a share of their median. Of five, the best and worst do not count."""
+    outer = len(values) // 4
+    middle = sorted(values)[outer : len(values) - outer]
+    median = statistics.median(middle)
+    return (middle[-1] - middle[0]) / abs(median) if median else 0.0

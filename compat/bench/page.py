@@ -108,10 +108,11 @@ C B A, so that a temporary slowdown affects all of them. [benchmarks.json](bench
 round. On two cores, differences below 25 % are not significant.
 
 Before each benchmark, every server gets a round that does not count. Kafka repeats that round for at least 10 s, until
-its speed has stopped rising and its JIT compiler is nearly idle. A result of Kafka or another baseline is not published
-if that takes more than three minutes, if the compiler is still active in the counted rounds, or if the middle rounds
-differ by more than 25 %. Nothing is published from a run that began or ended on a busy machine, or that had uncommitted
-changes.
+its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active again in the counted rounds,
+or Kafka's middle rounds differ by more than 25 %, all servers repeat the benchmark, at most twice.
+
+A result is not published if its baseline is still cold or noisy then, or has not warmed up within three minutes.
+Nothing is published from a run that began or ended on a busy machine, or that had uncommitted changes.
 
 | Topic | Details |
 | --- | --- |

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import json
-import statistics
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from compat.bench import goals, report
+from compat.bench.measure import NOISE_MAX, noise
 from compat.bench.report import Samples
 
 Result = Mapping[str, Any]
 """What `python -m compat.bench --json` writes, or the part of it that benchmarks.json keeps."""
 
-NOISE_MAX: Final = 0.25
-"""The limit for the spread of a reference's middle rounds, and for the difference between two runs."""
 ROUNDS_MIN: Final = 3
 _BUSY_CORES_MAX: Final = 0.2
 _REFERENCES: Final = ("kafka", "kfake", "floor", "asyncio")
@@ -37,14 +35,6 @@ def refusal(result: Result) -> str | None:
     if failed := [what for what in result["failed"] if "before" not in what]:
         return f"these benchmarks have failed: {', '.join(failed)}"
     return None
-
-
-def noise(values: Sequence[float]) -> float:
-    """Return the range of the middle rounds, as a share of their median. Of five, the best and worst do not count."""
-    outer = len(values) // 4
-    middle = sorted(values)[outer : len(values) - outer]
-    median = statistics.median(middle)
-    return (middle[-1] - middle[0]) / abs(median) if median else 0.0
 
 
 def doubts(result: Result) -> dict[tuple[str, str], str]:

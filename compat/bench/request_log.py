@@ -73,7 +73,7 @@ class Side:
         row = CreateTopicsRequest.CreatableTopic(
             name=name, num_partitions=1, replication_factor=1, assignments=[], configs=[]
         )
-        if not is_native:  # native code declines such a topic, as it declines transactions and replicated partitions
+        if not is_native:  # native code declines such a topic
             row.configs = [row.CreatableTopicConfig(name="message.timestamp.type", value="LogAppendTime")]
         until_served(self.client, CreateTopicsRequest(topics=[row], timeout_ms=10_000), 5, lambda r: r.topics[0])
         until_served(self.client, _produce(name, 1, 100), _PRODUCE, lambda r: r.responses[0].partition_responses[0])

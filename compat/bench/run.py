@@ -16,7 +16,7 @@ from pathlib import Path
 
 from compat.bench import protection
 from compat.bench.brokers import Make
-from compat.bench.measure import load_average
+from compat.bench.measure import NOISE_MAX, load_average, noise
 from compat.bench.metrics import MORE_IS_BETTER
 from compat.bench.side import Side
 from compat.bench.subject import Length, Subject
@@ -72,8 +72,12 @@ class Servers:
 class Run:
     """The samples and the failures of a run. A side that fails in a subject has no figures there; the others go on."""
 
-    def __init__(self, rounds: int, length: Length, warm_s: float = 0, busy: int = 0) -> None:
-        """`warm_s` limits the rounds of a subject that only warm Kafka up. `busy`: processes beside the others."""
+    def __init__(self, rounds: int, length: Length, warm_s: float = 0, busy: int = 0, tries: int = 1) -> None:
+        """`warm_s` limits the rounds of a subject that only warm Kafka up. `busy`: processes beside the others.
+
+        While Kafka is not steady in a subject's rounds, all sides repeat them, up to `tries` times in all.
+        """
+        self._tries = tries
         self._rounds, self._length, self._warm_s, self._busy = rounds, length, warm_s, busy
         self.samples: dict[str, dict[str, list[float]]] = {}
         """Metric -> side -> one value a round."""
@@ -113,10 +117,18 @@ class Run:
 
         each(partial(subject.prepare, length=self._length))
         is_warm: dict[Side, bool] = {}
-        each(lambda side: is_warm.setdefault(side, self._warm(subject, side)))
-        with busy_processes(self._busy):
-            for number in range(min(self._rounds, subject.rounds_max or self._rounds)):
-                each(turn, sides[::-1] if number % 2 else sides)
+        for _ in range(self._tries):
+            self.compiler_shares.pop(subject.name, None)
+            rounds.update({side: [] for side in sides})
+            is_warm.clear()
+            each(lambda side: is_warm.setdefault(side, self._warm(subject, side)))
+            with busy_processes(self._busy):
+                for number in range(min(self._rounds, subject.rounds_max or self._rounds)):
+                    each(turn, sides[::-1] if number % 2 else sides)
+            jvms = [rounds[side] for side in sides if _is_jvm(subject, side) and is_warm.get(side) and rounds[side]]
+            if not any(self._is_compiling(subject) or noise(list(map(_speed, own))) > NOISE_MAX for own in jvms):
+                break
+            note(f"{subject.name}: Kafka was not steady")
         for side in sides:
             for figures in rounds[side] if f"{subject.name} {side.name}" not in self.failed else ():
                 for key, value in figures.items():
@@ -137,19 +149,20 @@ class Run:
 
     def _warm(self, subject: Subject, side: Side) -> bool:
         """Run the rounds that do not count. Return False if a JVM's time is up before it is warm."""
-
-        def speed() -> float:
-            key, value = next(iter(subject.measure(side, self._length).items()))
-            return value if MORE_IS_BETTER[key] else 1 / max(value, 1e-9)
-
         if self._warm_s and _is_jvm(subject, side):
-            return warm(side, speed, self._warm_s, subject.warm_least_s)
+            return warm(side, lambda: _speed(subject.measure(side, self._length)), self._warm_s, subject.warm_least_s)
         if subject.warms_itself or (self._warm_s and subject.is_warmed):
             subject.measure(side, self._length)
         return True
 
     def _is_compiling(self, subject: Subject) -> bool:
         return statistics.median(self.compiler_shares.get(subject.name, [0])) > COLD_SHARE
+
+
+def _speed(figures: Mapping[str, float]) -> float:
+    """Return the first figure, or its inverse if less is better."""
+    key, value = next(iter(figures.items()))
+    return value if MORE_IS_BETTER[key] else 1 / max(value, 1e-9)
 
 
 def _is_jvm(subject: Subject, side: Side) -> bool:

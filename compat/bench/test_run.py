@@ -85,21 +85,29 @@ class Jvm(Subject):
         speed = self.speeds[self.turns - 1] if self.turns <= len(self.speeds) else 2.0**self.turns
         return {self.metric: speed if self.metric.endswith("per_s") else 100 / speed}
 
-    def measured(self, metric: str = "tiny_per_s", warm_s: float = 60) -> Run:
-        self.metric, run = metric, Run(2, TURN, warm_s)
+    def measured(self, metric: str = "tiny_per_s", warm_s: float = 60, tries: int = 1) -> Run:
+        self.metric, run = metric, Run(2, TURN, warm_s, tries=tries)
         run.measure(self, [cast(Side, self)])
         return run
 
 
 @pytest.mark.parametrize(("metric", "counted"), [("tiny_per_s", [20, 25]), ("rebalance_p50_ms", [5, 4])])
 def test_a_jvm_is_warmed_until_its_speed_has_stopped_rising(metric: str, counted: list[float]) -> None:
-    run = Jvm([1, 2, 3, 4, 6, 8, *[10] * 5, 20, 25], []).measured(metric)
+    run = Jvm([1, 2, 3, 4, 6, 8, *[10] * 9, 20, 25], []).measured(metric)
     assert run.samples == {metric: {"kafka": counted}} and run.cold == {}
 
 
 def test_a_jvm_is_warmed_until_its_compilers_rest() -> None:
-    run = Jvm([10] * 10 + [20, 25], [0.5] * 7).measured()
+    run = Jvm([10] * 12 + [20, 25], [0.5] * 7).measured()
     assert run.samples["tiny_per_s"] == {"kafka": [20, 25]} and run.cold == {}
+
+
+def test_unsteady_rounds_are_replaced_by_those_of_the_next_try() -> None:
+    warming = [10] * 9
+    run = Jvm([*warming, 10, 20, *warming, 20, 21], []).measured(tries=3)
+    assert run.samples["tiny_per_s"] == {"kafka": [20, 21]}
+    run = Jvm([*warming, 10, 11, *warming, 20, 21], [0] * 9 + [0.5] * 2).measured(tries=3)
+    assert run.samples["tiny_per_s"] == {"kafka": [20, 21]} and run.cold == {}
 
 
 def test_a_jvm_is_cold_if_its_time_is_up_or_its_compilers_return() -> None:

@@ -12,6 +12,7 @@ from compat.bench.side import Side
 _TURNS_MIN: Final = 9
 _RISE_MAX: Final = 1.03
 """A JVM is still warming up if the last third of its turns is this much faster than the middle third."""
+_SHARE_S: Final = 4.0
 _WARM_SHARE: Final = 0.08
 COLD_SHARE: Final = 0.15
 """A JVM whose `compiler_share` is above this in the counted rounds was cold."""
@@ -34,13 +35,20 @@ def warm(side: Side, turn: Callable[[], float], limit_s: float, least_s: float) 
     """Repeat `turn`, which returns a speed, until the JVM is warm. Return False if `limit_s` passes first."""
     began = time.monotonic()
     speeds: list[float] = []
-    shares: list[float] = []
+
+    def turns() -> None:
+        """The compilers pause now and then, so their share counts for several turns together."""
+        until = time.monotonic() + min(least_s, _SHARE_S)
+        speeds.extend((turn(), turn(), turn()))
+        while time.monotonic() < until:
+            speeds.append(turn())
+
     while time.monotonic() - began < limit_s:
-        shares.append(compiler_share(side, lambda: speeds.append(turn())))
+        if compiler_share(side, turns) > _WARM_SHARE:
+            continue
         if len(speeds) >= _TURNS_MIN and time.monotonic() - began >= least_s:
             third = len(speeds) // 3
-            is_rising = statistics.median(speeds[-third:]) > _RISE_MAX * statistics.median(speeds[-2 * third : -third])
-            if not is_rising and statistics.mean(shares[-3:]) < _WARM_SHARE:
+            if statistics.median(speeds[-third:]) <= _RISE_MAX * statistics.median(speeds[-2 * third : -third]):
                 return True
     return False
 
