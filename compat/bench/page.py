@@ -21,7 +21,7 @@ Rows = Mapping[str, Mapping[str, Any]]
 DOCS: Final = ROOT / "docs" / "internals"
 _README: Final = ROOT / "README.md"
 _README_ROWS: Final = re.compile(r"(\(docs/internals/benchmarks\.md\)\) \|.*\n.*\n)(\|.*\n)+")
-_HEADLINES: Final = ("start_fresh_s", "rest_resident_mb", "txn_10_per_s")
+_HEADLINES: Final = ("start_group_s", "rest_resident_mb", "txn_10_per_s")
 _LAST_RUN: Final = ROOT / ".cache" / "bench-published.json"
 _UNPUBLISHED: Final = {
     "busy": "--only goals --busy",
@@ -51,7 +51,6 @@ _FIGURES: Final = {
     "produce_16k_mb_s": "produce, batches of 16 KB",
     "produce_1m_mb_s": "produce, batches of 1 MB",
     "tls_produce_16k_mb_s": "produce, batches of 16 KB, over TLS",
-    "replicated_librdkafka_mb_s": "produce with librdkafka, three replicas",
     "fetch_mb_s": "fetch, one connection",
     "e2e_p50_us": "median end-to-end latency at 500 records/s",
     "rebalance_p50_ms": "rebalance of 100 members",
@@ -78,18 +77,19 @@ and highest ratio within one of the {rounds} rounds. A **bold** number misses it
 extension, and "pure" is klamm with `KLAMM_PURE_PYTHON=1`.
 """
 _PROFILES: Final = """\
-Profiling shows where the time goes in the benchmarks that miss or barely meet their goal:
+Separate profiles show where the time goes in the benchmarks that miss their goal:
 
 | Benchmark | Where the time goes |
 | --- | --- |
-| CPU per small request | klamm makes the same system calls as the floor. It also executes 17,000 instructions: \
-a fifth in its C extension, and the rest in uvloop and three short Python calls. |
-| fetch | The kernel uses four fifths of the CPU time, mostly to copy from the mapped file to the socket. \
-Kafka uses `sendfile`. |
-| rebalance | Each member costs 4,200 bytecodes: 1,850 in the coordinator, 1,250 in connection handling and 1,100 in \
-codecs. No single function dominates. |
-| startup, memory and `Cluster()` | Python imports about 280 klamm modules, and none of them takes more than about 1 % \
-of the time. Creating classes and loading bytecode take a third. |
+| small requests | The kernel takes 60 % of the CPU time, for the same system calls as the floor's. Python takes 24 %, \
+and the C extension 5 %. The shares are the same with 1,000 connections. |
+| fetch | The kernel uses four fifths of the CPU time, mostly to copy from the mapped file to the socket. Kafka uses \
+`sendfile`. A prototype with it cost klamm about 50 % more CPU time on loopback. |
+| rebalance | Sockets and connection handling take 40 %, dispatch 17 %, the coordinator 17 %, codecs 14 % and \
+garbage collection 6 %. No single function dominates. |
+| startup and `Cluster()` | Importing about 275 klamm modules takes 46 %, and none of them more than 1 %. The standard \
+library and uvloop take 33 %. |
+| memory | Python's heap has 18 MB, its library 5 MB, and OpenSSL, which asyncio imports, 3 MB. |
 | pure Python | Python validates every record, and needs 1,600 to 2,100 bytecodes for a small Produce request. |
 """
 _CLIENTS: Final = """\
@@ -137,8 +137,8 @@ a classic group. |
 | startup | Kafka's times include starting the JVM, but not `kafka-storage format`. All files are in the page cache. \
 Startup is measured in at most three rounds, and memory in one. The first records use the requests of an idempotent \
 producer and a classic consumer, retried every 5 ms. |
-| three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The small requests go to one \
-partition. librdkafka sends records of 1,000 bytes to six partitions. |
+| three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The requests go to one \
+partition. |
 | scaling | The results for 10,000 are from one round, and the others from three. |
 """
 _COMMANDS: Final = """\
@@ -179,10 +179,8 @@ def _goals(result: Result) -> Iterator[str]:
         "klamm to Kafka", goals.GOALS, publishing.trusted(result), {"native": "klamm", "pure": "pure"}
     )
     yield "\n![The native ratios as a bar chart](benchmarks.svg)\n"
-    labels = {key: label for key, label, _ in _client_rows(result)} | {
-        goal.metric: goal.label for goal in goals.GOALS[::-1]
-    }
-    labels = _FIGURES | labels
+    labels = _FIGURES | {key: label for key, label, _ in _client_rows(result)}
+    labels |= {goal.base or goal.metric: goal.label for goal in reversed(goals.GOALS)}
     refused = [
         f"- {labels[metric]}: {_HEADINGS[side]} {reason}."
         for (metric, side), reason in publishing.doubts(result).items()

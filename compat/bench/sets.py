@@ -81,4 +81,4 @@ PUBLISHED = (
     *(growth.Growth(kind, sides=("klamm",)) for kind in growth.KINDS),
 )  # fmt: skip
 """With `PUBLISHED_IN_CLUSTERS`, the subjects of the benchmarks page."""
-PUBLISHED_IN_CLUSTERS = ("replicated-tiny", "replicated-librdkafka")
+PUBLISHED_IN_CLUSTERS = ("replicated-tiny",)
