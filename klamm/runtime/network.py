@@ -36,6 +36,10 @@ class Listening(Protocol):
 
     def resume(self) -> None: ...
 
+    def adopt(self, transport: asyncio.Transport) -> None:
+        """Treat a connection of an earlier listening socket as one that this socket has accepted."""
+        ...
+
     async def close(self) -> None:
         """Stop listening. Existing connections stay open."""
         ...

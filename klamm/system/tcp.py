@@ -210,6 +210,10 @@ class TcpListening:
         self._timer: asyncio.TimerHandle | None = None
         self._warned_s = -_WARN_INTERVAL_S
 
+    def adopt(self, transport: asyncio.Transport) -> None:
+        if self._tls is not None:
+            self._tls.adopt(transport)
+
     async def serve(self) -> None:
         """Start accepting connections. Raises OSError."""
         for listening in list(self._sockets):

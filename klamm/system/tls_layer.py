@@ -47,6 +47,10 @@ class TlsAcceptor:
     def wrap(self, protocol: asyncio.BaseProtocol) -> TlsLayer:
         return TlsLayer(self, protocol)
 
+    def adopt(self, transport: asyncio.Transport) -> None:
+        if isinstance(transport, TlsLayer):
+            transport.acceptor = self
+
     def flush_soon(self, layer: TlsLayer) -> None:
         if not self._due:
             self._loop.call_soon(self._flush)
@@ -69,7 +73,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
     _timer: asyncio.TimerHandle
 
     def __init__(self, acceptor: TlsAcceptor, protocol: asyncio.BaseProtocol) -> None:
-        self._acceptor, context = acceptor, acceptor.context()
+        self.acceptor, context = acceptor, acceptor.context()
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._info = {"sslcontext": context, "ssl_object": self._tls}
@@ -251,7 +255,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
             except ssl.SSLError as error:
                 self._fail(error)
             else:
-                self._acceptor.flush_soon(self)
+                self.acceptor.flush_soon(self)
 
     def writelines(self, list_of_data: Iterable[_Bytes]) -> None:
         if not self._is_open:
@@ -300,7 +304,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
             with suppress(ssl.SSLError):
                 self._tls.unwrap()
             self._linger(CLOSE_S)
-        if not self._acceptor.is_listening:
+        if not self.acceptor.is_listening:
             self._socket.close()
 
     def abort(self) -> None:

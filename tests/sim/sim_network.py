@@ -342,6 +342,9 @@ class _Listening:
     async def serve(self) -> None:
         self._host.listening[self.port] = self._factory
 
+    def adopt(self, transport: asyncio.Transport) -> None:
+        pass
+
     async def close(self) -> None:
         self._host.listening.pop(self.port, None)
 

@@ -176,6 +176,17 @@ async def test_a_closed_listener_does_not_wait_for_its_clients(contexts):
 
 
 @with_each_loop
+async def test_an_adopted_connection_waits_for_its_client_again(contexts):
+    async with accepted(contexts) as (server, client, listening):
+        await listening.close()
+        later = await TcpNetwork().listen(Recorder, "127.0.0.1", 0, tls=lambda: contexts[0])
+        later.adopt(server.transport)
+        server.close()
+        assert await read_to_end(client) == b"" and "lost" not in server.events
+        await later.close()
+
+
+@with_each_loop
 async def test_small_writes_in_one_iteration_get_backpressure(contexts):
     async with accepted(contexts) as (server, _, _):
         for _ in range(5 * WRITE_BUFFER_BYTES // 10_000):

@@ -121,6 +121,8 @@ class Listener:
 
     def adopt(self, transport: asyncio.Transport) -> Connection:
         """Take over an open connection that an earlier node in this process released with `Connection.detach`."""
+        if self._listening is not None:
+            self._listening.adopt(transport)
         connection = self._connection()
         transport.set_protocol(connection)
         connection.connection_made(transport)
