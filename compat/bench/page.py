@@ -107,12 +107,13 @@ All servers share the cores with each other and with the load generator. They ta
 C B A, so that a temporary slowdown affects all of them. [benchmarks.json](benchmarks.json) has the result of every
 round. On two cores, differences below 25 % are not significant.
 
-Before each benchmark, every server gets a round that does not count. Kafka repeats that round for at least 10 s, until
-its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active again in the counted rounds,
-or Kafka's middle rounds differ by more than 25 %, all servers repeat the benchmark, at most twice.
+Except for startup and memory, every server first gets a round that does not count. Kafka repeats that round for at
+least 10 s, until its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active in the
+counted rounds, or the middle rounds of Kafka's main result differ by more than 25 %, all servers repeat the benchmark,
+at most twice.
 
-A result is not published if its baseline is still cold or noisy then, or has not warmed up within three minutes.
-Nothing is published from a run that began or ended on a busy machine, or that had uncommitted changes.
+A result is left out if its baseline is cold or noisy in the last try, or if Kafka has not warmed up within three
+minutes. Nothing is published from a run that began or ended on a busy machine, or that had uncommitted changes.
 
 | Topic | Details |
 | --- | --- |
@@ -187,7 +188,7 @@ def _goals(result: Result) -> Iterator[str]:
         if metric in labels
     ]
     if refused:
-        yield "These baselines were cold or too noisy, so their results are left out:\n"
+        yield "These baselines were cold or too noisy. The tables omit their values, and the ratios to them:\n"
         yield from (*refused, "")
 
 

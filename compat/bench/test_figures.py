@@ -54,7 +54,7 @@ def test_goals_and_stored_rows_name_known_metrics() -> None:
 def test_the_page_and_the_readme_come_from_the_same_run() -> None:
     text, readme = page_and_readme()
     row = "| transactions with 10 partitions | 900/s | 600/s |"
-    assert "c0ffee00 on 2027-01-01" in text and row in text and "left out" not in text
+    assert "c0ffee00 on 2027-01-01" in text and row in text and "The tables omit" not in text
     assert f"| --- | --- | --- |\n{row}\n\n" in readme
     assert "before" not in publishing.data_file(RUN)
 
