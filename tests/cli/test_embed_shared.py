@@ -2,7 +2,7 @@
 
 import json
 import os
-import select
+import selectors
 import signal
 import socket
 import ssl
@@ -106,13 +106,19 @@ def test_concurrent_starts_get_their_own_data_warnings_and_errors():
             assert f"no.such.setting{n + 2}" in failed["error"]
 
 
+def is_silent(connection):
+    with selectors.DefaultSelector() as selector:
+        selector.register(connection, selectors.EVENT_READ)
+        return not selector.select(0.2)
+
+
 def pause(cluster):
     """Send SIGSTOP, and return a connection with a request that the cluster has not responded to."""
 
     def waiting_connection():
         connection = connect(cluster)
         connection.sendall(API_VERSIONS)
-        if not select.select([connection], [], [], 0.2)[0]:
+        if is_silent(connection):
             return connection
         connection.close()
         return None
@@ -138,7 +144,7 @@ def test_a_signal_to_a_node_hits_only_its_cluster(shared, ending):
     calm, target = shared.start(), shared.start()
     pid = target["nodes"][0]["pid"]
     with pause(target) as waiting:
-        assert responds(calm) and not select.select([waiting], [], [], 0.2)[0]
+        assert responds(calm) and is_silent(waiting)
         if ending != "request while paused":
             os.kill(pid, signal.SIGCONT)
             assert waiting.recv(1)
