@@ -81,15 +81,13 @@ Separate profiles show where the time goes in the benchmarks that miss their goa
 
 | Benchmark | Where the time goes |
 | --- | --- |
-| small requests | The kernel takes 60 % of the CPU time, for the same system calls as the floor's. Python takes 24 %, \
-and the C extension 5 %. The shares are the same with 1,000 connections. |
+| small requests | The kernel takes most of the CPU time, for the same system calls as the floor's. Python is second. |
 | fetch | The kernel uses four fifths of the CPU time, mostly to copy from the mapped file to the socket. Kafka uses \
-`sendfile`. A prototype with it cost klamm about 50 % more CPU time on loopback. |
-| rebalance | Sockets and connection handling take 40 %, dispatch 17 %, the coordinator 17 %, codecs 14 % and \
-garbage collection 6 %. No single function dominates. |
-| startup and `Cluster()` | Importing about 275 klamm modules takes 46 %, and none of them more than 1 %. The standard \
-library and uvloop take 33 %. |
-| memory | Python's heap has 18 MB, its library 5 MB, and OpenSSL, which asyncio imports, 3 MB. |
+`sendfile`. A prototype with it was no faster in klamm. |
+| rebalance | Sockets and connection handling take the most time, before dispatch, the coordinator and the codecs. |
+| startup and `Cluster()` | Importing about 275 klamm modules takes the most time, before the standard library and \
+uvloop. No single module dominates. |
+| memory | Python's heap is the largest part, before Python's library and OpenSSL, which asyncio imports. |
 | pure Python | Python validates every record, and needs 1,600 to 2,100 bytecodes for a small Produce request. |
 """
 _CLIENTS: Final = """\
@@ -291,6 +289,9 @@ def _measure(options: argparse.Namespace) -> Result:
 
     if options.measure or options.only:
         print("The page comes from one run, so all of its rows are measured.", file=sys.stderr)
+    if options.rounds in map(str, range(1, publishing.ROUNDS_MIN)):
+        print(f"The page needs {publishing.ROUNDS_MIN} rounds, so that many are measured.", file=sys.stderr)
+        options.rounds = str(publishing.ROUNDS_MIN)
     further = [f"--{name}={value}" for name in ("rounds", "before") if (value := getattr(options, name))]
     result = bench(parse(["--published", *further]))
     print("\n".join(lines(result)), flush=True)
