@@ -4,12 +4,14 @@
   restarting.
 - The group of each connection. A Fetch request does not name its group, but a FindCoordinator request on the same
   connection does.
+- When each connection looked up the end of a partition. That shows whether a consumer's position may still change.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Hashable, Sequence
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.node_context import per_engine
@@ -21,25 +23,34 @@ if TYPE_CHECKING:
     from klamm.control.call import ControlCall
     from klamm.control.engine_interface import ConsumerFacts
     from klamm.control.node_context import NodeContext
-    from klamm.kproto.request import RequestContext
+    from klamm.kproto.request import RequestContext, TopicPartition
     from klamm.kproto.schema import Message
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.call import RequestCall
 
 NOTED_APIS: Final = frozenset(
-    {apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.DELETE_GROUPS}
+    {apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.DELETE_GROUPS, apis.LIST_OFFSETS}
 )
 _KEPT_MAX: Final = 10_000
 """The maximum number of entries in each table of `ConsumerNotes`.
 
-It applies to the groups, the topics of one group, and the connections. When a table is full, its oldest entry is
-dropped.
+It applies to the groups, the topics of one group, the connections and the lookups. When a table is full, its oldest
+entry is dropped.
 """
+_LATEST: Final = -1
+_LOOKUPS_PER_REQUEST_MAX: Final = 1000
+_IN_FLIGHT_MS: Final = 100
+"""How long after a rebalance a Fetch for the previous assignment may still arrive."""
+_RETRY_MIN_MS: Final = 400
+_RETRY_MAX_MS: Final = 1000
+"""librdkafka retries an interrupted lookup after 500 ms. The retry is expected between these two times."""
+_UNSETTLED_MAX_MS: Final = 3000
+"""The limit for waiting for that retry, because an application may also poll the end offsets all the time."""
 
 
 class ConsumerNotes:
-    """What one broker has seen of consumers: the subscriptions of each group, and the group of each connection.
+    """What one broker has seen of consumers: each group's subscriptions, and each connection's group and lookups.
 
     For a Kafka broker, the proxy in front of the broker records these notes.
     """
@@ -52,10 +63,31 @@ class ConsumerNotes:
         """
         self.groups: dict[Hashable, str] = {}
         """Connection -> the last group whose coordinator it has looked up."""
+        self._lookups: dict[tuple[Hashable, TopicPartition], tuple[float, bool]] = {}
+        """When a connection last asked for the end of a partition, and whether it had also asked just before."""
 
-    def note(self, connection: Hashable, api_key: int, request: Any, response: Any) -> None:
+    def settled_ms(self, connection: Hashable, partition: TopicPartition, assigned_ms: float) -> float:
+        """Return the time from which a Fetch proves that the partition's owner has its final position.
+
+        That is normally `assigned_ms`, when the group's assignment last changed. It is later in two cases:
+
+        - The connection found its position before that change, so it may belong to the previous owner.
+        - The connection has repeated its lookup. librdkafka does that if a rebalance interrupts the first lookup. It
+          then starts fetching, but still retries the first lookup later, and skips the records in between.
+        """
+        if (lookup := self._lookups.get((connection, partition))) is None:
+            return assigned_ms
+        at_ms, is_repeated = lookup
+        settled_ms = assigned_ms + _IN_FLIGHT_MS if at_ms <= assigned_ms else assigned_ms
+        if is_repeated:
+            settled_ms = max(settled_ms, at_ms + _RETRY_MAX_MS)
+        return min(settled_ms, assigned_ms + _UNSETTLED_MAX_MS)
+
+    def note(self, connection: Hashable, api_key: int, request: Any, response: Any, now_ms: float) -> None:
         """Record a request of one of the `NOTED_APIS`."""
-        if api_key == apis.FIND_COORDINATOR:
+        if api_key == apis.LIST_OFFSETS:
+            self._note_lookups(connection, request, now_ms)
+        elif api_key == apis.FIND_COORDINATOR:
             if request.key_type == 0 and len(keys := request.coordinator_keys or [request.key]) == 1:
                 _put(self.groups, connection, keys[0])
         elif api_key == apis.DELETE_GROUPS:
@@ -67,6 +99,14 @@ class ConsumerNotes:
             _put(self.topics, request.group_id, known)
             for topic in topics[:_KEPT_MAX]:
                 _put(known, topic, None)
+
+    def _note_lookups(self, connection: Hashable, request: Any, now_ms: float) -> None:
+        rows = ((topic.name, row) for topic in request.topics for row in topic.partitions)
+        for name, row in islice(rows, _LOOKUPS_PER_REQUEST_MAX):
+            if row.timestamp == _LATEST:
+                key = connection, (name, row.partition_index)
+                is_repeated = key in self._lookups and now_ms - self._lookups[key][0] < _RETRY_MIN_MS
+                _put(self._lookups, key, (now_ms, is_repeated))
 
 
 def _put(entries: dict[Any, Any], key: Hashable, value: object) -> None:
@@ -94,6 +134,7 @@ class ConsumerObserver:
 
     def __init__(self, broker: Broker) -> None:
         self.notes = ConsumerNotes()
+        self._clock = broker.kafka_clock
 
     def wants(self, context: RequestContext) -> bool:
         return context.api_key in NOTED_APIS
@@ -103,7 +144,7 @@ class ConsumerObserver:
 
     def ended(self, call: RequestCall, response: Message | None) -> None:
         if call.request is not None and response is not None and call.connection is not None:
-            self.notes.note(call.connection.id, call.context.api_key, call.request, response)
+            self.notes.note(call.connection.id, call.context.api_key, call.request, response, self._clock.time_ms())
 
 
 async def watch_consumers(call: ControlCall) -> None:

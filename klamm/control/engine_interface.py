@@ -63,10 +63,12 @@ class RuleMisses(NamedTuple):
 
 
 class ConsumerFacts(Protocol):
-    """The attributes of `consumers.ConsumerNotes` that the `wait` control reads."""
+    """The part of `consumers.ConsumerNotes` that the `wait` control reads."""
 
     topics: dict[str, dict[str | bytes, None]]
     groups: dict[Hashable, str]
+
+    def settled_ms(self, connection: Hashable, partition: TopicPartition, assigned_ms: float) -> float: ...
 
 
 class Engine(Protocol):

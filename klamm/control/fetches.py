@@ -12,8 +12,7 @@ from klamm.kproto import apis
 from klamm.server.network.request_counts import is_node
 
 if TYPE_CHECKING:
-    from collections.abc import Hashable, Mapping
-
+    from klamm.control.engine_interface import ConsumerFacts
     from klamm.control.node_context import NodeContext
     from klamm.kproto.request import RequestContext, TopicPartition
     from klamm.kproto.schema import Message
@@ -63,17 +62,14 @@ class FetchTracker:
                 partition = topic if isinstance(topic, str) else by_id[topic].name, index
                 self._began_ms[call.context.client_id or "", partition, call.connection] = began_ms
 
-    def since(self, time_ms: int, groups: Mapping[Hashable, str]) -> Counter[PartitionReader]:
-        """Count the open connections that have fetched each partition since `time_ms`.
-
-        `groups` maps connection ids to group ids.
-        """
+    def since(self, time_ms: int, consumers: ConsumerFacts) -> Counter[PartitionReader]:
+        """Count the open connections that have fetched each partition under the assignment made at `time_ms`."""
         for call, began_ms in self._pending.items():
             self._note(call, began_ms)
         return Counter(
-            PartitionReader(client_id, partition, groups.get(connection.id))
+            PartitionReader(client_id, partition, consumers.groups.get(connection.id))
             for (client_id, partition, connection), began_ms in self._began_ms.items()
-            if began_ms >= time_ms and connection.is_open
+            if began_ms >= consumers.settled_ms(connection.id, partition, time_ms) and connection.is_open
         )
 
     def forget(self) -> None:
@@ -94,4 +90,4 @@ def watch_fetches(context: NodeContext, wait: int, is_on: bool) -> None:
 def fetched_since(context: NodeContext, wait: int, time_ms: int) -> Work[Counter[PartitionReader]]:
     yield from ()
     watch_fetches(context, wait, True)  # the broker may have restarted since the wait began
-    return context.singleton(FetchTracker).since(time_ms, consumer_notes(context).groups)
+    return context.singleton(FetchTracker).since(time_ms, consumer_notes(context))

@@ -105,14 +105,14 @@ class FaultProxy:
         return member in self._members
 
     def fetched_since(self, time_ms: int) -> Counter[PartitionReader]:
-        """Count, for each partition, the open connections whose last Fetch included it and was sent at or after
+        """Count, for each partition, the open connections whose last Fetch included it under the assignment made at
         `time_ms`.
         """
         return Counter(
             PartitionReader(client_id, partition, self.consumers.groups.get(link_id))
             for link_id, (client_id, partitions, at_ms) in self._fetches.items()
-            if at_ms >= time_ms
             for partition in partitions
+            if at_ms >= self.consumers.settled_ms(link_id, partition, time_ms)
         )
 
     # -- for the proxy --
@@ -163,7 +163,7 @@ class FaultProxy:
         with contextlib.suppress(ProtocolError):
             response = exchange.response()
             if exchange.api_key in NOTED_APIS:
-                self.consumers.note(link.id, exchange.api_key, exchange.request(), response)
+                self.consumers.note(link.id, exchange.api_key, exchange.request(), response, self._clock.monotonic_ms())
             has_failed = has_errors(response)
             if exchange.api_key in MEMBERSHIP_APIS or (has_failed and exchange.api_key == apis.OFFSET_COMMIT):
                 self.member_connections.note(link, exchange.api_key, exchange.request(), has_failed=has_failed)

@@ -47,6 +47,25 @@ def test_a_stable_group_misses_nothing_from_latest(cluster, protocol):
     assert cluster.events("other") == []
 
 
+def test_a_wait_outlasts_the_lookup_that_librdkafka_retries(cluster):
+    settings = {"group.id": "g", "auto.offset.reset": "latest", "fetch.wait.max.ms": 20, "log_level": 0}
+    with contextlib.closing(Consumer(cluster.client_config | settings)) as consumer:
+
+        def interrupt():  # as an incremental rebalance does
+            consumer.poll(0.005)
+            consumer.pause(consumer.assignment())
+            consumer.resume(consumer.assignment())
+            return cluster.requests(api="ListOffsets")
+
+        with cluster.fault("delay", api="ListOffsets", ms=20):
+            consumer.subscribe(["t"])
+            wait_until(interrupt)
+        cluster.wait(group="g")
+        lookups, fetches = (len(cluster.requests(api=api)) for api in ("ListOffsets", "Fetch"))
+        wait_until(lambda: len(cluster.requests(api="Fetch")) > fetches + 30)
+        assert len(cluster.requests(api="ListOffsets")) == lookups
+
+
 def test_a_member_that_does_not_fetch_is_not_ready_beside_another_group_with_its_client_id(cluster):
     idle = Consumer({**cluster.client_config, "group.id": "idle", "log_level": 0})
     assigned = []
