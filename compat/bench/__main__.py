@@ -28,7 +28,7 @@ from compat.bench.metrics import SENDERS
 from compat.bench.run import Run, Servers, note
 from compat.bench.sets import PUBLISHED, PUBLISHED_IN_CLUSTERS, SETS, SHORT_TURNS, SUBJECTS
 from compat.bench.side import loadgen
-from compat.bench.subject import FULL, SHORT, TURN, Subject
+from compat.bench.subject import FULL, PUBLISHED_TURN, SHORT, TURN, Subject
 from compat.bench.workloads.clients import ClientSends, sent_by
 from compat.harness.kafka_jars import ROOT
 from klamm.kproto.release import KAFKA_VERSION
@@ -44,7 +44,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--sides", "--side", metavar="NAMES", help=f"some of {', '.join(brokers.NAMES)} (default: all)")
     add("--before", metavar="DIR", type=Path, help="another checkout of klamm, for the sides 'before'")
     add("--busy", action="store_true", help="measure beside two busy processes")
-    add("--rounds", type=int, help="rounds of every subject (default: 5; with --short: 3)")
+    add("--rounds", type=int, help="rounds of every subject (default: 5; with --short: 3; with --published: 9)")
     add("--short", action="store_true", help="a look, not a measurement: shorter rounds, less warming")
     add("--cluster", action="store_true", help=f"clusters of three nodes, with the subjects {', '.join(cluster.NAMES)}")
     add("--published", action="store_true", help="all subjects of the benchmarks page; takes half an hour")
@@ -77,7 +77,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         parser.error("--published can only be combined with --before, --rounds and --json")
     if options.published and options.rounds is not None and options.rounds < publishing.ROUNDS_MIN:
         parser.error(f"the benchmarks page needs at least {publishing.ROUNDS_MIN} rounds")
-    options.rounds = options.rounds or (3 if options.short else 5)
+    options.rounds = options.rounds or (3 if options.short else 9 if options.published else 5)
     options.makers = brokers.makers(options.before and options.before.resolve())
     sides = [name for name in options.makers if name in Subject.sides or not (options.protection or options.cluster)]
     default = [name for name in sides if name != "pure" or not options.cluster]
@@ -85,7 +85,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     options.length = SHORT if options.short else FULL
     options.subjects, options.in_clusters = [], ()
     if options.published:
-        options.subjects, options.in_clusters, options.length = PUBLISHED, PUBLISHED_IN_CLUSTERS, TURN
+        options.subjects, options.in_clusters, options.length = PUBLISHED, PUBLISHED_IN_CLUSTERS, PUBLISHED_TURN
         return options
     if options.cluster:
         options.in_clusters = chosen(options.only, cluster.NAMES, "subject") if options.only else cluster.NAMES

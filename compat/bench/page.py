@@ -67,7 +67,7 @@ _DECISION: Final = "decisions/0007-how-far-one-node-goes.md"
 
 _GOALS: Final = """\
 This page compares klamm's speed and memory use with Apache Kafka {kafka}. All results come from one run of commit
-{commit} on {date}, on a quiet {machine[system]} machine with {machine[cores]} cores and Python {machine[python]}.
+{commit} on {date}, on a {quiet}{machine[system]} machine with {machine[cores]} cores and Python {machine[python]}.
 [Method](#method) describes the workloads.
 
 ## Ratios and goals
@@ -111,7 +111,8 @@ counted rounds, or the middle rounds of Kafka's main result differ by more than 
 at most twice.
 
 A result is left out if its baseline is cold or noisy in the last try, or if Kafka has not warmed up within three
-minutes. Nothing is published from a run that began or ended on a busy machine, or that had uncommitted changes.
+minutes. `--store` refuses a run that began or ended on a busy machine, or that had uncommitted changes. `--measure`
+writes the page with a warning instead, and CI rejects such a page.
 
 | Topic | Details |
 | --- | --- |
@@ -134,11 +135,11 @@ up to 100 of them, writes them back, and commits their offsets. The producer has
 | groups | Members send their next request immediately, so the result measures the coordinator. The rebalance rows use \
 a classic group. |
 | startup | Kafka's times include starting the JVM, but not `kafka-storage format`. All files are in the page cache. \
-Startup is measured in at most three rounds, and memory in one. The first records use the requests of an idempotent \
+Startup is measured in at most five rounds, and memory in one. The first records use the requests of an idempotent \
 producer and a classic consumer, retried every 5 ms. |
 | three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The requests go to one \
 partition. |
-| scaling | The results for 10,000 are from one round, and the others from three. |
+| scaling | The results for 10,000 are from one round, and the others from five. |
 """
 _COMMANDS: Final = """\
 To run the benchmarks, you need Linux, Java 17, Maven, Go and a C compiler:
@@ -173,7 +174,9 @@ def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[s
 
 
 def _goals(result: Result) -> Iterator[str]:
-    yield _GOALS.format(**result)
+    if warning := result.get("warning"):
+        yield f"**Do not publish this run: {warning}.**\n"
+    yield _GOALS.format(**result, quiet="" if warning else "quiet ")
     yield from goals.table(
         "klamm to Kafka", goals.GOALS, publishing.trusted(result), {"native": "klamm", "pure": "pure"}
     )
@@ -265,18 +268,15 @@ def _readme(rows: Rows) -> str:
 
 
 def files(result: Result) -> dict[Path, str]:
-    """Return the content of each generated file."""
+    """Return the content of each generated file. A run with a warning does not change the README."""
     rows = {row["metric"]: row for row in report.rows(publishing.trusted(result))}
     bars = [
         {**rows[goal.metric], "label": goal.label}
         for goal in goals.GOALS
         if goal.side == "kafka" and goal.metric in rows
     ]
-    return {
-        DOCS / "benchmarks.md": "\n".join(_lines(result, rows)),
-        DOCS / "benchmarks.svg": plot.svg(bars),
-        _README: _readme(rows),
-    }
+    page = {DOCS / "benchmarks.md": "\n".join(_lines(result, rows)), DOCS / "benchmarks.svg": plot.svg(bars)}
+    return page if result.get("warning") else page | {_README: _readme(rows)}
 
 
 def stored() -> Result:
@@ -300,7 +300,9 @@ def _measure(options: argparse.Namespace) -> Result:
     print(f"The run is saved in {_LAST_RUN}.")
     for part in filter(_UNPUBLISHED.__contains__, options.measure):
         print(f"\nThe page has no rows of the part {part}. Its results are:", flush=True)
-        print("\n".join(lines(bench(parse([*_UNPUBLISHED[part].split(), *further])))))
+        printed = bench(parse([*_UNPUBLISHED[part].split(), *further]))
+        print("\n".join(lines(printed)))
+        result["failed"] |= printed["failed"]
     return result
 
 
@@ -338,13 +340,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print("\n".join(found) or "All published ratios agree within 25 %.")
         return 1 if found else 0
     if new := options.store or (options.measure is not None and _measure(options)):
-        if reason := publishing.refusal(new):
+        reason = publishing.refusal(new)
+        if reason and options.store:
             print(f"The run is not published, because {reason}.", file=sys.stderr)
             return 1
+        if reason:
+            print(f"The page warns against publishing this run, because {reason}.", file=sys.stderr)
         (DOCS / "benchmarks.json").write_text(publishing.data_file(new), encoding="utf-8")
     for path, text in files(stored()).items():
         path.write_text(text, encoding="utf-8")
-    return 0
+    return 1 if options.measure is not None and new and new["failed"] else 0
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
@@ -18,6 +19,12 @@ _BUSY_CORES_MAX: Final = 0.2
 _REFERENCES: Final = ("kafka", "kfake", "floor", "asyncio")
 _OWN_BASELINES: Final = frozenset(goal.base for goal in goals.GOALS)
 _KEPT: Final = ("kafka", "date", "commit", "machine", "rounds", "minutes", "sent", "cold")
+_KEPT_FOR_PARTS: Final = ("date", "commit", "machine", "load_before", "rounds", "seconds", "compiler_shares")
+_PART_PATTERNS: Final = {
+    "acls": ".*_acls_", "growth": "growth_", "apps": "e2e_|txn_", "tls": "tls_", "services": "services_",
+    "cluster": "replicated_", "table": "",
+}  # fmt: skip
+"""Readers of benchmarks.json find rows by part. A metric belongs to the first part whose pattern matches it."""
 
 
 def refusal(result: Result) -> str | None:
@@ -69,8 +76,16 @@ def data_file(result: Result) -> str:
     }
     run = "".join(f'"{key}": {line(result[key])},\n' for key in _KEPT)
     samples = ",\n".join(f'"{metric}": {line(sides)}' for metric, sides in kept.items())
-    rows = ",\n".join(map(line, report.rows(trusted({**result, "samples": kept}))))
-    return f'{{\n{run}"samples": {{\n{samples}\n}},\n"rows": [\n{rows}\n]}}\n'
+    rows = [{"part": _part_of(row["metric"])} | row for row in report.rows(trusted({**result, "samples": kept}))]
+    parts = {row["part"]: {key: result[key] for key in _KEPT_FOR_PARTS} for row in rows}
+    parts.get("table", {})["sent"] = result["sent"]
+    run += f'"warning": {line(refusal(result))},\n"parts": {line(parts)},\n'
+    row_lines = ",\n".join(map(line, rows))
+    return f'{{\n{run}"samples": {{\n{samples}\n}},\n"rows": [\n{row_lines}\n]}}\n'
+
+
+def _part_of(metric: str) -> str:
+    return next(part for part, pattern in _PART_PATTERNS.items() if re.match(pattern, metric))
 
 
 def disagreements(stored: Result, other: Result) -> Iterator[str]:

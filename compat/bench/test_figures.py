@@ -25,6 +25,7 @@ RUN: dict[str, Any] = {
     "date": "2027-01-01", "commit": "c0ffee00", "kafka": "4.4.0", "is_published_set": True, "busy_cores": [0.0, 0.1],
     "machine": {"cores": 16, "python": "3.14.0", "system": "Linux"}, "rounds": 5, "minutes": 30, "sent": {},
     "native_modules": {"klamm": ["_native.so"]}, "cold": {}, "failed": {}, "samples": SAMPLES,
+    "load_before": 0.1, "seconds": 0.4, "compiler_shares": {}, "rows": [], "is_short": False,
 }  # fmt: skip
 
 
@@ -56,7 +57,7 @@ def test_the_page_and_the_readme_come_from_the_same_run() -> None:
     row = "| transactions with 10 partitions | 900/s | 600/s |"
     assert "c0ffee00 on 2027-01-01" in text and row in text and "The tables omit" not in text
     assert f"| --- | --- | --- |\n{row}\n\n" in readme
-    assert "before" not in publishing.data_file(RUN)
+    assert '"before"' not in publishing.data_file(RUN)
 
 
 @pytest.mark.parametrize(
@@ -103,6 +104,36 @@ def test_a_doubtful_run_is_not_stored(
     (file := tmp_path / "run.json").write_text(json.dumps(RUN | changes))
     assert page.main(["--store", str(file)]) == 1 and reason in capsys.readouterr().err
     assert publishing.refusal(RUN) is None
+
+
+@pytest.mark.parametrize(
+    ("changes", "status", "warning"),
+    [
+        ({"busy_cores": [0.9]}, 0, "other processes kept 0.9 cores busy"),
+        ({"failed": {"tiny pure": "gone"}}, 1, "these benchmarks have failed: tiny pure"),
+    ],
+)
+def test_measure_writes_a_doubtful_run_with_a_warning(
+    changes: dict[str, Any], status: int, warning: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, path in ("DOCS", tmp_path), ("_LAST_RUN", tmp_path / "run.json"), ("_README", tmp_path / "README.md"):
+        monkeypatch.setattr(page, name, path)
+    monkeypatch.setattr("compat.bench.__main__.bench", lambda options: RUN | changes | {"rounds": options.rounds})
+    assert page.main(["--measure", "table", "--rounds", "1"]) == status
+    text = (tmp_path / "benchmarks.md").read_text(encoding="utf-8")
+    assert f"Do not publish this run: {warning}." in text and "quiet" not in text and "the 3 rounds" in text
+    assert not (tmp_path / "README.md").exists()
+
+
+def test_the_committed_run_has_no_warning() -> None:
+    assert page.stored().get("warning") is None
+
+
+def test_stored_rows_name_a_part_that_describes_their_run() -> None:
+    data = json.loads(publishing.data_file(RUN))
+    parts = {row["metric"]: row["part"] for row in data["rows"]}
+    assert (parts["tiny_per_s"], parts["txn_10_per_s"]) == ("table", "apps")
+    assert {name: run["commit"] for name, run in data["parts"].items()} == {"table": "c0ffee00", "apps": "c0ffee00"}
 
 
 def test_two_runs_agree_within_a_quarter() -> None:
