@@ -19,42 +19,25 @@ from klamm.server.config.values import ConfigError, parse
 
 log = logging.getLogger(__name__)
 
-OFTEN_SET: Final = frozenset(
-    {
-        "advertised.listeners",
-        "broker.id",
-        "controller.listener.names",
-        "controller.quorum.bootstrap.servers",
-        "controller.quorum.voters",
-        "default.replication.factor",
-        "inter.broker.listener.name",
-        "listener.security.protocol.map",
-        "listeners",
-        "log.dir",
-        "log.dirs",
-        "log.retention.check.interval.ms",
-        "log.retention.hours",
-        "log.segment.bytes",
-        "node.id",
-        "num.partitions",
-        "num.recovery.threads.per.data.dir",
-        "offsets.topic.replication.factor",
-        "process.roles",
-        "share.coordinator.state.topic.min.isr",
-        "share.coordinator.state.topic.replication.factor",
-        "transaction.state.log.min.isr",
-        "transaction.state.log.replication.factor",
-    }
-)
-"""Common settings that are known to have an effect, including those in Kafka's sample files.
+MAY_HAVE_NO_EFFECT: Final = (
+    "alter.", "background.", "client.quota.", "controller.performance.", "controller.quorum.append.", "create.",
+    "delete.records.", "early.", "fetch.purgatory.", "follower.", "group.consumer.assignor.", "group.coordinator.",
+    "group.share.assignor.", "group.share.dlq.", "group.share.persister.", "group.streams.assignor.",
+    "group.streams.max.", "group.streams.num.", "group.streams.topology.", "internal.", "kafka.", "listener.name.",
+    "log.local.", "log.remote.", "metric", "num.io.", "num.network.", "num.replica.alter.", "principal.",
+    "producer.purgatory.", "queued.", "remote.", "replica.socket.", "sasl.", "security.providers", "server.",
+    "share.coordinator.append.", "share.coordinator.cached.", "share.coordinator.threads", "share.fetch.", "socket.",
+    "ssl.", "telemetry.", "transaction.two.", "unstable.",
+)  # fmt: skip
+"""Every broker setting without an effect begins with one of these prefixes.
 
-A node that sets only these does not need to import `manual/` at startup.
+A node that has no setting with such a prefix does not need to import `manual/` at startup.
 """
 
 
 def warnings(settings: Mapping[str, str]) -> Iterator[str]:
     """Yield warnings about those of a node's `settings` that have no effect, with one warning per reason."""
-    names = sorted(settings.keys() - OFTEN_SET)
+    names = sorted(name for name in settings if name.startswith(MAY_HAVE_NO_EFFECT))
     candidates = [name for name in names if not _is_default(BROKER, name, settings[name])]
     if candidates:
         yield from _without_effect(BROKER, candidates)

@@ -12,7 +12,7 @@ from klamm.server.config import definitions as defs
 from klamm.server.config.definitions import Kind
 from klamm.server.config.manual.lookup import row_of, rows
 from klamm.server.config.manual.row import EFFECTIVE, NO_EFFECT
-from klamm.server.config.no_effect import OFTEN_SET
+from klamm.server.config.no_effect import MAY_HAVE_NO_EFFECT
 
 TESTS = Path(__file__).parents[2]
 KINDS: dict[Kind, tuple[Kind, ...]] = {
@@ -55,9 +55,10 @@ def test_every_effect_has_a_test(kind: Kind) -> None:
     assert {name for of, name in marked() if of == kind} == effective
 
 
-def test_common_settings_are_effective() -> None:
-    """Startup skips the effect lookup for these settings, so they must all have an effect."""
-    assert {rows("broker")[name].state for name in OFTEN_SET} == {EFFECTIVE}
+def test_startup_looks_up_every_setting_without_an_effect() -> None:
+    ineffective = [name for name, row in {**rows("broker"), **rows("broker-quota")}.items() if row.state != EFFECTIVE]
+    assert ineffective
+    assert [name for name in ineffective if not name.startswith(MAY_HAVE_NO_EFFECT)] == []
 
 
 def test_what_can_be_set_for_a_listener() -> None:
