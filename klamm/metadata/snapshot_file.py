@@ -26,7 +26,7 @@ from klamm.tuples import NamedTuple
 
 BOOTSTRAP_FILE = "bootstrap.checkpoint"
 _NAME = re.compile(r"(\d{20})-(\d{10})\.checkpoint\Z")
-_UNFINISHED = re.compile(r"\d{20}-\d{10}.*\.checkpoint\.(?:part|deleted)\Z")
+_UNFINISHED = r"\d{20}-\d{10}.*\.checkpoint\.(?:part|deleted)\Z"
 _RECORDS_PER_BATCH = 2000
 
 
@@ -54,7 +54,7 @@ def find_snapshots(disk: Disk, directory: str) -> list[OffsetAndEpoch]:
 def remove_unfinished(disk: Disk, directory: str) -> None:
     """Remove the files of snapshots that were being fetched, written or deleted during a crash."""
     for name in disk.list_directory(directory):
-        if _UNFINISHED.match(name):
+        if name.endswith((".part", ".deleted")) and re.match(_UNFINISHED, name):
             disk.remove(f"{directory}/{name}")
 
 

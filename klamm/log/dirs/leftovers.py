@@ -25,7 +25,7 @@ DELETE_SUFFIX: Final = "-delete"
 FUTURE_SUFFIX: Final = "-future"
 STRAY_SUFFIX: Final = "-stray"
 _NAME_BYTES_MAX: Final = 255
-_SUFFIXED: Final = re.compile(r"(?P<partition>\S+-\S+)\.\S+(?P<suffix>-delete|-future|-stray)\Z")
+_SUFFIXED: Final = r"(?P<partition>\S+-\S+)\.\S+(?P<suffix>-delete|-future|-stray)\Z"
 _PARTITION: Final = re.compile(r"(?P<topic>.+)-(?P<partition>\d{1,10})\Z", re.ASCII | re.DOTALL)
 
 
@@ -39,8 +39,9 @@ class PartitionName(NamedTuple):
 
 def parse_name(name: str) -> PartitionName | None:
     """Parse the name of a partition directory. Return None if the name is invalid."""
-    suffixed = _SUFFIXED.match(name)
-    if suffixed is None and name.endswith((DELETE_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX)):
+    has_suffix = name.endswith((DELETE_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX))
+    suffixed = re.match(_SUFFIXED, name) if has_suffix else None
+    if has_suffix and suffixed is None:
         return None
     match = _PARTITION.match(name if suffixed is None else suffixed["partition"])
     if match is None:

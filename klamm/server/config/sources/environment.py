@@ -83,7 +83,7 @@ _LOG_LEVELS: Final = {
 
 
 JAAS_FILE: Final = "java.security.auth.login.config"
-_JAAS_OPTION: Final = re.compile(rf"""-D{re.escape(JAAS_FILE)}=(?:"([^"]+)"|(\S+))""")
+_JAAS_OPTION: Final = rf"""-D{re.escape(JAAS_FILE)}=(?:"([^"]+)"|(\S+))"""
 
 
 class Variable(NamedTuple):
@@ -115,7 +115,7 @@ def settings_from(environ: Mapping[str, str]) -> list[Variable]:
     """
     names = [name for name in environ if name.startswith(PREFIX) and _is_setting(name, environ[name])]
     names.sort(key=lambda name: (not name.startswith(BITNAMI_PREFIX), name))
-    jaas_file = _JAAS_OPTION.search(environ.get("KAFKA_OPTS", ""))
+    jaas_file = re.search(_JAAS_OPTION, environ["KAFKA_OPTS"]) if "KAFKA_OPTS" in environ else None
     options = [] if jaas_file is None else [Variable("KAFKA_OPTS", JAAS_FILE, jaas_file[1] or jaas_file[2])]
     return options + [
         Variable(name, setting_name(name), _value(name, environ[name]))

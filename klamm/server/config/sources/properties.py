@@ -9,12 +9,11 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from klamm.system.text_files import EncodingError, decode_text
 from klamm.tuples import NamedTuple
 
 _BLANK: Final = " \t\f"
-_SEPARATOR: Final = re.compile(r"(?:[^\\=: \t\f]|\\.)*", re.DOTALL)
-_ESCAPE: Final = re.compile(r"\\(?:u(.{0,4})|(.?))", re.DOTALL)
+_SEPARATOR: Final = r"(?s)(?:[^\\=: \t\f]|\\.)*"
+_ESCAPE: Final = r"(?s)\\(?:u(.{0,4})|(.?))"
 _ESCAPED: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
@@ -40,6 +39,8 @@ def decode(data: bytes) -> str:
     Java always uses Latin-1. Trying UTF-8 first is safe, because the result differs only for files that Java would
     garble.
     """
+    from klamm.system.text_files import EncodingError, decode_text
+
     try:
         return decode_text(data)
     except EncodingError:
@@ -50,7 +51,7 @@ def parse_properties(text: str) -> list[Property]:
     """Return the properties in file order. Duplicates are kept; the last one is meant to win."""
     properties = []
     for number, line in _logical_lines(text):
-        match = _SEPARATOR.match(line)
+        match = re.match(_SEPARATOR, line)
         assert match is not None
         name, rest = match[0], line[match.end() :].lstrip(_BLANK)
         if rest[:1] in ("=", ":"):
@@ -111,5 +112,5 @@ def _unescape(text: str, line: int) -> str:
         return _ESCAPED.get(match[2], match[2])
 
     # Combine escaped surrogate pairs, as Java's UTF-16 strings do.
-    plain = _ESCAPE.sub(replace, text)
+    plain = re.sub(_ESCAPE, replace, text)
     return plain.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")
