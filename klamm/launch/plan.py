@@ -106,11 +106,13 @@ class NodePlan(NamedTuple):
             from klamm.launch.settings_sources import resolve_providers
 
             properties, environ, overrides = resolve_providers(texts, properties, environ, overrides)
-        if self.in_memory or self.log_dir is not None:
+        if self.log_dir:
+            # `Paths` keeps a comma in the path from being read as a list separator.
+            overrides["log.dirs"] = Paths.of(self.log_dir)
+        elif self.in_memory or self.log_dir is not None:
             from klamm.log.disk.memory_disk import MEMORY_DIRECTORY
 
-            # `Paths` keeps a comma in the path from being read as a list separator.
-            overrides["log.dirs"] = Paths.of(self.log_dir or MEMORY_DIRECTORY)
+            overrides["log.dirs"] = Paths.of(MEMORY_DIRECTORY)
         config = BrokerConfig.load(
             profile=self.profile,
             properties=properties,

@@ -25,9 +25,9 @@ from tests.launch.first_requests import first_requests
 
 pytestmark = pytest.mark.posix("it has other modules, and no limit of descriptors")
 
-MODULES_MAX = {"response": 277, "produced": 290, "consumed": 351}
+MODULES_MAX = {"response": 268, "produced": 281, "consumed": 342}
 """Of klamm, for `klamm start`. Before you raise one, try to import the new module where it is first needed."""
-MORE_FOR_A_CLUSTER = 13
+MORE_FOR_A_CLUSTER = 14
 NEVER = (
     "klamm.console", "klamm.coordinators.groups.consumer", "klamm.coordinators.groups.share.",
     "klamm.coordinators.groups.streams", "klamm.coordinators.shares.", "klamm.faults", "klamm.http",
@@ -84,6 +84,7 @@ def running(program: str, arguments: list[str], directory: Path, **variables: st
     [
         pytest.param(START, {}, 0, id="klamm start"),
         pytest.param(START, {"KLAMM_PURE_PYTHON": "1"}, 0, id="without native code"),
+        pytest.param([*START, "--override", "message.max.bytes=2000000"], {}, 0, id="with a setting"),
         pytest.param(["cluster"], {}, MORE_FOR_A_CLUSTER, id="Cluster"),
     ],
 )

@@ -20,7 +20,7 @@ from compat.storage.damage.page import PAGE, page
 from compat.storage.damage.reasons import judge_node
 from compat.storage.damage.run import judge, judge_copies, open_all, open_baselines, unexplained_of
 from compat.storage.damage.template import Template, templates
-from klamm.log.partition import recovery, segment_recovery
+from klamm.log.partition import segment_recovery
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.segment import LogSegment
@@ -153,13 +153,13 @@ def test_a_trusted_index_is_found(place: Place, monkeypatch: pytest.MonkeyPatch)
 
 
 def test_unread_epochs_are_found(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
-    read_valid_part = recovery.read_valid_part
+    read_valid_part = segment_recovery.read_valid_part
 
     def forget(
         segment: LogSegment, size: int, epochs: LeaderEpochs, producers: ProducerState
     ) -> segment_recovery.ValidPart:
         return read_valid_part(segment, size, LeaderEpochs(), producers)
 
-    monkeypatch.setattr(recovery, "read_valid_part", forget)
+    monkeypatch.setattr(segment_recovery, "read_valid_part", forget)
     deleted = DAMAGES[Kind("epochs", "deleted")]
     assert any("epochs" in line for line in _judged(place, _template("rich-killed"), deleted, 0))

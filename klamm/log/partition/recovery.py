@@ -19,7 +19,6 @@ from klamm.log.disk.disk import remove_unless_busy
 from klamm.log.partition import epoch_checkpoint, partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.partition.partition_log import PartitionLog
-from klamm.log.partition.segment_recovery import read_valid_part
 from klamm.log.partition.swap import finish_swaps
 from klamm.log.producers.producer_replay import ProducerSnapshots, check_txn_index, load_producers
 from klamm.log.producers.producer_state import ProducerState
@@ -334,6 +333,8 @@ def _recover(
 
     Returns the log's end offset. `producers` then has the state at that offset. Raises OSError.
     """
+    from klamm.log.partition.segment_recovery import read_valid_part  # only needed after a crash
+
     snapshots.keep_between(log_start_offset, segments[first].base_offset)
     load_producers(producers, segments[:first], snapshots, log_start_offset, segments[first].base_offset)
     end_offset = segments[first].base_offset

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.metadata.image.image import QuotaEntity
+from klamm.metadata.image.image import IP_ENTITY, QuotaEntity
 
 if TYPE_CHECKING:
     from klamm.kproto.messages.describe_client_quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
 
 USER: Final = "user"
 CLIENT_ID: Final = "client-id"
-IP: Final = "ip"
+IP: Final = IP_ENTITY
 ENTITY_TYPES: Final = (USER, CLIENT_ID, IP)
 
 MATCH_EXACT, MATCH_DEFAULT, MATCH_ANY = 0, 1, 2

@@ -34,6 +34,8 @@ ConfigResource = tuple[int, str]
 
 The broker resource with the name "" holds the defaults for all brokers.
 """
+IP_ENTITY = "ip"
+"""The entity type of the quotas that limit new connections."""
 QuotaEntity = tuple[tuple[str, str | None], ...]
 """A quota entity, as sorted (entity type, name) pairs. A name of None stands for the default entity of that type."""
 

@@ -16,7 +16,7 @@ from functools import cached_property
 from types import MappingProxyType
 from typing import Final, cast
 
-from klamm.server.config import broker_rules, third_party
+from klamm.server.config import broker_rules
 from klamm.server.config.definitions import BROKER, definitions, unknown
 from klamm.server.config.keys import REQUIRED, ConfigKey, Required, Value
 from klamm.server.config.layers import HIDDEN_BY, Layers, first_with_unit
@@ -302,6 +302,12 @@ class BrokerConfig:
         return value
 
 
+def _third_party_warning(name: str) -> str | None:
+    from klamm.server.config.third_party import warning_for
+
+    return warning_for(name)
+
+
 class _ConfigLoader:
     """Collects settings layer by layer. A setting added later replaces an earlier one."""
 
@@ -345,7 +351,7 @@ class _ConfigLoader:
         secret = ""
         for name, text, line in properties:
             key = prefixed_key(name)
-            if secret and key is None and third_party.warning_for(name) is None and not re.fullmatch(_NAME, name):
+            if secret and key is None and _third_party_warning(name) is None and not re.fullmatch(_NAME, name):
                 # This line probably continues a secret, and the error for an unknown name would reveal part of it.
                 expected = f"a backslash at the end of each line but the last: {file_name} line {line} is not a setting"
                 raise ConfigError(secret, None, expected)
@@ -409,7 +415,7 @@ class _ConfigLoader:
         return {name: setting.text for name, setting in self.settings.items()}
 
     def _add_unknown(self, name: str, text: str, origin: Origin) -> None:
-        warning = third_party.warning_for(name)
+        warning = _third_party_warning(name)
         if warning is None:
             error = unknown(BROKER, name, origin.place)
             if origin.layer != ENVIRONMENT:

@@ -20,7 +20,6 @@ from klamm.server.config.node_settings import has_other_machines, names_a_machin
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.config.values import ConfigError
 from klamm.server.network.address_hint import AddressHint
-from klamm.server.network.auto_advertise import ReachedAddresses, port_mapping_sources
 from klamm.server.network.dispatch import Dispatcher
 from klamm.server.network.listener import Listener, ListenerLimits, RequestServer
 from klamm.server.network.memory import RequestMemory
@@ -35,6 +34,7 @@ if TYPE_CHECKING:
     from klamm.runtime.network import Network
     from klamm.server.broker import Broker
     from klamm.server.config.layers import Layers
+    from klamm.server.network.auto_advertise import ReachedAddresses
     from klamm.server.network.connection import Connection
     from klamm.server.network.request_log import BrokerRecorder
     from klamm.server.security.guarded_listener import ListenerGuard
@@ -94,6 +94,8 @@ class NodeListeners:
         is_for_clients = kind == apis.BROKER
         reached, hint = None, AddressHint(self._broker) if is_for_clients else None
         if self._broker.config.listeners.is_open_to_all(endpoint):
+            from klamm.server.network.auto_advertise import ReachedAddresses, port_mapping_sources
+
             reached = self._reached = self._reached or ReachedAddresses(
                 self._broker.node_id, port_mapping_sources(RealDisk())
             )
@@ -229,9 +231,11 @@ class NodeListeners:
         config = self._broker.config
         if has_other_machines(config):
             return True
-        return names_a_machine(config) and (
-            not self._broker.metadata.is_alone or port_mapping_sources(RealDisk()) is None
-        )
+        if not names_a_machine(config):
+            return False
+        from klamm.server.network.auto_advertise import port_mapping_sources
+
+        return not self._broker.metadata.is_alone or port_mapping_sources(RealDisk()) is None
 
     async def machine_name(self) -> str:
         """Return the host to register for a listener that binds all interfaces.

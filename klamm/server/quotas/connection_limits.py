@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from klamm.metadata.image.client_quotas import IP
-from klamm.metadata.image.image import BROKER_RESOURCE
+from klamm.metadata.image.image import BROKER_RESOURCE, IP_ENTITY
 from klamm.server.config.broker_rules import connection_overrides
 from klamm.server.quotas.connection_quotas import ConnectionLimit, ConnectionLimits, canonical
 
@@ -29,7 +28,7 @@ def connection_limits(settings: Settings, image: MetadataImage, listeners: Itera
         {
             canonical(entity[0][1] or ""): int(quotas["connection_creation_rate"])
             for entity, quotas in image.client_quotas.items()
-            if entity[0][0] == IP and "connection_creation_rate" in quotas
+            if entity[0][0] == IP_ENTITY and "connection_creation_rate" in quotas
         },
     )
 

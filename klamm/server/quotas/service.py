@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from klamm.metadata.image.client_quotas import IP
+from klamm.metadata.image.image import IP_ENTITY
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ class ClientQuotaService(Service):
     def _apply(self, image: MetadataImage) -> None:
         broker = self._broker
         # IP quotas only limit new connections, so they do not count here.
-        has_quotas = any(kind != IP for entity in image.client_quotas for kind, _ in entity)
+        has_quotas = any(kind != IP_ENTITY for entity in image.client_quotas for kind, _ in entity)
         broker.change_policies(quotas=self._new() if has_quotas else None)
 
     def _new(self) -> MetadataQuotas:

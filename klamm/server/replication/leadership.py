@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import TYPE_CHECKING
 
-from klamm.server.replication.isr import Replication
 from klamm.server.replication.partition import Partition
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
@@ -13,7 +14,17 @@ if TYPE_CHECKING:
     from klamm.metadata.image.partition import PartitionRegistration
     from klamm.metadata.image.topics import TopicIdPartition
     from klamm.server.config.settings import Settings
+    from klamm.server.replication.isr import Replication
     from klamm.server.replication.replication_context import ReplicationContext
+
+
+@cache
+def _replication_class() -> type[Replication]:
+    """Import `Replication` on first use, because only partitions with several replicas need it."""
+    with importing():
+        from klamm.server.replication.isr import Replication
+
+    return Replication
 
 
 class Leadership:
@@ -76,7 +87,7 @@ class Leadership:
         partition.set_min_insync_replicas(self._min_insync_replicas_of(image, partition.topic, registration))
 
     def _new_replication(self, registration: PartitionRegistration, log: PartitionLog) -> Replication:
-        replication = Replication(self._node_id, self._context.lag_max_ms)
+        replication = _replication_class()(self._node_id, self._context.lag_max_ms)
         self._apply(replication, registration, log)
         return replication
 

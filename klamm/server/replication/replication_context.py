@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY
 from klamm.server.quotas.replication_quota import FOLLOWER, LEADER, ReplicationQuota
-from klamm.server.replication.isr import UNKNOWN
 from klamm.system.descriptors import importing
 from klamm.tuples import NamedTuple
 
@@ -31,6 +30,8 @@ if TYPE_CHECKING:
     from klamm.server.replication.replica_fetchers import ReplicaFetchers
 
 log = logging.getLogger(__name__)
+
+_NO_BROKER_EPOCH: Final = -1
 
 RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 
@@ -198,7 +199,7 @@ class ReplicationContext:
             broker is not None
             and broker.is_active
             and broker_epoch is not None
-            and broker_epoch in (UNKNOWN, broker.broker_epoch)
+            and broker_epoch in (_NO_BROKER_EPOCH, broker.broker_epoch)
         )
 
     def is_alive(self, replica_id: int) -> bool:
@@ -208,7 +209,7 @@ class ReplicationContext:
     def is_stale(self, replica_id: int, broker_epoch: int) -> bool:
         """Return whether a fetch with this broker epoch was sent before the broker's last restart."""
         broker = None if self.image is None else self.image.cluster.brokers.get(replica_id)
-        return broker is not None and UNKNOWN < broker_epoch < broker.broker_epoch
+        return broker is not None and _NO_BROKER_EPOCH < broker_epoch < broker.broker_epoch
 
     def endpoint(self, broker_id: int) -> Endpoint | None:
         """Return a broker's inter-broker endpoint, or None if it is unknown."""
@@ -220,7 +221,7 @@ class ReplicationContext:
     # -- requests to other nodes --
 
     def broker_epoch(self) -> int:
-        return UNKNOWN if self._dependencies is None else self._dependencies.broker_epoch()
+        return _NO_BROKER_EPOCH if self._dependencies is None else self._dependencies.broker_epoch()
 
     def propose(self, partition: Partition, change: IsrChange) -> None:
         """Request an ISR change from the controller."""

@@ -97,7 +97,7 @@ async def test_a_first_controller_on_all_interfaces_registers_its_machine(monkey
     monkeypatch.setattr("socket.getfqdn", lambda: canonical)
     monkeypatch.setattr("socket.gethostname", lambda: "one")
     monkeypatch.setattr("socket.getaddrinfo", getaddrinfo)
-    monkeypatch.setattr("klamm.server.network.node_listeners.port_mapping_sources", lambda disk: None)
+    monkeypatch.setattr("klamm.server.network.auto_advertise.port_mapping_sources", lambda disk: None)
     port = free_port()
     settings = {
         "listeners": f"PLAINTEXT://:0,CONTROLLER://:{port}",
