@@ -477,3 +477,9 @@ def test_a_gap_between_unsynced_segments_is_reported_once(harness: Any, cleaned_
     harness.disk.open(path).truncate(size)
     recovered = harness.open(cleaned_offset=cleaned_offset)
     assert (recovered.log_end_offset, recovered.take_gap(), recovered.take_gap()) == (3, gap_offset, None)
+
+
+def test_a_new_log_tries_to_read_no_file(monkeypatch: pytest.MonkeyPatch) -> None:
+    harness = LogHarness()
+    monkeypatch.setattr(harness.disk, "read", pytest.fail)
+    assert harness.open().log_end_offset == 0

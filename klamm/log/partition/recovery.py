@@ -86,11 +86,13 @@ def open_log(
     disk = log_dir.disk
     if stored_topic_id is None:
         disk.make_directory(directory)
+    names = disk.list_directory(directory)
+    if stored_topic_id is None and names:
         stored_topic_id = partition_metadata.read_topic_id(disk, f"{directory}/{partition_metadata.FILE}")
     now_ms = log_dir.clock.time_ms()
     forget_before_ms = now_ms - log_dir.producer_id_expiration_ms
     offsets = recovery_point, log_start_offset, cleaned_offset
-    loaded = _load(disk, directory, config, is_clean, *offsets, now_ms, forget_before_ms, obsolete)
+    loaded = _load(disk, directory, names, config, is_clean, *offsets, now_ms, forget_before_ms, obsolete)
     segments = loaded.segments
     is_new = loaded.end_offset == segments[0].base_offset
     log = PartitionLog(
@@ -140,6 +142,7 @@ class _LoadedLog(NamedTuple):
 def _load(
     disk: Disk,
     directory: str,
+    names: list[str],
     config: LogConfig,
     is_clean: bool,
     recovery_point: int,
@@ -149,13 +152,13 @@ def _load(
     forget_before_ms: int,
     obsolete: set[str] | None,
 ) -> _LoadedLog:
-    names = _clear(disk, directory)
+    names = _clear(disk, directory, names)
     segments = _find_segments(disk, directory, names, config, now_ms)
     snapshots = ProducerSnapshots(disk, directory, names, forget_before_ms, obsolete)
     producers = ProducerState()
     unread = len(segments) if is_clean else _first_to_read(segments, recovery_point)
     is_read = was_unclean = unread < len(segments)
-    epochs = _read_epochs(disk, directory, segments[:unread])
+    epochs = _read_epochs(disk, directory, segments[:unread]) if names else LeaderEpochs()
     _check_indexes(segments[:unread], names, snapshots, log_start_offset)
     end_offset, gap_offset = -1, None
     if is_read:
@@ -198,9 +201,9 @@ def _load(
 # -- files --
 
 
-def _clear(disk: Disk, directory: str) -> list[str]:
+def _clear(disk: Disk, directory: str, names: list[str]) -> list[str]:
     """Finish interrupted compactions and remove temporary files; returns the remaining names."""
-    names = finish_swaps(disk, directory, disk.list_directory(directory))
+    names = finish_swaps(disk, directory, names)
     left = []
     for name in names:
         if name.endswith(_LEFTOVERS) and not name.endswith(_SNAPSHOT_BEING_DELETED):
