@@ -96,12 +96,16 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         self._timer = self._loop.call_later(HANDSHAKE_S, self._fail, timeout)
 
     def data_received(self, data: bytes) -> None:
-        if self._is_open:
-            self._incoming.write(data)
-            self._deliver()
-        elif self._error is None and not self._handshake_over.is_set():
-            self._incoming.write(data)
-            self._continue_handshake()
+        try:
+            if self._is_open:
+                self._incoming.write(data)
+                self._deliver()
+            elif self._error is None and not self._handshake_over.is_set():
+                self._incoming.write(data)
+                self._continue_handshake()
+        except Exception:  # Windows' event loop would leave the connection open
+            self.abort()
+            raise
 
     def eof_received(self) -> None:
         """Handle the end of the TCP stream. The socket is only read once all earlier data has been delivered."""
@@ -238,7 +242,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         """Deliver what was received before a pause, and only then read the socket again, so that no backlog grows."""
         try:
             self._deliver()
-        except Exception:  # as the event loop does if `data_received` raises
+        except Exception:
             self.abort()
             raise
         if not self._is_paused and not self._transport.is_closing():

@@ -1,15 +1,20 @@
 """`restore` returns to a snapshot, while clients stay connected."""
 
 import json
+import socket
+import ssl
+from concurrent.futures import ThreadPoolExecutor
 from urllib.request import Request, urlopen
 
 import pytest
 
 from compat.harness.waiting import wait_until
 from klamm.client import topics
+from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.testing import Cluster, ControlError
 from tests.control.members import member, producer_of
 from tests.control.test_advance import CONFIG, world_of
+from tests.control.test_requests import frame
 from tests.control.timer_scenarios import HeartbeatMember, join
 
 BROKERS = [1, pytest.param(3, marks=pytest.mark.soak)]
@@ -169,6 +174,30 @@ def test_connections_stay_open(secure):
                 cluster.wait(group="g", lag=0)
                 cluster.restore(snapshot)
             assert (reader.values, errors) == ([b"a", b"b"], [])
+
+
+def connect_with_tls(cluster):
+    host, port = cluster.bootstrap_servers.split(":")
+    context = ssl.create_default_context(cafile=cluster.client_config["ssl.ca.location"])
+    client = context.wrap_socket(socket.create_connection((host, int(port)), 30), server_hostname=host)
+    client.sendall(frame(ApiVersionsRequest(), 0))
+    assert client.recv(16384)
+    return client
+
+
+def test_a_sasl_ssl_connection_ends_only_when_the_broker_is_back():
+    with Cluster(secure="tls,plain") as cluster, ThreadPoolExecutor() as pool, connect_with_tls(cluster) as client:
+        address, restoring = client.getpeername(), pool.submit(cluster.restore, cluster.snapshot())
+        assert client.recv(1) == b""
+        socket.create_connection(address).close()
+        restoring.result()
+
+
+def test_a_tls_connection_that_was_moved_is_closed_without_a_reset():
+    with Cluster(secure="tls") as cluster, connect_with_tls(cluster) as client:
+        cluster.restore(cluster.snapshot())
+        client.sendall(b"\xff" * 8_000_000)  # the broker closes after the invalid size, with most of this unread
+        assert client.recv(1) == b""
 
 
 def refused(control, *arguments):

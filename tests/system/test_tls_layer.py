@@ -247,3 +247,12 @@ async def test_a_small_request_stays_cheap(contexts):
                 await answered.wait()
             assert client.recv(100) == b"response"
     assert min(meter.counts) <= 270
+
+
+async def test_the_layer_itself_closes_after_an_error_in_the_protocol(contexts, monkeypatch):
+    async with accepted(contexts) as (server, _, _):
+        layer = server.transport
+        monkeypatch.setattr(server, "get_buffer", lambda _: 1 / 0)
+        with pytest.raises(ZeroDivisionError):
+            layer.data_received(b"\x17")
+        assert layer.is_closing()

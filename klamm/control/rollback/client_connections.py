@@ -79,7 +79,11 @@ class ClientConnections(contextlib.ExitStack):
                     group_ids = member_connections(broker).groups_of(connection)
                     self._detached.append((broker.node_id, listener.name, transport, connection, group_ids))
         # Close the others only when the nodes are back: kafka-python's poll raises if a connection is refused.
-        self.enter_context(kept_open(filter(None, (each.transport for _, each in broker.listeners.connections()))))
+        others = [connection for _, connection in broker.listeners.connections()]
+        self.enter_context(kept_open(filter(None, (connection.transport for connection in others))))
+        for connection in others:
+            if connection.is_encrypted:
+                connection.abort()  # a normal close would tell the client at once, with close_notify
 
     def attach(self, brokers: Collection[Broker]) -> None:
         """Give each detached connection to the listener with the same name, if the restored broker has it.
