@@ -172,7 +172,8 @@ class SaslServer:
         response = SaslHandshakeResponse(error_code=errors.NONE, mechanisms=list(mechanisms))
         if mechanism not in mechanisms:
             response.error_code = errors.UNSUPPORTED_SASL_MECHANISM
-            return self._refuse(connection, client, f"mechanism {mechanism[:50]!r}", response, version, correlation_id)
+            reason = f"mechanism {mechanism[:50]!r} is not enabled, only {', '.join(mechanisms)}"
+            return self._refuse(connection, client, reason, response, version, correlation_id)
         if client.identity is not None and mechanism != client.mechanism:
             raise ProtocolError(f"a client of {client.mechanism} cannot authenticate again with {mechanism}")
         client.state, client.mechanism, client.exchange = _State.EXCHANGE, mechanism, mechanisms[mechanism]()
