@@ -18,11 +18,11 @@ from tests.loop_watchdog import LoopWatchdog
 settings.register_profile("klamm", deadline=None, max_examples=80, derandomize=True)
 settings.register_profile("random", deadline=None, max_examples=600)
 settings.load_profile("klamm")
+gc.set_threshold(50_000, 4, 500)  # with Python's default, garbage collection takes a fifth of the first test collection
 
 
 def pytest_collection_finish() -> None:
     gc.freeze()  # or each collection of garbage walks through all tests and their parameters
-    gc.set_threshold(50_000, 4, 500)  # as in `klamm start`
 
 
 @pytest.fixture
