@@ -105,7 +105,7 @@ All servers share the cores with each other and with the load generator. They ta
 C B A, so that a temporary slowdown affects all of them. [benchmarks.json](benchmarks.json) has the result of every
 round. On two cores, differences below 25 % are not significant.
 
-Except for startup and memory, every server first gets a round that does not count. Kafka repeats that round for at
+Before a load is measured, every server gets a warm-up that does not count. Kafka repeats that warm-up for at
 least 10 s, until its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active in the
 counted rounds, or the middle rounds of Kafka's main result differ by more than 25 %, all servers repeat the benchmark,
 at most twice.
@@ -290,7 +290,7 @@ def _measure(options: argparse.Namespace) -> Result:
     if options.measure or options.only:
         print("The page comes from one run, so all of its rows are measured.", file=sys.stderr)
     if options.rounds in map(str, range(1, publishing.ROUNDS_MIN)):
-        print(f"The page needs {publishing.ROUNDS_MIN} rounds, so that many are measured.", file=sys.stderr)
+        print(f"The page needs {publishing.ROUNDS_MIN} rounds or more, so --rounds is raised.", file=sys.stderr)
         options.rounds = str(publishing.ROUNDS_MIN)
     further = [f"--{name}={value}" for name in ("rounds", "before") if (value := getattr(options, name))]
     result = bench(parse(["--published", *further]))

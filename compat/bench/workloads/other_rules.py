@@ -17,7 +17,7 @@ _OTHER = "another-client"
 class OtherRules(Subject):
     name = "other-rules"
     sides = ON_DISK
-    has_own_brokers = True
+    has_own_brokers = warms_itself = True
 
     def prepare(self, side: Side, length: Length) -> None:
         plain, ruled = side.make(), side.make()
