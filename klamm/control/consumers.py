@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from klamm.server.network.call import RequestCall
 
 NOTED_APIS: Final = frozenset(
-    {apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.DELETE_GROUPS, apis.LIST_OFFSETS}
+    {apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.DELETE_GROUPS}
 )
 _KEPT_MAX: Final = 10_000
 """The maximum number of entries in each table of `ConsumerNotes`.
@@ -46,7 +46,7 @@ _RETRY_MIN_MS: Final = 400
 _RETRY_MAX_MS: Final = 1000
 """librdkafka retries an interrupted lookup after 500 ms. The retry is expected between these two times."""
 _UNSETTLED_MAX_MS: Final = 3000
-"""The limit for waiting for that retry, because an application may also poll the end offsets all the time."""
+"""A Fetch that begins this long after a rebalance always counts, however often the lookup is repeated."""
 
 
 class ConsumerNotes:
@@ -64,7 +64,7 @@ class ConsumerNotes:
         self.groups: dict[Hashable, str] = {}
         """Connection -> the last group whose coordinator it has looked up."""
         self._lookups: dict[tuple[Hashable, TopicPartition], tuple[float, bool]] = {}
-        """When a connection last asked for the end of a partition, and whether it had also asked just before."""
+        """When a connection last asked for the end of a partition, and whether a retry is expected."""
 
     def settled_ms(self, connection: Hashable, partition: TopicPartition, assigned_ms: float) -> float:
         """Return the time from which a Fetch proves that the partition's owner has its final position.
@@ -72,22 +72,20 @@ class ConsumerNotes:
         That is normally `assigned_ms`, when the group's assignment last changed. It is later in two cases:
 
         - The connection found its position before that change, so it may belong to the previous owner.
-        - The connection has repeated its lookup. librdkafka does that if a rebalance interrupts the first lookup. It
-          then starts fetching, but still retries the first lookup later, and skips the records in between.
+        - librdkafka has repeated its lookup, which it does if a rebalance interrupts the first lookup. It then
+          starts fetching, but still retries the first lookup later, and skips the records in between.
         """
         if (lookup := self._lookups.get((connection, partition))) is None:
             return assigned_ms
-        at_ms, is_repeated = lookup
+        at_ms, will_retry = lookup
         settled_ms = assigned_ms + _IN_FLIGHT_MS if at_ms <= assigned_ms else assigned_ms
-        if is_repeated:
+        if will_retry:
             settled_ms = max(settled_ms, at_ms + _RETRY_MAX_MS)
         return min(settled_ms, assigned_ms + _UNSETTLED_MAX_MS)
 
-    def note(self, connection: Hashable, api_key: int, request: Any, response: Any, now_ms: float) -> None:
+    def note(self, connection: Hashable, api_key: int, request: Any, response: Any) -> None:
         """Record a request of one of the `NOTED_APIS`."""
-        if api_key == apis.LIST_OFFSETS:
-            self._note_lookups(connection, request, now_ms)
-        elif api_key == apis.FIND_COORDINATOR:
+        if api_key == apis.FIND_COORDINATOR:
             if request.key_type == 0 and len(keys := request.coordinator_keys or [request.key]) == 1:
                 _put(self.groups, connection, keys[0])
         elif api_key == apis.DELETE_GROUPS:
@@ -100,13 +98,16 @@ class ConsumerNotes:
             for topic in topics[:_KEPT_MAX]:
                 _put(known, topic, None)
 
-    def _note_lookups(self, connection: Hashable, request: Any, now_ms: float) -> None:
+    def note_lookups(self, connection: Hashable, software: str, request: Any, now_ms: float) -> None:
+        """Record a ListOffsets request. `software` is the client's software name (KIP-511)."""
+        is_librdkafka = "rdkafka" in software or software.startswith("confluent-kafka")
         rows = ((topic.name, row) for topic in request.topics for row in topic.partitions)
         for name, row in islice(rows, _LOOKUPS_PER_REQUEST_MAX):
-            if row.timestamp == _LATEST:
+            # librdkafka sends no leader epoch if the application only asks for the watermarks.
+            if row.timestamp == _LATEST and not (is_librdkafka and row.current_leader_epoch < 0):
                 key = connection, (name, row.partition_index)
                 is_repeated = key in self._lookups and now_ms - self._lookups[key][0] < _RETRY_MIN_MS
-                _put(self._lookups, key, (now_ms, is_repeated))
+                _put(self._lookups, key, (now_ms, is_librdkafka and is_repeated))
 
 
 def _put(entries: dict[Any, Any], key: Hashable, value: object) -> None:
@@ -137,14 +138,21 @@ class ConsumerObserver:
         self._clock = broker.kafka_clock
 
     def wants(self, context: RequestContext) -> bool:
-        return context.api_key in NOTED_APIS
+        return context.api_key in NOTED_APIS or context.api_key == apis.LIST_OFFSETS
 
     def began(self, call: RequestCall) -> None:
         pass
 
     def ended(self, call: RequestCall, response: Message | None) -> None:
-        if call.request is not None and response is not None and call.connection is not None:
-            self.notes.note(call.connection.id, call.context.api_key, call.request, response, self._clock.time_ms())
+        if call.request is None or response is None or call.connection is None:
+            return
+        if call.context.api_key == apis.LIST_OFFSETS:
+            from klamm.server.handlers.api_versions import client_software
+
+            software = client_software(call.connection.greeting)[0]
+            self.notes.note_lookups(call.connection.id, software, call.request, self._clock.time_ms())
+        else:
+            self.notes.note(call.connection.id, call.context.api_key, call.request, response)
 
 
 async def watch_consumers(call: ControlCall) -> None:

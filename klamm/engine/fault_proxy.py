@@ -163,7 +163,10 @@ class FaultProxy:
         with contextlib.suppress(ProtocolError):
             response = exchange.response()
             if exchange.api_key in NOTED_APIS:
-                self.consumers.note(link.id, exchange.api_key, exchange.request(), response, self._clock.monotonic_ms())
+                self.consumers.note(link.id, exchange.api_key, exchange.request(), response)
+            elif exchange.api_key == apis.LIST_OFFSETS:
+                software = self._software.get(link.id, "")
+                self.consumers.note_lookups(link.id, software, exchange.request(), self._clock.monotonic_ms())
             has_failed = has_errors(response)
             if exchange.api_key in MEMBERSHIP_APIS or (has_failed and exchange.api_key == apis.OFFSET_COMMIT):
                 self.member_connections.note(link, exchange.api_key, exchange.request(), has_failed=has_failed)

@@ -3,30 +3,37 @@
 import pytest
 
 from klamm.control.consumers import ConsumerNotes
-from klamm.kproto import apis
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 
-LATEST, EARLIEST = -1, -2
+
+def notes_after(lookups_ms, software="librdkafka", timestamp=-1, epoch=0):
+    topic = ListOffsetsRequest.ListOffsetsTopic
+    row = topic.ListOffsetsPartition(partition_index=0, timestamp=timestamp, current_leader_epoch=epoch)
+    notes = ConsumerNotes()
+    for at_ms in lookups_ms:
+        notes.note_lookups("a", software, ListOffsetsRequest(topics=[topic(name="t", partitions=[row])]), at_ms)
+    return notes
 
 
 @pytest.mark.parametrize(
-    ("timestamp", "lookups_ms", "settled_ms"),
+    ("lookups_ms", "settled_ms"),
     [
-        pytest.param(LATEST, [], 5000, id="no lookup"),
-        pytest.param(LATEST, [5010], 5000, id="new owner"),
-        pytest.param(LATEST, [1000], 5100, id="previous owner"),
-        pytest.param(LATEST, [1000, 5010], 5000, id="eager rebalance"),
-        pytest.param(LATEST, [4980, 4990], 5990, id="interrupted lookup"),
-        pytest.param(LATEST, [4980, 4990, 5480], 5000, id="and its retry"),
-        pytest.param(LATEST, range(0, 20_000, 100), 8000, id="polling the end offset"),
-        pytest.param(EARLIEST, [4980, 4990], 5000, id="earliest skips nothing"),
+        pytest.param([5010], 5000, id="new owner"),
+        pytest.param([1000], 5100, id="previous owner"),
+        pytest.param([1000, 5010], 5000, id="eager rebalance"),
+        pytest.param([4980, 4990], 5990, id="interrupted lookup"),
+        pytest.param([4980, 4990, 5480], 5000, id="and its retry"),
+        pytest.param(range(0, 20_000, 100), 8000, id="endless lookups"),
     ],
 )
-def test_lookups_delay_only_their_own_connection_and_partition(timestamp, lookups_ms, settled_ms):
-    row = ListOffsetsRequest.ListOffsetsTopic.ListOffsetsPartition(partition_index=0, timestamp=timestamp)
-    request = ListOffsetsRequest(topics=[ListOffsetsRequest.ListOffsetsTopic(name="t", partitions=[row])])
-    notes = ConsumerNotes()
-    for at_ms in lookups_ms:
-        notes.note("a", apis.LIST_OFFSETS, request, None, at_ms)
+def test_lookups_delay_only_their_own_connection_and_partition(lookups_ms, settled_ms):
+    notes = notes_after(lookups_ms)
     assert notes.settled_ms("a", ("t", 0), assigned_ms=5000) == settled_ms
     assert notes.settled_ms("b", ("t", 0), 5000) == notes.settled_ms("a", ("t", 1), 5000) == 5000
+
+
+@pytest.mark.parametrize(
+    "other", [{"software": "kafka-python"}, {"timestamp": -2}, {"epoch": -1}], ids=["client", "earliest", "watermarks"]
+)
+def test_other_repeated_lookups_cause_no_delay(other):
+    assert notes_after([5010, 5020], **other).settled_ms("a", ("t", 0), 5000) == 5000
