@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -167,3 +169,19 @@ async def test_work_continues_while_time_stands_still() -> None:
     reply = Scheduler(clock).begin(counting("a", 5, []))
     assert isinstance(reply, Reply)
     assert await asyncio.wait_for(reply.future(), 10) == "a"
+
+
+def test_abandoned_work_is_collected_without_errors(monkeypatch):
+    def inner():
+        yield from steps.waited(Reply())
+
+    def outer():
+        gc.collect(0)  # ages this generator, so that a full collection closes the inner one first
+        yield from inner()
+
+    gc.collect()
+    errors = []
+    monkeypatch.setattr(sys, "unraisablehook", errors.append)
+    Scheduler(FakeClock()).begin(outer())
+    gc.collect()
+    assert errors == []
