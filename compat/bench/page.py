@@ -284,7 +284,8 @@ def stored() -> Result:
     return result
 
 
-def _measure(options: argparse.Namespace) -> Result:
+def _measure(options: argparse.Namespace) -> tuple[Result, bool]:
+    """Return a new run for the page, and whether any benchmark has failed."""
     from compat.bench.__main__ import bench, lines, parse
 
     if options.measure or options.only:
@@ -298,12 +299,13 @@ def _measure(options: argparse.Namespace) -> Result:
     _LAST_RUN.parent.mkdir(exist_ok=True)
     _LAST_RUN.write_text(json.dumps(result), encoding="utf-8")
     print(f"The run is saved in {_LAST_RUN}.")
+    has_failed = bool(result["failed"])
     for part in filter(_UNPUBLISHED.__contains__, options.measure):
         print(f"\nThe page has no rows of the part {part}. Its results are:", flush=True)
         printed = bench(parse([*_UNPUBLISHED[part].split(), *further]))
         print("\n".join(lines(printed)))
-        result["failed"] |= printed["failed"]
-    return result
+        has_failed |= bool(printed["failed"])
+    return result, has_failed
 
 
 def _run_in(name: str) -> Result:
@@ -339,7 +341,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         found = list(publishing.disagreements(stored(), options.compare))
         print("\n".join(found) or "All published ratios agree within 25 %.")
         return 1 if found else 0
-    if new := options.store or (options.measure is not None and _measure(options)):
+    new, has_failed = (options.store, False) if options.measure is None else _measure(options)
+    if new:
         reason = publishing.refusal(new)
         if reason and options.store:
             print(f"The run is not published, because {reason}.", file=sys.stderr)
@@ -349,7 +352,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         (DOCS / "benchmarks.json").write_text(publishing.data_file(new), encoding="utf-8")
     for path, text in files(stored()).items():
         path.write_text(text, encoding="utf-8")
-    return 1 if options.measure is not None and new and new["failed"] else 0
+    return 1 if has_failed else 0
 
 
 if __name__ == "__main__":
