@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.log.dirs import future_log
 from klamm.log.disk.log_dir import FileInUse
-from klamm.system.descriptors import importing
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -110,9 +110,6 @@ class LogDirMoves:
         return self._begin(key, topic_id, current, target)
 
     def _begin(self, key: TopicPartition, topic_id: bytes, current: PartitionLog, target: LogDir) -> int:
-        with importing():
-            from klamm.log.dirs import future_log
-
         try:
             future = future_log.create(self._log_dirs, current, target)
         except KafkaError as error:
@@ -206,8 +203,6 @@ class LogDirMoves:
 
     def _move_some(self, key: TopicPartition, move: Move, current: PartitionLog) -> bool:
         """Copy a chunk, or take the next step of the move. Returns whether there is more to copy."""
-        from klamm.log.dirs import future_log
-
         future = move.future
         if future.has_pending_writes:
             return False
@@ -230,8 +225,6 @@ class LogDirMoves:
         return False
 
     def _end(self, key: TopicPartition, move: Move, current: PartitionLog) -> None:
-        from klamm.log.dirs import future_log
-
         if current.has_pending_writes:
             self._quota.record(future_log.catch_up(current, move.future, _CHUNK_BYTES))
         replaced = future_log.take_place(self._log_dirs, current, move.future)
