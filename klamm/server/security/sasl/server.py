@@ -172,7 +172,7 @@ class SaslServer:
         response = SaslHandshakeResponse(error_code=errors.NONE, mechanisms=list(mechanisms))
         if mechanism not in mechanisms:
             response.error_code = errors.UNSUPPORTED_SASL_MECHANISM
-            reason = f"mechanism {mechanism[:50]!r} is not enabled, only {', '.join(mechanisms)}"
+            reason = f"mechanism {mechanism[:50]!r} is not enabled; the listener has {', '.join(mechanisms)}"
             return self._refuse(connection, client, reason, response, version, correlation_id)
         if client.identity is not None and mechanism != client.mechanism:
             raise ProtocolError(f"a client of {client.mechanism} cannot authenticate again with {mechanism}")
