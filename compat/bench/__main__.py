@@ -47,7 +47,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--rounds", type=int, help="rounds of every subject (default: 5; with --short: 3; with --published: 9)")
     add("--short", action="store_true", help="a look, not a measurement: shorter rounds, less warming")
     add("--cluster", action="store_true", help=f"clusters of three nodes, with the subjects {', '.join(cluster.NAMES)}")
-    add("--published", action="store_true", help="all subjects of the benchmarks page; takes half an hour")
+    add("--published", action="store_true", help="all subjects of the benchmarks page; takes 45 minutes")
     add("--log", dest="only", action="store_const", const="log", help="the same as --only log")
     add("--protection", choices=protection.KINDS, help="over TLS, or with 1,000 ACLs")
     add("--json", metavar="FILE", type=Path, help="write the figures there, too, and a plot of them beside it (.svg)")

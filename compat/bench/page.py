@@ -82,12 +82,14 @@ Separate profiles show where the time goes in the benchmarks that miss their goa
 | Benchmark | Where the time goes |
 | --- | --- |
 | small requests | The kernel takes most of the CPU time, for the same system calls as the floor's. Python is second. |
-| fetch | The kernel uses four fifths of the CPU time, mostly to copy from the mapped file to the socket. Kafka uses \
+| real clients | For aiokafka, the kernel takes the most time, with one file write for each partition. To produce, \
+fetch and commit a record, Python takes the most: about 4,500 bytecodes, with no hot spot. |
+| fetch | The kernel uses most of the CPU time, mostly to copy from the mapped file to the socket. Kafka uses \
 `sendfile`. A prototype with it was no faster in klamm. |
-| rebalance | Sockets and connection handling take the most time, before dispatch, the coordinator and the codecs. |
-| startup and `Cluster()` | Importing about 275 klamm modules takes the most time, before the standard library and \
+| rebalance | Sockets and connection handling take the most time, followed by dispatch, the coordinator and codecs. |
+| startup and `Cluster()` | Importing klamm's modules takes the most time, followed by the standard library and \
 uvloop. No single module dominates. |
-| memory | Python's heap is the largest part, before Python's library and OpenSSL, which asyncio imports. |
+| memory | Python's heap is the largest part, followed by Python's library and OpenSSL, which asyncio imports. |
 | pure Python | Python validates every record, and needs 1,600 to 2,100 bytecodes for a small Produce request. |
 """
 _CLIENTS: Final = """\
@@ -103,9 +105,10 @@ _METHOD: Final = """\
 
 All servers share the cores with each other and with the load generator. They take turns in the order A B C and then
 C B A, so that a temporary slowdown affects all of them. [benchmarks.json](benchmarks.json) has the result of every
-round. On two cores, differences below 25 % are not significant.
+round. On two cores, differences below 25 % are not significant. The ratios also depend on the machine: on a slower
+virtual machine, klamm's lead can be much smaller, and Kafka can win at fetching.
 
-Before a load is measured, every server gets a warm-up that does not count. Kafka repeats that warm-up for at
+Before Kafka is compared under a load, every server gets a round that does not count. Kafka repeats that round for at
 least 10 s, until its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active in the
 counted rounds, or the middle rounds of Kafka's main result differ by more than 25 %, all servers repeat the benchmark,
 at most twice.
@@ -139,7 +142,7 @@ Startup is measured in at most five rounds, and memory in one. The first records
 producer and a classic consumer, retried every 5 ms. |
 | three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The requests go to one \
 partition. |
-| scaling | The results for 10,000 are from one round, and the others from five. |
+| scaling | The results for 10,000 are from one round, and the others from at most five. |
 """
 _COMMANDS: Final = """\
 To run the benchmarks, you need Linux, Java 17, Maven, Go and a C compiler:
@@ -150,7 +153,7 @@ python -m compat.bench --only java --sides klamm,pure     # some benchmarks and 
 python -m compat.bench --only tiny --before ../klamm-old  # compares with another checkout
 python -m compat.bench --only log                         # recovery, and startup with many partitions
 python -m compat.bench --cluster                          # three nodes, with failovers
-python -m compat.bench --published --json run.json        # all benchmarks of this page; takes half an hour
+python -m compat.bench --published --json run.json        # all benchmarks of this page; takes 45 minutes
 python -m compat.bench.page --store run.json              # updates this page and the README from that run
 python -m compat.bench.page --compare run.json            # lists the ratios that differ by more than 25 %
 ```
