@@ -13,7 +13,7 @@ from typing import Any
 
 import confluent_kafka
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
-from kafka.errors import KafkaError
+from kafka.errors import KafkaConnectionError, KafkaError
 
 from compat.chaos.ledger import Ledger, make_value
 
@@ -215,7 +215,12 @@ class KafkaPythonGroup(_Group):
     def poll(self) -> None:
         # A join that ends when the time of poll() is up can be lost: compat/clients/kafka_python/README.md.
         timeout_ms = 100 if self._consumer.assignment() else 5_000
-        for tp, records in self._consumer.poll(timeout_ms=timeout_ms, max_records=2_000).items():
+        try:
+            polled = self._consumer.poll(timeout_ms=timeout_ms, max_records=2_000)
+        except KafkaConnectionError as error:  # kafka-python can raise this while the broker is down
+            self.on_error(error)
+            return
+        for tp, records in polled.items():
             self.positions[tp.partition] = records[-1].offset + 1
 
     def commit(self, offsets: dict[int, int]) -> bool:
