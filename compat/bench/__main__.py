@@ -1,5 +1,5 @@
 """`python -m compat.bench` benchmarks klamm, Kafka, kfake and a minimal C server (the floor) in alternating rounds, and
-prints the ratios of their medians.
+prints the ratios of their results.
 
 Measurement begins only after Kafka's JVM has warmed up.
 """
@@ -44,7 +44,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--sides", "--side", metavar="NAMES", help=f"some of {', '.join(brokers.NAMES)} (default: all)")
     add("--before", metavar="DIR", type=Path, help="another checkout of klamm, for the sides 'before'")
     add("--busy", action="store_true", help="measure beside two busy processes")
-    add("--rounds", type=int, help="rounds of every subject (default: 5; with --short: 3; with --published: 9)")
+    add("--rounds", type=int, help="rounds of every subject (default: 5; with --short: 3; with --published: 15)")
     add("--short", action="store_true", help="a look, not a measurement: shorter rounds, less warming")
     add("--cluster", action="store_true", help=f"clusters of three nodes, with the subjects {', '.join(cluster.NAMES)}")
     add("--published", action="store_true", help="all subjects of the benchmarks page; takes 45 minutes")
@@ -77,7 +77,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         parser.error("--published can only be combined with --before, --rounds and --json")
     if options.published and options.rounds is not None and options.rounds < publishing.ROUNDS_MIN:
         parser.error(f"the benchmarks page needs at least {publishing.ROUNDS_MIN} rounds")
-    options.rounds = options.rounds or (3 if options.short else 9 if options.published else 5)
+    options.rounds = options.rounds or (3 if options.short else 15 if options.published else 5)
     options.makers = brokers.makers(options.before and options.before.resolve())
     sides = [name for name in options.makers if name in Subject.sides or not (options.protection or options.cluster)]
     default = [name for name in sides if name != "pure" or not options.cluster]
@@ -160,7 +160,7 @@ def bench(options: argparse.Namespace) -> dict[str, Any]:
     result["busy_cores"].append(round(busy_cores(), 2))
     result["minutes"] = round((time.monotonic() - began) / 60, 1)
     shares = {name: round(statistics.median(values), 2) for name, values in run.compiler_shares.items()}
-    result |= {"compiler_shares": shares, "cold": run.cold, "failed": run.failed}
+    result |= {"compiler_shares": shares, "cold": run.cold, "failed": run.failed, "machine_speeds": run.machine_speeds}
     return result | {"rows": report.rows(run.samples), "samples": run.samples}
 
 

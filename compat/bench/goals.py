@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
-import statistics
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from compat.bench.measure import Spread
 from compat.bench.metrics import GROWTH, GROWTH_SIZES, MORE_IS_BETTER
 from compat.bench.report import Samples
+from compat.bench.spread import trimmed_mean
+
+
+class Ratio(NamedTuple):
+    overall: float
+    """The ratio of the trimmed means."""
+    rounds: list[float]
+    """The ratio within each round. Empty if one of the results is not measured in every round."""
 
 
 class Goal(NamedTuple):
@@ -21,19 +27,14 @@ class Goal(NamedTuple):
     side: str | None = "kafka"
     base: str | None = None
 
-    def value(self, samples: Samples, klamm: str) -> Spread | None:
-        """Return the ratio of the medians, with the lowest and highest ratio within a round, or None if it is unknown.
-
-        `klamm` is one of brokers.ON_DISK.
-        """
+    def value(self, samples: Samples, klamm: str) -> Ratio | None:
+        """Return the ratio, or None if it is unknown. `klamm` is one of brokers.ON_DISK."""
         ours = samples.get(self.metric, {}).get(f"{klamm}-memory" if self.side == "kfake" else klamm)
-        if not (self.side or self.base):
-            return Spread.of(ours) if ours else None
         theirs = samples.get(self.base or self.metric, {}).get(self.side or klamm)
         if not ours or not theirs or not all(theirs):
             return None
-        rounds = [one / other for one, other in zip(ours, theirs, strict=False)]
-        return Spread(min(rounds), statistics.median(ours) / statistics.median(theirs), max(rounds), len(rounds))
+        rounds = [one / other for one, other in zip(ours, theirs, strict=True)] if len(ours) == len(theirs) else []
+        return Ratio(trimmed_mean(ours) / trimmed_mean(theirs), rounds)
 
     def is_missed(self, value: float) -> bool:
         if self.bound is None:
@@ -72,7 +73,7 @@ GOALS: Final = (
     Goal("vs. the floor: CPU per pipelined request", "tiny_pipelined_cpu_us", 2, "floor"),
     Goal("vs. itself: CPU when another client has a quota and a fault rule", "other_rules_cpu_us", 1.1, None,
          "no_rules_cpu_us"),
-    Goal("not a ratio: CPU for the first `Cluster()` in a process, in ms", "cluster_first_cpu_ms", 165, None),
+    Goal("vs. the checkout in `--before`: CPU for the first `Cluster()`", "cluster_first_cpu_ms", None, "before"),
 )  # fmt: skip
 GROWTH_FACTOR_MAX: Final = 12
 GROWTH_GOALS: Final = tuple(
@@ -99,12 +100,11 @@ def table(title: str, goals: Iterable[Goal], samples: Samples, columns: Mapping[
             yield f"| {' | '.join([goal.label, bound, *(cell(goal, row[name]) for name in names)])} |"
 
 
-def cell(goal: Goal, value: Spread | None, *, with_rounds: bool = True) -> str:
+def cell(goal: Goal, value: Ratio | None, *, with_rounds: bool = True) -> str:
     if value is None:
         return ""
-    least, median, most = (
-        f"{each:.{3 if value.median < 0.1 else 2 if value.median < 10 else 1 if value.median < 100 else 0}f}"
-        for each in (value.least, value.median, value.most)
-    )
-    rounds = f" ({least} to {most})" if with_rounds and value.count > 1 else ""
-    return (f"**{median}**" if goal.is_missed(value.median) else median) + rounds
+    form = f".{3 if value.overall < 0.1 else 2 if value.overall < 10 else 1 if value.overall < 100 else 0}f"
+    text = f"**{value.overall:{form}}**" if goal.is_missed(value.overall) else f"{value.overall:{form}}"
+    if with_rounds and len(value.rounds) > 1:
+        text += f" ({min(value.rounds):{form}} to {max(value.rounds):{form}})"
+    return text

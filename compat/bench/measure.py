@@ -1,18 +1,13 @@
-"""Reads the CPU time and memory use of a broker process from the kernel. Linux only."""
+"""Measures a broker's CPU time and memory use, and the machine's load and speed. Linux only."""
 
 from __future__ import annotations
 
 import os
 import statistics
 import time
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
-
-NOISE_MAX: Final = 0.25
-"""The limit for the `noise` of a baseline, and for the difference between two runs."""
 
 
 def cpu_s(pid: int) -> float:
@@ -76,23 +71,12 @@ def busy_cores() -> float:
     return statistics.median(busy() for _ in range(3))
 
 
-@dataclass(frozen=True)
-class Spread:
-    """The samples of one metric."""
+def machine_speed() -> float:
+    """Return how often per second this machine completes a fixed computation. Takes about 20 ms.
 
-    least: float
-    median: float
-    most: float
-    count: int
-
-    @classmethod
-    def of(cls, samples: Sequence[float]) -> Spread:
-        return cls(min(samples), statistics.median(samples), max(samples), len(samples))
-
-
-def noise(values: Sequence[float]) -> float:
-    """Return the range of the middle rounds, as a share of their median. Of five, the best and worst do not count."""
-    outer = len(values) // 4
-    middle = sorted(values)[outer : len(values) - outer]
-    median = statistics.median(middle)
-    return (middle[-1] - middle[0]) / abs(median) if median else 0.0
+    A virtual machine can look idle while other guests slow it down.
+    """
+    began = time.perf_counter()
+    for _ in range(10):
+        sorted(map(str, range(20_000)))
+    return 1 / (time.perf_counter() - began)

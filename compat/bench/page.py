@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import re
+import statistics
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -72,9 +73,17 @@ This page compares klamm's speed and memory use with Apache Kafka {kafka}. All r
 
 ## Ratios and goals
 
-Each number is klamm's median divided by Kafka's, unless the row names another baseline. The parentheses have the lowest
-and highest ratio within one of the {rounds} rounds. A **bold** number misses its goal. "Native" is klamm with its C
-extension, and "pure" is klamm with `KLAMM_PURE_PYTHON=1`.
+Each number is klamm's result divided by Kafka's, unless the row names another baseline. A result is the mean of
+the {rounds} rounds without the best and the worst quarter. The parentheses have the lowest and highest ratio within one
+round. A **bold** number misses its goal. "Native" is klamm with its C extension, and "pure" is klamm with
+`KLAMM_PURE_PYTHON=1`.
+"""
+_ABSOLUTE: Final = """\
+## Absolute results
+
+These are the results behind the ratios. A virtual machine's speed changes during a run, so compare two rows only if
+their machine speed is similar. That column is the speed of a fixed computation between the row's measurements,
+relative to the run's median.
 """
 _PROFILES: Final = """\
 Separate profiles show where the time goes in the benchmarks that miss their goal:
@@ -114,8 +123,8 @@ counted rounds, or the middle rounds of Kafka's main result differ by more than 
 at most twice.
 
 A result is left out if its baseline is cold or noisy in the last try, or if Kafka has not warmed up within three
-minutes. `--store` refuses a run that began or ended on a busy machine, or that had uncommitted changes. `--measure`
-writes the page with a warning instead, and CI rejects such a page.
+minutes. `--store` refuses a run that began or ended on a busy machine, that had uncommitted changes, or in which Kafka
+was faster with TLS than without. `--measure` writes the page with a warning instead, and CI rejects such a page.
 
 | Topic | Details |
 | --- | --- |
@@ -142,7 +151,7 @@ Startup is measured in at most five rounds, and memory in one. The first records
 producer and a classic consumer, retried every 5 ms. |
 | three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The requests go to one \
 partition. |
-| scaling | The results for 10,000 are from one round, and the others from at most five. |
+| scaling | The results for 10,000 are from at most three rounds, and the others from at most eight. |
 """
 _COMMANDS: Final = """\
 To run the benchmarks, you need Linux, Java 17, Maven, Go and a C compiler:
@@ -164,7 +173,12 @@ def _cell(row: Mapping[str, Any], side: str) -> str:
     if side not in row:
         return ""
     unit = {"1/s": "/s", "us": " µs", "us/req": " µs"}.get(row["unit"], f" {row['unit']}")
-    return report.short(row[side]["median"]) + unit
+    return report.short(row[side]["trimmed_mean"]) + unit
+
+
+def _machine_speed(result: Result, key: str) -> str:
+    speeds = result.get("machine_speeds", {})
+    return f"{100 * speeds[key] / statistics.median(speeds.values()):.0f} %" if key in speeds else ""
 
 
 def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
@@ -196,16 +210,20 @@ def _goals(result: Result) -> Iterator[str]:
         yield from (*refused, "")
 
 
-def _absolute(rows: Rows) -> Iterator[str]:
-    yield "## Absolute results\n\nThese are the medians behind the ratios:\n"
-    cells = [[label, *(_cell(rows[key], side) for side in _HEADINGS)] for key, label in _FIGURES.items() if key in rows]
-    yield from _table(["", *_HEADINGS.values()], cells)
-    medians = {key: row["klamm"]["median"] for key, row in rows.items() if key.startswith("services_")}
-    if medians:
+def _absolute(result: Result, rows: Rows) -> Iterator[str]:
+    yield _ABSOLUTE
+    cells = [
+        [label, *(_cell(rows[key], side) for side in _HEADINGS), _machine_speed(result, key)]
+        for key, label in _FIGURES.items()
+        if key in rows
+    ]
+    yield from _table(["", *_HEADINGS.values(), "machine speed"], cells)
+    services = {key: row["klamm"]["trimmed_mean"] for key, row in rows.items() if key.startswith("services_")}
+    if services:
         yield (
             f"All HTTP services together add "
-            f"{1000 * (medians['services_http_start_s'] - medians['services_none_start_s']):.0f} ms to startup and "
-            f"{medians['services_http_anonymous_mb'] - medians['services_none_anonymous_mb']:.0f} MB of memory.\n"
+            f"{1000 * (services['services_http_start_s'] - services['services_none_start_s']):.0f} ms to startup and "
+            f"{services['services_http_anonymous_mb'] - services['services_none_anonymous_mb']:.0f} MB of memory.\n"
         )
     yield _PROFILES
 
@@ -223,10 +241,11 @@ def _client_rows(result: Result) -> Iterator[tuple[str, str, str]]:
 def _clients(result: Result, rows: Rows) -> Iterator[str]:
     sides = "klamm", "kafka", "pure", "kfake"
     if cells := [
-        [label, form, *(_cell(rows[key], side) for side in sides)] for key, label, form in _client_rows(result)
+        [label, form, *(_cell(rows[key], side) for side in sides), _machine_speed(result, key)]
+        for key, label, form in _client_rows(result)
     ]:
         yield _CLIENTS
-        yield from _table(["client", "Produce requests", *(_HEADINGS[side] for side in sides)], cells)
+        yield from _table(["client", "Produce requests", *(_HEADINGS[side] for side in sides), "machine speed"], cells)
 
 
 def _growth(result: Result, rows: Rows) -> Iterator[str]:
@@ -255,7 +274,7 @@ def _lines(result: Result, rows: Rows) -> Iterator[str]:
     yield "# Benchmarks\n"
     yield "<!-- Generated by `python -m tools.docs` from compat/bench/ and benchmarks.json; do not edit. -->\n"
     yield from _goals(result)
-    yield from _absolute(rows)
+    yield from _absolute(result, rows)
     yield from _clients(result, rows)
     yield from _growth(result, rows)
     yield from (_METHOD, _COMMANDS, steps_page.SECTION)
@@ -316,7 +335,7 @@ def _run_in(name: str) -> Result:
         result: Result = json.loads(Path(name).read_text(encoding="utf-8"))
     except (OSError, ValueError) as error:
         raise argparse.ArgumentTypeError(f"cannot read {name}: {error}") from error
-    if not isinstance(result, dict) or not {"samples", "cold"} <= result.keys():
+    if not isinstance(result, dict) or not {"samples", "cold", "machine_speeds"} <= result.keys():
         raise argparse.ArgumentTypeError(f"{name} is not from python -m compat.bench --published --json")
     return result
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from compat.bench import goals, report
-from compat.bench.measure import NOISE_MAX, noise
 from compat.bench.report import Samples
+from compat.bench.spread import NOISE_MAX, noise, trimmed_mean
 
 Result = Mapping[str, Any]
 """What `python -m compat.bench --json` writes, or the part of it that benchmarks.json keeps."""
@@ -18,7 +18,7 @@ ROUNDS_MIN: Final = 3
 _BUSY_CORES_MAX: Final = 0.2
 _REFERENCES: Final = ("kafka", "kfake", "floor", "asyncio")
 _OWN_BASELINES: Final = frozenset(goal.base for goal in goals.GOALS)
-_KEPT: Final = ("kafka", "date", "commit", "machine", "rounds", "minutes", "sent", "cold")
+_KEPT: Final = ("kafka", "date", "commit", "machine", "rounds", "minutes", "sent", "cold", "machine_speeds")
 _KEPT_FOR_PARTS: Final = ("date", "commit", "machine", "load_before", "rounds", "seconds", "compiler_shares")
 _PART_PATTERNS: Final = {
     "acls": ".*_acls_", "growth": "growth_", "apps": "e2e_|txn_", "tls": "tls_", "services": "services_",
@@ -41,6 +41,9 @@ def refusal(result: Result) -> str | None:
         return "klamm ran without its native code"
     if failed := [what for what in result["failed"] if "before" not in what]:
         return f"these benchmarks have failed: {', '.join(failed)}"
+    plain, tls = (result["samples"].get(metric, {}).get("kafka") for metric in ("tiny_per_s", "tls_tiny_per_s"))
+    if plain and tls and trimmed_mean(tls) > trimmed_mean(plain):
+        return "Kafka was faster with TLS than without, so it was cold or the machine's speed has changed"
     return None
 
 
@@ -97,5 +100,5 @@ def disagreements(stored: Result, other: Result) -> Iterator[str]:
                 continue
             if (second := goal.value(theirs, side)) is None:
                 yield f"{goal.label} ({side}): the other run has no trusted result"
-            elif max(first.median, second.median) > (1 + NOISE_MAX) * min(first.median, second.median):
-                yield f"{goal.label} ({side}): {first.median:.3g} and {second.median:.3g}"
+            elif max(first.overall, second.overall) > (1 + NOISE_MAX) * min(first.overall, second.overall):
+                yield f"{goal.label} ({side}): {first.overall:.3g} and {second.overall:.3g}"

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from compat.bench.brokers import NAMES
-from compat.bench.measure import Spread
 from compat.bench.metrics import METRICS, Metric
+from compat.bench.spread import Spread
 
 Samples = Mapping[str, Mapping[str, Sequence[float]]]
 """Metric key -> side -> one value a round."""

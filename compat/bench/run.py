@@ -16,9 +16,10 @@ from pathlib import Path
 
 from compat.bench import protection
 from compat.bench.brokers import Make
-from compat.bench.measure import NOISE_MAX, load_average, noise
+from compat.bench.measure import load_average, machine_speed
 from compat.bench.metrics import MORE_IS_BETTER
 from compat.bench.side import Side
+from compat.bench.spread import NOISE_MAX, noise, trimmed_mean
 from compat.bench.subject import Length, Subject
 from compat.bench.warming import COLD_SHARE, compiler_share, warm, warm_new_broker
 
@@ -86,6 +87,8 @@ class Run:
         """Subject -> `compiler_share` of each of Kafka's rounds."""
         self.cold: dict[str, str] = {}
         """Metric -> why Kafka does not count as warm in it."""
+        self.machine_speeds: dict[str, float] = {}
+        """Metric -> `machine_speed` during its counted rounds."""
 
     @contextmanager
     def attempt(self, what: str) -> Iterator[None]:
@@ -99,6 +102,7 @@ class Run:
     def measure(self, subject: Subject, sides: Sequence[Side]) -> None:
         """All rounds of one subject."""
         rounds: dict[Side, list[Mapping[str, float]]] = {side: [] for side in sides}
+        machine_speeds: list[float] = []
 
         def each(action: Callable[[Side], object], order: Sequence[Side] = sides) -> None:
             for side in order:
@@ -110,6 +114,7 @@ class Run:
             def load() -> None:
                 rounds[side].append(subject.measure(side, self._length))
 
+            machine_speeds.append(machine_speed())
             if self._warm_s and _is_jvm(subject, side):
                 self.compiler_shares.setdefault(subject.name, []).append(compiler_share(side, load))
             else:
@@ -121,6 +126,7 @@ class Run:
             self.compiler_shares.pop(subject.name, None)
             rounds.update({side: [] for side in sides})
             is_warm.clear()
+            machine_speeds.clear()
             each(lambda side: is_warm.setdefault(side, self._warm(subject, side)))
             with busy_processes(self._busy):
                 for number in range(min(self._rounds, subject.rounds_max or self._rounds)):
@@ -133,6 +139,7 @@ class Run:
             for figures in rounds[side] if f"{subject.name} {side.name}" not in self.failed else ():
                 for key, value in figures.items():
                     self.samples.setdefault(key, {}).setdefault(side.name, []).append(value)
+                    self.machine_speeds[key] = trimmed_mean(machine_speeds)
                     if not is_warm[side]:
                         self.cold[key] = f"was still warming up after {self._warm_s:.0f} s"
                     elif _is_jvm(subject, side) and self._is_compiling(subject):

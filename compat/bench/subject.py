@@ -24,7 +24,7 @@ SHORT = Length(seconds=1.0, records=60_000)
 TURN = Length(seconds=0.6, records=60_000)
 """For runs with many sides: short turns and more rounds keep the sides close in time."""
 PUBLISHED_TURN = Length(seconds=0.4, records=60_000)
-"""A machine's speed changes from turn to turn, so many short turns give a steadier median than a few long ones."""
+"""A machine's speed changes from turn to turn, so many short turns give a steadier result than a few long ones."""
 
 Figures = dict[str, float]
 """Metric key (metrics.py) -> value, in the metric's unit."""

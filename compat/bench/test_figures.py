@@ -14,18 +14,24 @@ from compat.bench.metrics import METRICS
 from compat.bench.sets import SETS
 
 SAMPLES = {
-    "tiny_per_s": {"klamm": [60.0, 20.0, 90.0], "pure": [12.0], "before": [8.0], "kafka": [20.0, 20.0, 18.0]},
+    "tiny_per_s": {
+        "klamm": [75.0, 20.0, 900.0, 50.0, 55.0],
+        "pure": [12.0],
+        "before": [8.0],
+        "kafka": [20.0, 20.0, 18.0, 20.0, 40.0],
+    },
     "tiny_cpu_us": {"klamm": [15.0], "klamm-memory": [12.0], "kfake": [10.0], "floor": [10.0], "kafka": [60.0]},
     "txn_10_per_s": {"klamm": [900.0], "kafka": [600.0]},
     "no_rules_cpu_us": {"klamm": [20.0]},
     "other_rules_cpu_us": {"klamm": [30.0]},
-    "cluster_first_cpu_ms": {"klamm": [120.0]},
+    "cluster_first_cpu_ms": {"klamm": [120.0], "before": [200.0]},
 }
 RUN: dict[str, Any] = {
     "date": "2027-01-01", "commit": "c0ffee00", "kafka": "4.4.0", "is_published_set": True, "busy_cores": [0.0, 0.1],
     "machine": {"cores": 16, "python": "3.14.0", "system": "Linux"}, "rounds": 5, "minutes": 30, "sent": {},
     "native_modules": {"klamm": ["_native.so"]}, "cold": {}, "failed": {}, "samples": SAMPLES,
     "load_before": 0.1, "seconds": 0.4, "compiler_shares": {}, "rows": [], "is_short": False,
+    "machine_speeds": dict.fromkeys(SAMPLES, 50.0),
 }  # fmt: skip
 
 
@@ -39,11 +45,11 @@ def test_each_goal_divides_by_its_own_side_and_is_missed_in_its_own_direction() 
         "| ratio | goal | klamm | pure |",
         "| --- | --- | --- | --- |",
         "| transactions per second, 10 partitions | ≥ 1.2 | 1.50 |  |",
-        "| small requests per second, 32 connections | ≥ 2.5 | 3.00 (1.00 to 5.00) | **0.60** |",
+        "| small requests per second, 32 connections | ≥ 2.5 | 3.00 (1.00 to 50.00) | **0.60** |",
         "| vs. kfake, in memory: CPU per small request | ≤ 0.8 | **1.20** |  |",
         "| vs. the floor (a minimal C server): CPU per small request | ≤ 2 | 1.50 |  |",
         "| vs. itself: CPU when another client has a quota and a fault rule | ≤ 1.1 | **1.50** |  |",
-        "| not a ratio: CPU for the first `Cluster()` in a process, in ms | ≤ 165 | 120 |  |",
+        "| vs. the checkout in `--before`: CPU for the first `Cluster()` |  | 0.60 |  |",
     ]
 
 
@@ -77,6 +83,13 @@ def test_a_cold_or_noisy_reference_is_not_published(changes: dict[str, Any], rea
     assert "| small requests per second, 32 connections" in text
 
 
+def test_a_row_shows_that_the_machine_was_slower_than_in_the_rest_of_the_run() -> None:
+    text, _ = page_and_readme(machine_speeds=RUN["machine_speeds"] | {"txn_10_per_s": 30.0})
+    last_cells = {line.split(" | ")[0]: line.split(" | ")[-1] for line in text.splitlines()}
+    assert last_cells["| transactions with 10 partitions"] == "60 % |"
+    assert last_cells["| requests with one record, 32 connections"] == "100 % |"
+
+
 def test_one_slow_round_does_not_make_a_reference_noisy() -> None:
     assert publishing.doubts(RUN | {"samples": {"tiny_per_s": {"kafka": [100, 10, 105, 95, 110]}}}) == {}
     assert publishing.doubts(RUN | {"samples": {"tiny_per_s": {"kafka": [75, 100, 124]}}}) != {}
@@ -91,6 +104,7 @@ def test_one_slow_round_does_not_make_a_reference_noisy() -> None:
         ({"rounds": 2}, "fewer than 3 rounds"),
         ({"native_modules": {"klamm": []}}, "without its native code"),
         ({"failed": {"tiny pure": "gone"}}, "have failed: tiny pure"),
+        ({"samples": SAMPLES | {"tls_tiny_per_s": {"kafka": [21.0]}}}, "faster with TLS than without"),
     ],
 )
 def test_a_doubtful_run_is_not_stored(

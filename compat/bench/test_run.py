@@ -110,6 +110,12 @@ def test_unsteady_rounds_are_replaced_by_those_of_the_next_try() -> None:
     assert run.samples["tiny_per_s"] == {"kafka": [20, 21]} and run.cold == {}
 
 
+def test_the_speed_of_the_machine_is_that_of_the_counted_rounds(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("compat.bench.run.machine_speed", iter([1, 2, 30, 40]).__next__)
+    run = Jvm([*[10] * 9, 10, 20, *[10] * 9, 20, 21], []).measured(tries=3)
+    assert run.machine_speeds == {"tiny_per_s": 35}
+
+
 def test_a_jvm_is_cold_if_its_time_is_up_or_its_compilers_return() -> None:
     assert "still warming up" in Jvm([], []).measured(warm_s=1e-9).cold["tiny_per_s"]
     assert Jvm([10] * 11, [0] * 9 + [0.5, 0.5]).measured().cold == {"tiny_per_s": "was still compiling"}

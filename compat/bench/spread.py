@@ -1,0 +1,44 @@
+"""Summarizes the rounds of a benchmark."""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+NOISE_MAX: Final = 0.25
+"""The limit for the `noise` of a baseline, and for the difference between two runs."""
+
+
+@dataclass(frozen=True)
+class Spread:
+    """The samples of one metric."""
+
+    least: float
+    median: float
+    most: float
+    count: int
+    trimmed_mean: float
+
+    @classmethod
+    def of(cls, samples: Sequence[float]) -> Spread:
+        return cls(min(samples), statistics.median(samples), max(samples), len(samples), trimmed_mean(samples))
+
+
+def _middle(values: Sequence[float]) -> list[float]:
+    """Return the sorted values without the lowest and the highest quarter."""
+    outer = len(values) // 4
+    return sorted(values)[outer : len(values) - outer]
+
+
+def trimmed_mean(values: Sequence[float]) -> float:
+    """Return the mean of the middle rounds. It varies less between runs than the median does."""
+    return statistics.fmean(_middle(values))
+
+
+def noise(values: Sequence[float]) -> float:
+    """Return the range of the middle rounds, as a share of their median. Of five, the best and worst do not count."""
+    middle = _middle(values)
+    median = statistics.median(middle)
+    return (middle[-1] - middle[0]) / abs(median) if median else 0.0
