@@ -69,7 +69,7 @@ _DECISION: Final = "decisions/0007-how-far-one-node-goes.md"
 _GOALS: Final = """\
 This page compares klamm's speed and memory use with Apache Kafka {kafka}. All results come from one run of commit
 {commit} on {date}, on a {quiet}{machine[system]} machine with {machine[cores]} cores and Python {machine[python]}.
-[Method](#method) describes the workloads.
+On another machine, the ratios can differ by much more than 25 %. [Method](#method) describes the workloads.
 
 ## Ratios and goals
 
@@ -91,8 +91,9 @@ Separate profiles show where the time goes in the benchmarks that miss their goa
 | Benchmark | Where the time goes |
 | --- | --- |
 | small requests | The kernel takes most of the CPU time, for the same system calls as the floor's. Python is second. |
-| real clients | For aiokafka, the kernel takes the most time, with one file write for each partition. To produce, \
-fetch and commit a record, Python takes the most: about 4,500 bytecodes, with no hot spot. |
+| real clients | For aiokafka, the kernel takes the most time, with one file write for each partition. When \
+librdkafka produces, fetches and commits a record, klamm's Python code takes the most time: about 4,500 bytecodes, \
+with no hot spot. |
 | fetch | The kernel uses most of the CPU time, mostly to copy from the mapped file to the socket. Kafka uses \
 `sendfile`. A prototype with it was no faster in klamm. |
 | rebalance | Sockets and connection handling take the most time, followed by dispatch, the coordinator and codecs. |
@@ -114,10 +115,9 @@ _METHOD: Final = """\
 
 All servers share the cores with each other and with the load generator. They take turns in the order A B C and then
 C B A, so that a temporary slowdown affects all of them. [benchmarks.json](benchmarks.json) has the result of every
-round. On two cores, differences below 25 % are not significant. The ratios also depend on the machine: on a slower
-virtual machine, klamm's lead can be much smaller, and Kafka can win at fetching.
+round. On two cores, differences below 25 % are not significant.
 
-Before Kafka is compared under a load, every server gets a round that does not count. Kafka repeats that round for at
+Before each load benchmark that includes Kafka, every server runs a warm-up round. Kafka repeats that round for at
 least 10 s, until its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active in the
 counted rounds, or the middle rounds of Kafka's main result differ by more than 25 %, all servers repeat the benchmark,
 at most twice.

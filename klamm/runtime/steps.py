@@ -126,14 +126,17 @@ class Scope:
 class _RunningWork(Generic[R]):
     """A `Work` generator that needs more than one step."""
 
-    __slots__ = ("cycle", "reply", "scope", "steps", "work")
+    __slots__ = ("keep_alive", "reply", "scope", "steps", "work")
 
     def __init__(self, steps: Scheduler, scope: Scope | None, work: Work[R]) -> None:
         self.steps, self.scope, self.work = steps, scope, work
         self.reply: Reply[R] = Reply()
+        self.keep_alive: object = None
+        """Refers to this object while it waits, so that abandoned work lives while the garbage collector closes its
+        generators. Otherwise, closing an inner generator can free the outer one: "generator already executing"."""
 
     def step(self, result: Any = None) -> None:
-        self.cycle: object = None
+        self.keep_alive = None
         if self.steps.is_closed or (self.scope is not None and self.scope.is_closed):
             return
         try:
@@ -153,9 +156,7 @@ class _RunningWork(Generic[R]):
         elif waits_for.is_resolved:
             waits_for.then(lambda result: self.steps.queue(partial(self.step, result)))
         else:
-            # If the work is abandoned, it must stay alive while the garbage collector closes its generators. Otherwise
-            # closing an inner generator can free the outer one, which raises "generator already executing".
-            self.cycle = self
+            self.keep_alive = self
             waits_for.then(self.step)  # the step after a wait runs immediately, like the first one
 
 
