@@ -63,8 +63,9 @@ class ConsumerNotes:
         """
         self.groups: dict[Hashable, str] = {}
         """Connection -> the last group whose coordinator it has looked up."""
-        self._lookups: dict[tuple[Hashable, TopicPartition], tuple[float, bool]] = {}
-        """When a connection last asked for the end of a partition, and whether a retry is expected."""
+        self._lookups: dict[tuple[Hashable, TopicPartition], tuple[float, int]] = {}
+        """When a connection last asked for the end of a partition, and how many quick lookups of its position
+        librdkafka had then made in a row."""
 
     def settled_ms(self, connection: Hashable, partition: TopicPartition, assigned_ms: float) -> float:
         """Return the time from which a Fetch proves that the partition's owner has its final position.
@@ -77,9 +78,9 @@ class ConsumerNotes:
         """
         if (lookup := self._lookups.get((connection, partition))) is None:
             return assigned_ms
-        at_ms, will_retry = lookup
+        at_ms, in_a_row = lookup
         settled_ms = assigned_ms + _IN_FLIGHT_MS if at_ms <= assigned_ms else assigned_ms
-        if will_retry:
+        if in_a_row > 1:
             settled_ms = max(settled_ms, at_ms + _RETRY_MAX_MS)
         return min(settled_ms, assigned_ms + _UNSETTLED_MAX_MS)
 
@@ -98,16 +99,19 @@ class ConsumerNotes:
             for topic in topics[:_KEPT_MAX]:
                 _put(known, topic, None)
 
-    def note_lookups(self, connection: Hashable, software: str, request: Any, now_ms: float) -> None:
-        """Record a ListOffsets request. `software` is the client's software name (KIP-511)."""
-        is_librdkafka = "rdkafka" in software or software.startswith("confluent-kafka")
+    def note_lookups(self, connection: Hashable, library: str, request: Any, now_ms: float) -> None:
+        """Record a ListOffsets request. `library` is the client's, as `library_of` names it."""
         rows = ((topic.name, row) for topic in request.topics for row in topic.partitions)
         for name, row in islice(rows, _LOOKUPS_PER_REQUEST_MAX):
-            # librdkafka sends no leader epoch if the application only asks for the watermarks.
-            if row.timestamp == _LATEST and not (is_librdkafka and row.current_leader_epoch < 0):
-                key = connection, (name, row.partition_index)
-                is_repeated = key in self._lookups and now_ms - self._lookups[key][0] < _RETRY_MIN_MS
-                _put(self._lookups, key, (now_ms, is_librdkafka and is_repeated))
+            if row.timestamp != _LATEST:
+                continue
+            key = connection, (name, row.partition_index)
+            at_ms, in_a_row = self._lookups.get(key, (now_ms, 0))
+            if library != "librdkafka":
+                at_ms = now_ms
+            elif row.current_leader_epoch >= 0:  # without an epoch, the application may only want the watermarks
+                at_ms, in_a_row = now_ms, in_a_row + 1 if now_ms - at_ms < _RETRY_MIN_MS else 1
+            _put(self._lookups, key, (at_ms, in_a_row))
 
 
 def _put(entries: dict[Any, Any], key: Hashable, value: object) -> None:
@@ -147,10 +151,10 @@ class ConsumerObserver:
         if call.request is None or response is None or call.connection is None:
             return
         if call.context.api_key == apis.LIST_OFFSETS:
-            from klamm.server.handlers.api_versions import client_software
+            from klamm.server.handlers.api_versions import client_library
 
-            software = client_software(call.connection.greeting)[0]
-            self.notes.note_lookups(call.connection.id, software, call.request, self._clock.time_ms())
+            library = client_library(call.connection.greeting)
+            self.notes.note_lookups(call.connection.id, library, call.request, self._clock.time_ms())
         else:
             self.notes.note(call.connection.id, call.context.api_key, call.request, response)
 

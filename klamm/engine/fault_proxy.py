@@ -6,6 +6,7 @@ import contextlib
 from collections import Counter, defaultdict, deque
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.client.libraries import library_of
 from klamm.control.consumers import NOTED_APIS, ConsumerNotes
 from klamm.control.engine_interface import PartitionReader, ReportRow, RuleMisses
 from klamm.control.failure_log import failure_row
@@ -76,8 +77,8 @@ class FaultProxy:
         self.auto_created: defaultdict[int, set[str]] = defaultdict(set)
         """Open connection -> the topics that its Metadata requests allow the broker to create."""
         self._links: dict[int, WatchedLink] = {}
-        self._software: dict[int, str] = {}
-        """Open connection -> the software name in its ApiVersions request."""
+        self._libraries: dict[int, str] = {}
+        """Open connection -> the client library, from its ApiVersions request."""
         self._members: dict[MemberKey, int] = {}
         """The connection of each member's last request, while that connection is open."""
         self._fetches: dict[int, tuple[str, list[TopicPartition], float]] = {}
@@ -124,7 +125,7 @@ class FaultProxy:
         self._links.pop(link.id, None)
         self._log.on_close(link.id)
         self._fetches.pop(link.id, None)
-        self._software.pop(link.id, None)
+        self._libraries.pop(link.id, None)
         self.auto_created.pop(link.id, None)
         self._members = {member: link_id for member, link_id in self._members.items() if link_id != link.id}
 
@@ -142,7 +143,9 @@ class FaultProxy:
         elif exchange.api_key == apis.METADATA and (request := exchange.decoded_request()) is not None:
             self._note_metadata(link, request)
         elif exchange.api_key == apis.API_VERSIONS:
-            self._software[link.id] = getattr(exchange.decoded_request(), "client_software_name", "")
+            greeting: Any = exchange.decoded_request()
+            if greeting is not None:
+                self._libraries[link.id] = library_of(greeting.client_software_name, greeting.client_software_version)
         elif exchange.api_key == apis.OFFSET_COMMIT and (request := exchange.decoded_request()) is not None:
             self._check_commit(link, exchange, request)
         if exchange.rule is not None and (exchange.rule.side == rules.REQUEST or not exchange.has_response):
@@ -165,8 +168,8 @@ class FaultProxy:
             if exchange.api_key in NOTED_APIS:
                 self.consumers.note(link.id, exchange.api_key, exchange.request(), response)
             elif exchange.api_key == apis.LIST_OFFSETS:
-                software = self._software.get(link.id, "")
-                self.consumers.note_lookups(link.id, software, exchange.request(), self._clock.monotonic_ms())
+                library = self._libraries.get(link.id, "")
+                self.consumers.note_lookups(link.id, library, exchange.request(), self._clock.monotonic_ms())
             has_failed = has_errors(response)
             if exchange.api_key in MEMBERSHIP_APIS or (has_failed and exchange.api_key == apis.OFFSET_COMMIT):
                 self.member_connections.note(link, exchange.api_key, exchange.request(), has_failed=has_failed)
@@ -181,8 +184,8 @@ class FaultProxy:
 
     def _check_commit(self, link: WatchedLink, exchange: Exchange, request: Any) -> None:
         """Make the proxy reject the commit of a fenced member, instead of applying any other fault rule."""
-        software = self._software.get(link.id, "")
-        if (rejection := rejection_of(self.member_connections, link, software, request)) is not None:
+        library = self._libraries.get(link.id, "")
+        if (rejection := rejection_of(self.member_connections, link, library, request)) is not None:
             exchange.rule, exchange.item_errors = rejection, None
 
     def _note_metadata(self, link: WatchedLink, request: Any) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
+from klamm.client.libraries import library_of
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -20,18 +21,6 @@ _JOINS: Final = "JoinGroup|*GroupHeartbeat"
 GROUP_APIS: Final = f"{_JOINS}|{COMMITS}|OffsetFetch"
 _CHANGELOG: Final = re.compile("-changelog$|^changelog__")
 """Matches the names that Kafka Streams, Faust and Quix Streams give to the changelog of a state store."""
-_CLIENTS: Final = {
-    "confluent-kafka": "librdkafka",
-    "librdkafka": "librdkafka",
-    "rdkafka": "librdkafka",
-    "apache-kafka-java": "java",
-    "aiokafka": "aiokafka",
-    "kafka-python": "kafka-python",
-    "kgo": "franz-go",
-    "sarama": "sarama",
-    "kafkajs": "kafkajs",
-}
-"""Maps the prefix of a software name or a default client id to the client library."""
 
 
 class Behaviour(NamedTuple):
@@ -127,13 +116,13 @@ def _topics(requests: Iterable[LoggedRequest]) -> set[str]:
 
 def _client(cluster: Cluster, requests: Iterable[LoggedRequest]) -> str:
     """Return the library that has sent the requests, or "" if it is unknown."""
-    software: Mapping[tuple[int, int], str] = {
-        (each["node"], each["connection"]): each["request"].get("client_software_name", "")
+    libraries: Mapping[tuple[int, int], str] = {
+        (each["node"], each["connection"]): library_of(
+            each["request"].get("client_software_name", ""), each["request"].get("client_software_version", "")
+        )
         for each in cluster.requests("ApiVersions")
     }
     for each in requests:
-        for name in (software.get((each["node"], each["connection"]), ""), each["client_id"] or ""):
-            for prefix, library in _CLIENTS.items():
-                if name.lower().startswith(prefix):
-                    return library
+        if library := libraries.get((each["node"], each["connection"])) or library_of(each["client_id"] or ""):
+            return library
     return ""

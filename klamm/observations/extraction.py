@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import heapq
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from klamm.kproto import apis
 from klamm.kproto.batch_header import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, TRANSACTIONAL
@@ -13,7 +13,7 @@ from klamm.kproto.errors import ProtocolError
 from klamm.observations.facts import Facts, Membership, Offset, PartitionCount, Read, Write
 from klamm.proxy.exchange import response_start
 from klamm.runtime.steps import Pace
-from klamm.server.handlers.api_versions import client_software
+from klamm.server.handlers.api_versions import client_library
 from klamm.server.network.frame_outline import expanded
 from klamm.server.network.logged_frames import decoded, header_of, split_frames
 from klamm.server.network.request_log import ring_of
@@ -27,9 +27,6 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import RecordBytes
     from klamm.runtime.steps import Work
     from klamm.server.network.request_log import Entry
-
-_SOFTWARE_MAX: Final = 64
-"""The length to which a library's name is cut, because each write repeats it."""
 
 
 class BrokerLog(NamedTuple):
@@ -57,7 +54,7 @@ class _Connection:
         self.offsets: dict[TopicPartition, int] = {}
         """The latest fetch offsets. A request in a fetch session names only those that have changed."""
         self.fetched_s = 0.0
-        self.software = ""
+        self.library = ""
 
 
 class _Exchange(NamedTuple):
@@ -110,8 +107,8 @@ class _Extraction:
         if entry.response_s is None and entry.request[1] != apis.PRODUCE:  # acks=0 has none
             self._connections[entry.connection].has_unanswered = True
         if entry.request[1] == apis.API_VERSIONS and (header := header_of(entry)) is not None:
-            name, _ = client_software((header.api_version, entry.request[header.body :]))
-            self._connections[entry.connection].software = name[:_SOFTWARE_MAX]
+            greeting = header.api_version, entry.request[header.body :]
+            self._connections[entry.connection].library = client_library(greeting)
         if entry.request[1] not in self._handlers or (header := header_of(entry)) is None:
             return
         if (handle := self._handlers.get(header.api_key)) is not None:
@@ -160,7 +157,7 @@ class _Extraction:
                     write = Write(
                         entry.time_s, client, *partition, offset, count, timestamp_ms, self._log.node_id,
                         entry.connection, connection.opened_s if is_whole else None, producer_id,
-                        bool(bits & TRANSACTIONAL), connection.software,
+                        bool(bits & TRANSACTIONAL), connection.library,
                     )  # fmt: skip
                     self._facts.writes.append(write)
             yield

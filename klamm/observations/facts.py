@@ -30,7 +30,7 @@ class Write(NamedTuple):
     - `offset` and `timestamp_ms` belong to the first record. `offset` is -1 unless the response shows a success.
     - `opened_s` is when the connection was opened. It is None if the log may lack earlier writes of the connection,
       or if the broker may have closed it.
-    - `software` is the library's name from the connection's ApiVersions request. It is empty if that is unknown.
+    - `library` is the client library, from the connection's ApiVersions request. It is empty if that is unknown.
     """
 
     time_s: float
@@ -45,7 +45,7 @@ class Write(NamedTuple):
     opened_s: float | None = None
     producer_id: int = -1
     is_transactional: bool = False
-    software: str = ""
+    library: str = ""
 
 
 class Read(NamedTuple):

@@ -7,6 +7,7 @@ from collections import defaultdict
 from itertools import combinations
 from typing import TYPE_CHECKING, Final
 
+from klamm.client.libraries import library_of
 from klamm.client.murmur2 import murmur2
 from klamm.client.routing import find_topic
 from klamm.kproto.errors import KafkaError
@@ -48,10 +49,8 @@ _HASHES: Final[Mapping[str, Callable[[bytes], int]]] = {
 
 def _default_hash(write: Write) -> str:
     """Return the name of the hash function that the write's library uses by default."""
-    library = write.software or write.client or ""  # a default client id also names the library
-    if "rdkafka" in library or library.startswith("confluent-kafka"):
-        return _LIBRDKAFKA
-    return _SARAMA if "sarama" in library else _JAVA
+    library = write.library or library_of(write.client or "")
+    return {"librdkafka": _LIBRDKAFKA, "sarama": _SARAMA}.get(library, _JAVA)
 
 
 class _Writer(NamedTuple):

@@ -6,12 +6,12 @@ from klamm.control.consumers import ConsumerNotes
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 
 
-def notes_after(lookups_ms, software="librdkafka", timestamp=-1, epoch=0):
+def notes_after(lookups_ms, library="librdkafka", timestamp=-1, epoch=0):
     topic = ListOffsetsRequest.ListOffsetsTopic
     row = topic.ListOffsetsPartition(partition_index=0, timestamp=timestamp, current_leader_epoch=epoch)
     notes = ConsumerNotes()
     for at_ms in lookups_ms:
-        notes.note_lookups("a", software, ListOffsetsRequest(topics=[topic(name="t", partitions=[row])]), at_ms)
+        notes.note_lookups("a", library, ListOffsetsRequest(topics=[topic(name="t", partitions=[row])]), at_ms)
     return notes
 
 
@@ -33,7 +33,12 @@ def test_lookups_delay_only_their_own_connection_and_partition(lookups_ms, settl
 
 
 @pytest.mark.parametrize(
-    "other", [{"software": "kafka-python"}, {"timestamp": -2}, {"epoch": -1}], ids=["client", "earliest", "watermarks"]
+    "other", [{"library": "kafka-python"}, {"timestamp": -2}, {"epoch": -1}], ids=["client", "earliest", "watermarks"]
 )
 def test_other_repeated_lookups_cause_no_delay(other):
     assert notes_after([5010, 5020], **other).settled_ms("a", ("t", 0), 5000) == 5000
+
+
+@pytest.mark.parametrize("client", [{"library": "kafka-python"}, {"epoch": -1}], ids=["client", "old librdkafka"])
+def test_the_previous_owner_is_recognized_with_any_client(client):
+    assert notes_after([1000], **client).settled_ms("a", ("t", 0), 5000) == 5100

@@ -47,8 +47,19 @@ def test_a_stable_group_misses_nothing_from_latest(cluster, protocol):
     assert cluster.events("other") == []
 
 
-def test_a_wait_outlasts_the_lookup_that_librdkafka_retries(cluster):
-    settings = {"group.id": "g", "auto.offset.reset": "latest", "fetch.wait.max.ms": 20, "log_level": 0}
+def test_librdkafka_asks_for_watermarks_without_a_leader_epoch(cluster):
+    """The wait relies on this to tell them from lookups of the position."""
+    with contextlib.closing(Consumer(cluster.client_config | {"group.id": "g", "log_level": 0})) as consumer:
+        consumer.get_watermark_offsets(TopicPartition("t", 0), timeout=30)
+    rows = [each["request"]["topics"][0]["partitions"][0] for each in cluster.requests(api="ListOffsets")]
+    assert {row["current_leader_epoch"] for row in rows} == {-1}
+
+
+@pytest.mark.parametrize(
+    "software", [{}, {"client.software.name": "karafka", "client.software.version": "v2-librdkafka-v2"}]
+)
+def test_a_wait_outlasts_the_lookup_that_librdkafka_retries(cluster, software):
+    settings = {"group.id": "g", "auto.offset.reset": "latest", "fetch.wait.max.ms": 20, "log_level": 0} | software
     with contextlib.closing(Consumer(cluster.client_config | settings)) as consumer:
 
         def interrupt():  # as an incremental rebalance does

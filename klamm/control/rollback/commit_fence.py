@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from klamm.server.network.connection import Connection
 
 _REJECTION: Final = Rule({"name": "commit of an expelled member", "do": "error", "error": "UNKNOWN_MEMBER_ID"})
-_SPARED_SOFTWARE: Final = ("apache-kafka-java", "confluent-kafka", "kafka-python", "librdkafka")
-"""The prefixes of the software names (KIP-511) whose commits are never rejected. aiokafka sends no name."""
+_SPARED_LIBRARIES: Final = ("java", "kafka-python", "librdkafka")
+"""The client libraries whose commits are never rejected."""
 _EARLIER_MEMBERS_MAX: Final = 1000
 """How many members of earlier resets and restores are remembered, in addition to those of the latest one."""
 
@@ -64,9 +64,9 @@ def enforce_fence(broker: Broker) -> None:
 
 
 def _rejection_in_broker(connections: MemberConnections, connection: Connection, commit: Any) -> Rule | None:
-    from klamm.server.handlers.api_versions import client_software
+    from klamm.server.handlers.api_versions import client_library
 
-    return rejection_of(connections, connection, client_software(connection.greeting)[0], commit)
+    return rejection_of(connections, connection, client_library(connection.greeting), commit)
 
 
 def member_connections(broker: Broker) -> MemberConnections:
@@ -76,9 +76,9 @@ def member_connections(broker: Broker) -> MemberConnections:
     return tracker.connections
 
 
-def rejection_of(connections: MemberConnections, connection: object, software: str, commit: Any) -> Rule | None:
+def rejection_of(connections: MemberConnections, connection: object, library: str, commit: Any) -> Rule | None:
     """Return the fault rule that rejects an OffsetCommit, or None if the coordinator should decide."""
-    if software.startswith(_SPARED_SOFTWARE):
+    if library in _SPARED_LIBRARIES:
         return None
     connections.fence_if_expelled(connection, commit)
     is_stale = commit.generation_id_or_member_epoch < 0 and connections.is_fenced(connection, commit.group_id)

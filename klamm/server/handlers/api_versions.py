@@ -125,6 +125,13 @@ def _add_features(broker: Broker, version: int, response: ApiVersionsResponse, l
     ]
 
 
+def client_library(greeting: tuple[int, bytes] | None) -> str:
+    """Return the library behind `client_software`, or "" if it is unknown."""
+    from klamm.client.libraries import library_of
+
+    return library_of(*client_software(greeting))
+
+
 def client_software(greeting: tuple[int, bytes] | None) -> tuple[str, str]:
     """Return the name and version of a client's software, or two empty strings if the client did not send them.
 
