@@ -108,10 +108,18 @@ def test_a_member_that_has_rejoined_or_left_can_commit(world, roll_back):
     assert commit(member.wire) == "NONE"
 
 
-@pytest.mark.parametrize("software", ["apache-kafka-java", "confluent-kafka-python", "kafka-python"])
-def test_a_known_client_that_switches_to_assign_can_commit(world, roll_back, software):
+@pytest.mark.parametrize(
+    ("software", "version"),
+    [
+        ("apache-kafka-java", "1"),
+        ("confluent-kafka-python", "1"),
+        ("kafka-python", "1"),
+        ("karafka", "v2.4.0-rdkafka-ruby-v0.17.0-librdkafka-v2.5.0"),
+    ],
+)
+def test_a_known_client_that_switches_to_assign_can_commit(world, roll_back, software, version):
     (member,) = join(world, "classic", 1)
-    ask(member.wire, "ApiVersions", 3, client_software_name=software, client_software_version="1")
+    ask(member.wire, "ApiVersions", 3, client_software_name=software, client_software_version=version)
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(roll_back)
         wait_until(lambda: member.beat() == "UNKNOWN_MEMBER_ID")
