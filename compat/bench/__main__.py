@@ -165,6 +165,7 @@ def bench(options: argparse.Namespace) -> dict[str, Any]:
 
 
 def lines(result: Mapping[str, Any]) -> Iterator[str]:
+    yield "The medians of the rounds:\n"
     yield report.table(result["rows"]) + "\n"
     for key, sent in result["sent"].items():
         yield f"{key} sends Produce {report.form(sent)}"
@@ -181,6 +182,8 @@ def lines(result: Mapping[str, Any]) -> Iterator[str]:
         yield from (f"doubtful: {key}: {side} {why}" for (key, side), why in publishing.doubts(result).items())
     for what, error in result["failed"].items():
         yield f"failed: {what}: {error.splitlines()[0]}"
+    if result["is_published_set"] and (reason := publishing.refusal(result)):
+        yield f"The run cannot be published, because {reason}."
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

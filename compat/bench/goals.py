@@ -31,7 +31,7 @@ class Goal(NamedTuple):
         """Return the ratio, or None if it is unknown. `klamm` is one of brokers.ON_DISK."""
         ours = samples.get(self.metric, {}).get(f"{klamm}-memory" if self.side == "kfake" else klamm)
         theirs = samples.get(self.base or self.metric, {}).get(self.side or klamm)
-        if not ours or not theirs or not all(theirs):
+        if not ours or not theirs or not all(theirs) or (self.side == "before" and klamm != "klamm"):
             return None
         rounds = [one / other for one, other in zip(ours, theirs, strict=True)] if len(ours) == len(theirs) else []
         return Ratio(trimmed_mean(ours) / trimmed_mean(theirs), rounds)

@@ -115,7 +115,7 @@ _METHOD: Final = """\
 
 All servers share the cores with each other and with the load generator. They take turns in the order A B C and then
 C B A, so that a temporary slowdown affects all of them. [benchmarks.json](benchmarks.json) has the result of every
-round. On two cores, differences below 25 % are not significant.
+round; its field `ratio` divides the medians. On two cores, differences below 25 % are not significant.
 
 Before each load benchmark that includes Kafka, every server runs a warm-up round. Kafka repeats that round for at
 least 10 s, until its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active in the
@@ -147,8 +147,8 @@ up to 100 of them, writes them back, and commits their offsets. The producer has
 | groups | Members send their next request immediately, so the result measures the coordinator. The rebalance rows use \
 a classic group. |
 | startup | Kafka's times include starting the JVM, but not `kafka-storage format`. All files are in the page cache. \
-Startup is measured in at most five rounds, and memory in one. The first records use the requests of an idempotent \
-producer and a classic consumer, retried every 5 ms. |
+Startup is measured in at most five rounds, and idle memory in three. The first records use the requests of an \
+idempotent producer and a classic consumer, retried every 5 ms. |
 | three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The requests go to one \
 partition. |
 | scaling | The results for 10,000 are from at most three rounds, and the others from at most eight. |

@@ -41,7 +41,7 @@ def refusal(result: Result) -> str | None:
         return "klamm ran without its native code"
     if failed := [what for what in result["failed"] if "before" not in what]:
         return f"these benchmarks have failed: {', '.join(failed)}"
-    plain, tls = (result["samples"].get(metric, {}).get("kafka") for metric in ("tiny_per_s", "tls_tiny_per_s"))
+    plain, tls = (trusted(result).get(metric, {}).get("kafka") for metric in ("tiny_per_s", "tls_tiny_per_s"))
     if plain and tls and trimmed_mean(tls) > trimmed_mean(plain):
         return "Kafka was faster with TLS than without, so it was cold or the machine's speed has changed"
     return None
@@ -93,6 +93,9 @@ def _part_of(metric: str) -> str:
 
 def disagreements(stored: Result, other: Result) -> Iterator[str]:
     """Describe each published ratio that another run does not confirm."""
+    if reason := refusal(other):
+        yield f"The other run confirms nothing, because {reason}."
+        return
     ours, theirs = trusted(stored), trusted(other)
     for goal in (*goals.GOALS, *goals.GROWTH_GOALS):
         for side in ("klamm", "pure"):

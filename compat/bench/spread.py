@@ -27,8 +27,8 @@ class Spread:
 
 
 def _middle(values: Sequence[float]) -> list[float]:
-    """Return the sorted values without the lowest and the highest quarter."""
-    outer = len(values) // 4
+    """Return the sorted values without the lowest and the highest quarter: one of 3 to 6 values, or four of 15."""
+    outer = (len(values) + 1) // 4
     return sorted(values)[outer : len(values) - outer]
 
 
@@ -39,6 +39,6 @@ def trimmed_mean(values: Sequence[float]) -> float:
 
 def noise(values: Sequence[float]) -> float:
     """Return the range of the middle rounds, as a share of their median. Of five, the best and worst do not count."""
-    middle = _middle(values)
+    middle = _middle(values) if len(values) > 3 else sorted(values)  # one value has no range
     median = statistics.median(middle)
     return (middle[-1] - middle[0]) / abs(median) if median else 0.0

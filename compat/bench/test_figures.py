@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 
 from compat.bench import goals, page, publishing
-from compat.bench.__main__ import parse
+from compat.bench.__main__ import lines, parse
 from compat.bench.metrics import METRICS
 from compat.bench.sets import SETS
+from compat.bench.spread import trimmed_mean
 
 SAMPLES = {
     "tiny_per_s": {
@@ -90,6 +91,17 @@ def test_a_row_shows_that_the_machine_was_slower_than_in_the_rest_of_the_run() -
     assert last_cells["| requests with one record, 32 connections"] == "100 % |"
 
 
+@pytest.mark.parametrize("rounds", [[10, 40, 10], [10, 40, 9, 1, 11], [1] * 4 + [10] * 7 + [40] * 4])
+def test_the_best_and_the_worst_rounds_do_not_count(rounds: list[float]) -> None:
+    assert trimmed_mean(rounds) == 10
+
+
+def test_only_native_code_is_compared_with_the_earlier_checkout() -> None:
+    samples = {"cluster_first_cpu_ms": {"klamm": [120.0], "pure": [130.0], "before": [200.0]}}
+    heading, *_ = goals.table("ratio", goals.GOALS, samples, {name: name for name in ("klamm", "pure", "before")})
+    assert heading == "| ratio | goal | klamm |"
+
+
 def test_one_slow_round_does_not_make_a_reference_noisy() -> None:
     assert publishing.doubts(RUN | {"samples": {"tiny_per_s": {"kafka": [100, 10, 105, 95, 110]}}}) == {}
     assert publishing.doubts(RUN | {"samples": {"tiny_per_s": {"kafka": [75, 100, 124]}}}) != {}
@@ -118,6 +130,18 @@ def test_a_doubtful_run_is_not_stored(
     (file := tmp_path / "run.json").write_text(json.dumps(RUN | changes))
     assert page.main(["--store", str(file)]) == 1 and reason in capsys.readouterr().err
     assert publishing.refusal(RUN) is None
+    (disagreement,) = publishing.disagreements(RUN, RUN | changes)
+    assert reason in disagreement
+
+
+def test_a_run_for_the_page_ends_with_the_reason_why_it_cannot_be_published() -> None:
+    assert list(lines(RUN | {"rounds": 2}))[-1] == "The run cannot be published, because it has fewer than 3 rounds."
+    assert "cannot be published" not in "".join([*lines(RUN), *lines(RUN | {"is_published_set": False})])
+
+
+def test_a_cold_row_does_not_cost_the_whole_run() -> None:
+    run = RUN | {"samples": SAMPLES | {"tls_tiny_per_s": {"kafka": [21.0]}}, "cold": {"tiny_per_s": "was compiling"}}
+    assert publishing.refusal(run) is None
 
 
 @pytest.mark.parametrize(

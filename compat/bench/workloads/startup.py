@@ -68,7 +68,7 @@ class IdleMemory(Subject):
     name = "rest"
     sides = Startup.sides
     has_own_brokers = True
-    rounds_max = 1
+    rounds_max = 3
 
     def measure(self, side: Side, length: Length) -> Figures:
         with started(side.make()) as target:
