@@ -44,7 +44,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--sides", "--side", metavar="NAMES", help=f"some of {', '.join(brokers.NAMES)} (default: all)")
     add("--before", metavar="DIR", type=Path, help="another checkout of klamm, for the sides 'before'")
     add("--busy", action="store_true", help="measure beside two busy processes")
-    add("--rounds", type=int, help="rounds of every subject (default: 5; with --short: 3; with --published: 15)")
+    add("--rounds", type=int, help="rounds of every subject (default: 5; with --short: 3; with --published: 12)")
     add("--short", action="store_true", help="a look, not a measurement: shorter rounds, less warming")
     add("--cluster", action="store_true", help=f"clusters of three nodes, with the subjects {', '.join(cluster.NAMES)}")
     add("--published", action="store_true", help="all subjects of the benchmarks page; takes 45 minutes")
@@ -77,7 +77,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         parser.error("--published can only be combined with --before, --rounds and --json")
     if options.published and options.rounds is not None and options.rounds < publishing.ROUNDS_MIN:
         parser.error(f"the benchmarks page needs at least {publishing.ROUNDS_MIN} rounds")
-    options.rounds = options.rounds or (3 if options.short else 15 if options.published else 5)
+    options.rounds = options.rounds or (3 if options.short else 12 if options.published else 5)
     options.makers = brokers.makers(options.before and options.before.resolve())
     sides = [name for name in options.makers if name in Subject.sides or not (options.protection or options.cluster)]
     default = [name for name in sides if name != "pure" or not options.cluster]
