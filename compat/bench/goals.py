@@ -27,9 +27,13 @@ class Goal(NamedTuple):
     side: str | None = "kafka"
     base: str | None = None
 
+    def own_side(self, klamm: str) -> str:
+        """Return the side whose result is divided by the baseline. `klamm` is one of brokers.ON_DISK."""
+        return f"{klamm}-memory" if self.side == "kfake" else klamm
+
     def value(self, samples: Samples, klamm: str) -> Ratio | None:
         """Return the ratio, or None if it is unknown. `klamm` is one of brokers.ON_DISK."""
-        ours = samples.get(self.metric, {}).get(f"{klamm}-memory" if self.side == "kfake" else klamm)
+        ours = samples.get(self.metric, {}).get(self.own_side(klamm))
         theirs = samples.get(self.base or self.metric, {}).get(self.side or klamm)
         if not ours or not theirs or not all(theirs) or (self.side == "before" and klamm != "klamm"):
             return None

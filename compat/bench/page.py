@@ -69,7 +69,8 @@ _DECISION: Final = "decisions/0007-how-far-one-node-goes.md"
 _GOALS: Final = """\
 This page compares klamm's speed and memory use with Apache Kafka {kafka}. All results come from one run of commit
 {commit} on {date}, on a {quiet}{machine[system]} machine with {machine[cores]} cores and Python {machine[python]}.
-On another machine, the ratios can differ by much more than 25 %. [Method](#method) describes the workloads.
+The machine's own speed varied by a factor of {speed_factor:.1f} during the run.
+On another machine, a ratio can be much higher or lower. [Method](#method) describes the workloads.
 
 ## Ratios and goals
 
@@ -91,6 +92,8 @@ Separate profiles show where the time goes in the benchmarks that miss their goa
 | Benchmark | Where the time goes |
 | --- | --- |
 | small requests | The kernel takes most of the CPU time, for the same system calls as the floor's. Python is second. |
+| large batches | The kernel takes 60 to 75 % of the CPU time, above all to allocate pages and copy data. Python and the \
+native validation of records share the rest. |
 | real clients | For aiokafka, the kernel takes the most time, with one file write for each partition. When \
 librdkafka produces, fetches and commits a record, klamm's Python code takes the most time: about 4,500 bytecodes, \
 with no hot spot. |
@@ -166,6 +169,8 @@ python -m compat.bench --published --json run.json        # all benchmarks of th
 python -m compat.bench.page --store run.json              # updates this page and the README from that run
 python -m compat.bench.page --compare run.json            # lists the ratios that differ by more than 25 %
 ```
+
+To publish only reproducible ratios, make two runs of one commit, and use `--store run.json --confirm second.json`.
 """
 
 
@@ -177,8 +182,8 @@ def _cell(row: Mapping[str, Any], side: str) -> str:
 
 
 def _machine_speed(result: Result, key: str) -> str:
-    speeds = result.get("machine_speeds", {})
-    return f"{100 * speeds[key] / statistics.median(speeds.values()):.0f} %" if key in speeds else ""
+    speeds = result["machine_speeds"]
+    return f"{100 * speeds[key] / statistics.median(speeds.values()):.0f} %"
 
 
 def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
@@ -193,7 +198,8 @@ def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[s
 def _goals(result: Result) -> Iterator[str]:
     if warning := result.get("warning"):
         yield f"**Do not publish this run: {warning}.**\n"
-    yield _GOALS.format(**result, quiet="" if warning else "quiet ")
+    speeds = result["machine_speeds"].values()
+    yield _GOALS.format(**result, quiet="" if warning else "quiet ", speed_factor=max(speeds) / min(speeds))
     yield from goals.table(
         "klamm to Kafka", goals.GOALS, publishing.trusted(result), {"native": "klamm", "pure": "pure"}
     )
@@ -208,6 +214,11 @@ def _goals(result: Result) -> Iterator[str]:
     if refused:
         yield "These baselines were cold or too noisy. The tables omit their values, and the ratios to them:\n"
         yield from (*refused, "")
+    if (unconfirmed := result.get("unconfirmed")) is not None:
+        yield "A second run of the same commit agrees with the ratios in the tables within 25 %.\n"
+    if unconfirmed:
+        yield "The tables omit these results, because the second run did not confirm their ratios:\n"
+        yield from (*(f"- {one['text']}." for one in unconfirmed), "")
 
 
 def _absolute(result: Result, rows: Rows) -> Iterator[str]:
@@ -282,7 +293,7 @@ def _lines(result: Result, rows: Rows) -> Iterator[str]:
 
 def _readme(rows: Rows) -> str:
     """Return the README with the headline results that may be published."""
-    shown = [key for key in _HEADLINES if "kafka" in rows.get(key, {})]
+    shown = [key for key in _HEADLINES if {"klamm", "kafka"} <= rows.get(key, {}).keys()]
     table = "".join(
         f"| {_FIGURES[key]} | {_cell(rows[key], 'klamm')} | {_cell(rows[key], 'kafka')} |\n" for key in shown
     )
@@ -352,6 +363,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     add("--store", type=_run_in, metavar="FILE", help="first store a run of python -m compat.bench --published --json")
     add("--compare", type=_run_in, metavar="FILE", help="only list the stored ratios that such a run does not confirm")
+    parser.add_argument(
+        "--confirm", type=_run_in, metavar="FILE", help="with --store: omit the ratios that this second run contradicts"
+    )
     parser.add_argument("--only", metavar="NAMES", help=argparse.SUPPRESS)
     parser.add_argument("--rounds", metavar="N", help="with --measure: the number of rounds")
     parser.add_argument("--before", metavar="DIR", help="with --measure: another checkout, whose figures are printed")
@@ -359,8 +373,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
     for name in ("only", "rounds", "before"):
         if getattr(options, name) and options.measure is None:
             parser.error(f"--{name} requires --measure")
+    if options.confirm:
+        if not options.store:
+            parser.error("--confirm requires --store")
+        if reason := publishing.confirmation_refusal(options.store, options.confirm):
+            parser.error(f"--confirm: the second run confirms nothing, because {reason}")
+        options.store = {**options.store, "unconfirmed": list(publishing.unconfirmed(options.store, options.confirm))}
     if options.compare:
-        found = list(publishing.disagreements(stored(), options.compare))
+        found = publishing.disagreements(stored(), options.compare)
         print("\n".join(found) or "All published ratios agree within 25 %.")
         return 1 if found else 0
     new, has_failed = (options.store, False) if options.measure is None else _measure(options)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from compat.bench import goals, report
 from compat.bench.report import Samples
@@ -25,6 +25,14 @@ _PART_PATTERNS: Final = {
     "cluster": "replicated_", "table": "",
 }  # fmt: skip
 """Readers of benchmarks.json find rows by part. A metric belongs to the first part whose pattern matches it."""
+
+
+class Unconfirmed(TypedDict):
+    """A ratio that a second run does not confirm."""
+
+    metric: str
+    side: str
+    text: str
 
 
 def refusal(result: Result) -> str | None:
@@ -47,6 +55,15 @@ def refusal(result: Result) -> str | None:
     return None
 
 
+def confirmation_refusal(result: Result, second: Result) -> str | None:
+    """Return why `second` cannot confirm the ratios of `result`."""
+    if second["commit"] != result["commit"]:
+        return f"it has measured {second['commit']} instead of {result['commit']}"
+    if second["samples"] == result["samples"]:
+        return "it is the same run"
+    return refusal(second)
+
+
 def doubts(result: Result) -> dict[tuple[str, str], str]:
     """Return the results that cannot serve as a reference, as (metric, side) -> reason."""
     noisy = {
@@ -59,8 +76,8 @@ def doubts(result: Result) -> dict[tuple[str, str], str]:
 
 
 def trusted(result: Result) -> Samples:
-    """Return the samples without those of the doubtful references."""
-    refused = doubts(result)
+    """Return the samples without the doubtful references, and without the results that a second run contradicts."""
+    refused = {*doubts(result), *((one["metric"], one["side"]) for one in result.get("unconfirmed", ()))}
     return {
         metric: {side: values for side, values in sides.items() if (metric, side) not in refused}
         for metric, sides in result["samples"].items()
@@ -82,6 +99,8 @@ def data_file(result: Result) -> str:
     rows = [{"part": _part_of(row["metric"])} | row for row in report.rows(trusted({**result, "samples": kept}))]
     parts = {row["part"]: {key: result[key] for key in _KEPT_FOR_PARTS} for row in rows}
     parts.get("table", {})["sent"] = result["sent"]
+    if "unconfirmed" in result:
+        run += f'"unconfirmed": {line(result["unconfirmed"])},\n'
     run += f'"warning": {line(refusal(result))},\n"parts": {line(parts)},\n'
     row_lines = ",\n".join(map(line, rows))
     return f'{{\n{run}"samples": {{\n{samples}\n}},\n"rows": [\n{row_lines}\n]}}\n'
@@ -91,17 +110,25 @@ def _part_of(metric: str) -> str:
     return next(part for part, pattern in _PART_PATTERNS.items() if re.match(pattern, metric))
 
 
-def disagreements(stored: Result, other: Result) -> Iterator[str]:
+def disagreements(stored: Result, other: Result) -> list[str]:
     """Describe each published ratio that another run does not confirm."""
     if reason := refusal(other):
-        yield f"The other run confirms nothing, because {reason}."
-        return
-    ours, theirs = trusted(stored), trusted(other)
+        return [f"The other run confirms nothing, because {reason}."]
+    return [one["text"] for one in unconfirmed(stored, other)]
+
+
+def unconfirmed(result: Result, other: Result) -> Iterator[Unconfirmed]:
+    """Yield the ratios of `result` that are missing from the other run, or differ from it by more than 25 %."""
+    ours, theirs = trusted(result), trusted(other)
     for goal in (*goals.GOALS, *goals.GROWTH_GOALS):
-        for side in ("klamm", "pure"):
-            if (first := goal.value(ours, side)) is None:
+        for side, name in ("klamm", "native"), ("pure", "pure"):
+            if goal.side == "before" or (first := goal.value(ours, side)) is None:
                 continue
             if (second := goal.value(theirs, side)) is None:
-                yield f"{goal.label} ({side}): the other run has no trusted result"
+                finding = "no trusted result"
             elif max(first.overall, second.overall) > (1 + NOISE_MAX) * min(first.overall, second.overall):
-                yield f"{goal.label} ({side}): {first.overall:.3g} and {second.overall:.3g}"
+                finding = f"{second.overall:#.3g}"
+            else:
+                continue
+            text = f"{goal.label}, {name}: {first.overall:#.3g} in this run, and {finding} in the other"
+            yield Unconfirmed(metric=goal.metric, side=goal.own_side(side), text=text)

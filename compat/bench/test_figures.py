@@ -89,6 +89,7 @@ def test_a_row_shows_that_the_machine_was_slower_than_in_the_rest_of_the_run() -
     last_cells = {line.split(" | ")[0]: line.split(" | ")[-1] for line in text.splitlines()}
     assert last_cells["| transactions with 10 partitions"] == "60 % |"
     assert last_cells["| requests with one record, 32 connections"] == "100 % |"
+    assert "speed varied by a factor of 1.7 " in text
 
 
 @pytest.mark.parametrize("rounds", [[10, 40, 10], [10, 40, 9, 1, 11], [1] * 4 + [10] * 7 + [40] * 4])
@@ -177,12 +178,64 @@ def test_stored_rows_name_a_part_that_describes_their_run() -> None:
 def test_two_runs_agree_within_a_quarter() -> None:
     def disagreements(klamm: float, **changes: Any) -> list[str]:
         samples = SAMPLES | {"txn_10_per_s": {"klamm": [klamm], "kafka": [600.0]}}
-        return list(publishing.disagreements(RUN, RUN | {"samples": samples} | changes))
+        return publishing.disagreements(RUN, RUN | {"samples": samples} | changes)
 
-    label = "transactions per second, 10 partitions (klamm)"
+    label = "transactions per second, 10 partitions, native: 1.50 in this run"
     assert disagreements(1100) == disagreements(750) == []
-    assert disagreements(1200) == [f"{label}: 1.5 and 2"] and disagreements(600) == [f"{label}: 1.5 and 1"]
-    assert disagreements(900, cold={"txn_10_per_s": "cold"}) == [f"{label}: the other run has no trusted result"]
+    assert disagreements(1200) == [f"{label}, and 2.00 in the other"]
+    assert disagreements(600) == [f"{label}, and 1.00 in the other"]
+    assert disagreements(900, cold={"txn_10_per_s": "cold"}) == [f"{label}, and no trusted result in the other"]
+
+
+def store_confirmed(second: dict[str, Any], directory: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[str, str]:
+    readme = directory / "README.md"
+    readme.write_bytes(page.DOCS.parents[1].joinpath("README.md").read_bytes())
+    monkeypatch.setattr(page, "DOCS", directory)
+    monkeypatch.setattr(page, "_README", readme)
+    (directory / "1.json").write_text(json.dumps(RUN))
+    (directory / "2.json").write_text(json.dumps(RUN | second))
+    assert page.main(["--store", str(directory / "1.json"), "--confirm", str(directory / "2.json")]) == 0
+    return (directory / "benchmarks.md").read_text(encoding="utf-8"), readme.read_text(encoding="utf-8")
+
+
+def test_a_ratio_that_the_second_run_contradicts_is_listed_instead_of_published(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    samples = SAMPLES | {
+        "txn_10_per_s": {"klamm": [600.0], "kafka": [600.0]},
+        "tiny_cpu_us": SAMPLES["tiny_cpu_us"] | {"kfake": [20.0]},
+    }
+    text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
+    assert "- transactions per second, 10 partitions, native: 1.50 in this run, and 1.00 in the other." in text
+    assert "| transactions per second" not in text and "900/s" not in text and "600/s" not in readme
+    assert "| vs. kfake" not in text and "| vs. the floor" in text
+
+
+def test_the_page_mentions_a_second_run_only_if_there_was_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "A second run" not in page_and_readme()[0]
+    samples = SAMPLES | {"txn_10_per_s": {"klamm": [1000.0], "kafka": [600.0]}}
+    text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
+    assert "A second run" in text and "did not confirm" not in text and "900/s" in readme
+
+
+@pytest.mark.parametrize(
+    ("second", "reason"),
+    [
+        ({}, "it is the same run"),
+        ({"commit": "decaf000"}, "measured decaf000 instead of c0ffee00"),
+        ({"samples": {}, "busy_cores": [0.9]}, "kept 0.9 cores busy"),
+    ],
+)
+def test_an_unsuitable_second_run_is_refused(
+    second: dict[str, Any],
+    reason: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    with pytest.raises(SystemExit):
+        store_confirmed(second, tmp_path, monkeypatch)
+    assert reason in capsys.readouterr().err and not (tmp_path / "benchmarks.json").exists()
 
 
 def test_the_default_is_the_whole_table() -> None:
