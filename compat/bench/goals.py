@@ -40,6 +40,9 @@ class Goal(NamedTuple):
         rounds = [one / other for one, other in zip(ours, theirs, strict=True)] if len(ours) == len(theirs) else []
         return Ratio(trimmed_mean(ours) / trimmed_mean(theirs), rounds)
 
+    def bound_text(self) -> str:
+        return "" if self.bound is None else f"{'≥' if MORE_IS_BETTER[self.metric] else '≤'} {self.bound:g}"
+
     def is_missed(self, value: float) -> bool:
         if self.bound is None:
             return False
@@ -100,8 +103,7 @@ def table(title: str, goals: Iterable[Goal], samples: Samples, columns: Mapping[
         yield "|" + " --- |" * (2 + len(names))
     for goal, row in values.items():
         if any(value is not None for value in row.values()):
-            bound = "" if goal.bound is None else f"{'≥' if MORE_IS_BETTER[goal.metric] else '≤'} {goal.bound:g}"
-            yield f"| {' | '.join([goal.label, bound, *(cell(goal, row[name]) for name in names)])} |"
+            yield f"| {' | '.join([goal.label, goal.bound_text(), *(cell(goal, row[name]) for name in names)])} |"
 
 
 def cell(goal: Goal, value: Ratio | None, *, with_rounds: bool = True) -> str:

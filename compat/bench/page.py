@@ -21,7 +21,7 @@ Rows = Mapping[str, Mapping[str, Any]]
 
 DOCS: Final = ROOT / "docs" / "internals"
 _README: Final = ROOT / "README.md"
-_README_ROWS: Final = re.compile(r"(\(docs/internals/benchmarks\.md\)\) \|.*\n.*\n)(\|.*\n)+")
+_README_ROWS: Final = re.compile(r"(\(docs/internals/benchmarks\.md\)\) \|.*\n.*\n)(\|.*\n)*")
 _HEADLINES: Final = ("start_group_s", "rest_resident_mb", "txn_10_per_s")
 _LAST_RUN: Final = ROOT / ".cache" / "bench-published.json"
 _UNPUBLISHED: Final = {
@@ -75,8 +75,8 @@ On another machine, a ratio can be much higher or lower. [Method](#method) descr
 ## Ratios and goals
 
 Each number is klamm's result divided by Kafka's, unless the row names another baseline. A result is the mean of
-the {rounds} rounds without the best and the worst quarter. The parentheses have the lowest and highest ratio within one
-round. A **bold** number misses its goal. "Native" is klamm with its C extension, and "pure" is klamm with
+up to {rounds} rounds without the best and the worst quarter. The parentheses have the lowest and highest ratio within
+one round. A **bold** number misses its goal. "Native" is klamm with its C extension, and "pure" is klamm with
 `KLAMM_PURE_PYTHON=1`.
 """
 _ABSOLUTE: Final = """\
@@ -92,8 +92,8 @@ Separate profiles show where the time goes in the benchmarks that miss their goa
 | Benchmark | Where the time goes |
 | --- | --- |
 | small requests | The kernel takes most of the CPU time, for the same system calls as the floor's. Python is second. |
-| large batches | The kernel takes 60 to 75 % of the CPU time, above all to allocate pages and copy data. Python and the \
-native validation of records share the rest. |
+| large batches | With native code, the kernel takes 74 % of the CPU time for batches of 16 KB and 60 % for 1 MB, \
+above all to allocate pages and copy data. Python and the validation of records share the rest. |
 | real clients | For aiokafka, the kernel takes the most time, with one file write for each partition. When \
 librdkafka produces, fetches and commits a record, klamm's Python code takes the most time: about 4,500 bytecodes, \
 with no hot spot. |
@@ -118,7 +118,8 @@ _METHOD: Final = """\
 
 All servers share the cores with each other and with the load generator. They take turns in the order A B C and then
 C B A, so that a temporary slowdown affects all of them. [benchmarks.json](benchmarks.json) has the result of every
-round; its field `ratio` divides the medians. On two cores, differences below 25 % are not significant.
+round. The `ratio` field in that file is klamm's median divided by Kafka's, so it differs slightly from this page.
+On two cores, differences below 25 % are not significant.
 
 Before each load benchmark that includes Kafka, every server runs a warm-up round. Kafka repeats that round for at
 least 10 s, until its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active in the
@@ -150,11 +151,11 @@ up to 100 of them, writes them back, and commits their offsets. The producer has
 | groups | Members send their next request immediately, so the result measures the coordinator. The rebalance rows use \
 a classic group. |
 | startup | Kafka's times include starting the JVM, but not `kafka-storage format`. All files are in the page cache. \
-Startup is measured in at most five rounds, and idle memory in three. The first records use the requests of an \
-idempotent producer and a classic consumer, retried every 5 ms. |
+The first records use the requests of an idempotent producer and a classic consumer, retried every 5 ms. |
 | three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The requests go to one \
 partition. |
-| scaling | The results for 10,000 are from at most three rounds, and the others from at most eight. |
+| fewer rounds | Startup is measured in at most five rounds, idle memory and the HTTP services in three, and memory \
+after the load in one. Scaling has at most three rounds for 10,000, and at most eight for the other sizes. |
 """
 _COMMANDS: Final = """\
 To run the benchmarks, you need Linux, Java 17, Maven, Go and a C compiler:
@@ -214,11 +215,11 @@ def _goals(result: Result) -> Iterator[str]:
     if refused:
         yield "These baselines were cold or too noisy. The tables omit their values, and the ratios to them:\n"
         yield from (*refused, "")
-    if (unconfirmed := result.get("unconfirmed")) is not None:
-        yield "A second run of the same commit agrees with the ratios in the tables within 25 %.\n"
-    if unconfirmed:
-        yield "The tables omit these results, because the second run did not confirm their ratios:\n"
-        yield from (*(f"- {one['text']}." for one in unconfirmed), "")
+    if "second_run" in result:
+        yield "A second run of the same commit confirms each ratio in this table and each scaling factor within 25 %.\n"
+    if omitted := publishing.omitted(result):
+        yield "The tables and the chart omit these ratios, because the second run did not confirm their results:\n"
+        yield from (*(f"- {publishing.describe(one)}." for one in omitted), "")
 
 
 def _absolute(result: Result, rows: Rows) -> Iterator[str]:
@@ -226,7 +227,7 @@ def _absolute(result: Result, rows: Rows) -> Iterator[str]:
     cells = [
         [label, *(_cell(rows[key], side) for side in _HEADINGS), _machine_speed(result, key)]
         for key, label in _FIGURES.items()
-        if key in rows
+        if {"klamm", "pure"} & rows.get(key, {}).keys()
     ]
     yield from _table(["", *_HEADINGS.values(), "machine speed"], cells)
     services = {key: row["klamm"]["trimmed_mean"] for key, row in rows.items() if key.startswith("services_")}
@@ -260,10 +261,11 @@ def _clients(result: Result, rows: Rows) -> Iterator[str]:
 
 
 def _growth(result: Result, rows: Rows) -> Iterator[str]:
+    samples = publishing.trusted(result)
     factors = {
         goal.metric: f" ({goals.cell(goal, factor, with_rounds=False)} times)"
         for goal in goals.GROWTH_GOALS
-        if (factor := goal.value(result["samples"], "klamm"))
+        if (factor := goal.value(samples, "klamm"))
     }
     if not factors:
         return
@@ -364,7 +366,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     add("--store", type=_run_in, metavar="FILE", help="first store a run of python -m compat.bench --published --json")
     add("--compare", type=_run_in, metavar="FILE", help="only list the stored ratios that such a run does not confirm")
     parser.add_argument(
-        "--confirm", type=_run_in, metavar="FILE", help="with --store: omit the ratios that this second run contradicts"
+        "--confirm", type=_run_in, metavar="FILE", help="with --store: publish only the ratios that this run confirms"
     )
     parser.add_argument("--only", metavar="NAMES", help=argparse.SUPPRESS)
     parser.add_argument("--rounds", metavar="N", help="with --measure: the number of rounds")
@@ -378,7 +380,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             parser.error("--confirm requires --store")
         if reason := publishing.confirmation_refusal(options.store, options.confirm):
             parser.error(f"--confirm: the second run confirms nothing, because {reason}")
-        options.store = {**options.store, "unconfirmed": list(publishing.unconfirmed(options.store, options.confirm))}
+        options.store = {**options.store, "second_run": list(publishing.comparisons(options.store, options.confirm))}
     if options.compare:
         found = publishing.disagreements(stored(), options.compare)
         print("\n".join(found) or "All published ratios agree within 25 %.")

@@ -18,7 +18,9 @@ ROUNDS_MIN: Final = 3
 _BUSY_CORES_MAX: Final = 0.2
 _REFERENCES: Final = ("kafka", "kfake", "floor", "asyncio")
 _OWN_BASELINES: Final = frozenset(goal.base for goal in goals.GOALS)
-_KEPT: Final = ("kafka", "date", "commit", "machine", "rounds", "minutes", "sent", "cold", "machine_speeds")
+_KEPT: Final = (
+    "kafka", "date", "commit", "machine", "rounds", "minutes", "sent", "cold", "machine_speeds", "busy_cores",
+)  # fmt: skip
 _KEPT_FOR_PARTS: Final = ("date", "commit", "machine", "load_before", "rounds", "seconds", "compiler_shares")
 _PART_PATTERNS: Final = {
     "acls": ".*_acls_", "growth": "growth_", "apps": "e2e_|txn_", "tls": "tls_", "services": "services_",
@@ -27,12 +29,17 @@ _PART_PATTERNS: Final = {
 """Readers of benchmarks.json find rows by part. A metric belongs to the first part whose pattern matches it."""
 
 
-class Unconfirmed(TypedDict):
-    """A ratio that a second run does not confirm."""
+class Comparison(TypedDict):
+    """One ratio in the published run and in a second run."""
 
+    label: str
+    goal: str
     metric: str
     side: str
-    text: str
+    first: float
+    second: float | None
+    """None if the second run's baseline was cold or noisy."""
+    is_confirmed: bool
 
 
 def refusal(result: Result) -> str | None:
@@ -76,8 +83,9 @@ def doubts(result: Result) -> dict[tuple[str, str], str]:
 
 
 def trusted(result: Result) -> Samples:
-    """Return the samples without the doubtful references, and without the results that a second run contradicts."""
-    refused = {*doubts(result), *((one["metric"], one["side"]) for one in result.get("unconfirmed", ()))}
+    """Return the samples without the doubtful references, and the results that a second run does not confirm."""
+    unconfirmed = {(one["metric"], one["side"]) for one in result.get("second_run", ()) if not one["is_confirmed"]}
+    refused = doubts(result).keys() | unconfirmed
     return {
         metric: {side: values for side, values in sides.items() if (metric, side) not in refused}
         for metric, sides in result["samples"].items()
@@ -99,8 +107,8 @@ def data_file(result: Result) -> str:
     rows = [{"part": _part_of(row["metric"])} | row for row in report.rows(trusted({**result, "samples": kept}))]
     parts = {row["part"]: {key: result[key] for key in _KEPT_FOR_PARTS} for row in rows}
     parts.get("table", {})["sent"] = result["sent"]
-    if "unconfirmed" in result:
-        run += f'"unconfirmed": {line(result["unconfirmed"])},\n'
+    if "second_run" in result:
+        run += '"second_run": [\n' + ",\n".join(map(line, result["second_run"])) + "\n],\n"
     run += f'"warning": {line(refusal(result))},\n"parts": {line(parts)},\n'
     row_lines = ",\n".join(map(line, rows))
     return f'{{\n{run}"samples": {{\n{samples}\n}},\n"rows": [\n{row_lines}\n]}}\n'
@@ -114,21 +122,36 @@ def disagreements(stored: Result, other: Result) -> list[str]:
     """Describe each published ratio that another run does not confirm."""
     if reason := refusal(other):
         return [f"The other run confirms nothing, because {reason}."]
-    return [one["text"] for one in unconfirmed(stored, other)]
+    return [describe(one) for one in comparisons(stored, other) if not one["is_confirmed"]]
 
 
-def unconfirmed(result: Result, other: Result) -> Iterator[Unconfirmed]:
-    """Yield the ratios of `result` that are missing from the other run, or differ from it by more than 25 %."""
+def comparisons(result: Result, other: Result) -> Iterator[Comparison]:
+    """Compare each trusted ratio of `result` with that of another run."""
     ours, theirs = trusted(result), trusted(other)
     for goal in (*goals.GOALS, *goals.GROWTH_GOALS):
         for side, name in ("klamm", "native"), ("pure", "pure"):
-            if goal.side == "before" or (first := goal.value(ours, side)) is None:
+            if goal.side == "before" or (ratio := goal.value(ours, side)) is None:
                 continue
-            if (second := goal.value(theirs, side)) is None:
-                finding = "no trusted result"
-            elif max(first.overall, second.overall) > (1 + NOISE_MAX) * min(first.overall, second.overall):
-                finding = f"{second.overall:#.3g}"
-            else:
-                continue
-            text = f"{goal.label}, {name}: {first.overall:#.3g} in this run, and {finding} in the other"
-            yield Unconfirmed(metric=goal.metric, side=goal.own_side(side), text=text)
+            other_ratio = goal.value(theirs, side)
+            first, second = ratio.overall, other_ratio.overall if other_ratio else None
+            yield Comparison(
+                label=f"{goal.label}, {name}",
+                goal=goal.bound_text(),
+                metric=goal.metric,
+                side=goal.own_side(side),
+                first=first,
+                second=second,
+                is_confirmed=second is not None and max(first, second) <= (1 + NOISE_MAX) * min(first, second),
+            )
+
+
+def omitted(result: Result) -> list[Comparison]:
+    """Return the unconfirmed ratios of a stored run, and the other ratios that need the same results."""
+    published = {one["label"] for one in comparisons(result, result)}
+    return [one for one in result.get("second_run", ()) if one["label"] not in published]
+
+
+def describe(one: Comparison) -> str:
+    goal = f" (goal {one['goal']})" if one["goal"] else ""
+    second = "a cold or noisy baseline" if one["second"] is None else f"{one['second']:#.3g}"
+    return f"{one['label']}{goal}: {one['first']:#.3g} in the published run, and {second} in the second"

@@ -27,7 +27,7 @@ class Spread:
 
 
 def _middle(values: Sequence[float]) -> list[float]:
-    """Return the sorted values without the lowest and the highest quarter: one of 3 to 6 values, or three of 12."""
+    """Return the sorted values without the lowest and the highest quarter. Of 12 values, the middle 6 remain."""
     outer = (len(values) + 1) // 4
     return sorted(values)[outer : len(values) - outer]
 

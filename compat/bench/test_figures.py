@@ -160,7 +160,7 @@ def test_measure_writes_a_doubtful_run_with_a_warning(
     monkeypatch.setattr("compat.bench.__main__.bench", lambda options: RUN | changes | {"rounds": options.rounds})
     assert page.main(["--measure", "table", "--rounds", "1"]) == status
     text = (tmp_path / "benchmarks.md").read_text(encoding="utf-8")
-    assert f"Do not publish this run: {warning}." in text and "quiet" not in text and "the 3 rounds" in text
+    assert f"Do not publish this run: {warning}." in text and "quiet" not in text and "up to 3 rounds" in text
     assert not (tmp_path / "README.md").exists()
 
 
@@ -180,11 +180,29 @@ def test_two_runs_agree_within_a_quarter() -> None:
         samples = SAMPLES | {"txn_10_per_s": {"klamm": [klamm], "kafka": [600.0]}}
         return publishing.disagreements(RUN, RUN | {"samples": samples} | changes)
 
-    label = "transactions per second, 10 partitions, native: 1.50 in this run"
+    label = "transactions per second, 10 partitions, native (goal ≥ 1.2): 1.50 in the published run"
     assert disagreements(1100) == disagreements(750) == []
-    assert disagreements(1200) == [f"{label}, and 2.00 in the other"]
-    assert disagreements(600) == [f"{label}, and 1.00 in the other"]
-    assert disagreements(900, cold={"txn_10_per_s": "cold"}) == [f"{label}, and no trusted result in the other"]
+    assert disagreements(1200) == [f"{label}, and 2.00 in the second"]
+    assert disagreements(600) == [f"{label}, and 1.00 in the second"]
+    (cold,) = disagreements(900, cold={"txn_10_per_s": "cold"})
+    assert cold == f"{label}, and a cold or noisy baseline in the second"
+
+
+def test_a_second_run_needs_no_earlier_checkout() -> None:
+    samples = SAMPLES | {"cluster_first_cpu_ms": {"klamm": [120.0]}}
+    assert publishing.disagreements(RUN, RUN | {"samples": samples}) == []
+
+
+def test_a_ratio_that_needs_an_unconfirmed_result_is_listed_too() -> None:
+    def run(*times_ms: float) -> dict[str, Any]:
+        sizes = zip((100, 1000, 10000), times_ms, strict=True)
+        return RUN | {"samples": SAMPLES | {f"growth_connections_{size}_ms": {"klamm": [ms]} for size, ms in sizes}}
+
+    first = run(1.0, 10.0, 90.0)
+    text, _ = page_and_readme(**first, second_run=list(publishing.comparisons(first, run(2.0, 10.0, 90.0))))
+    assert "- connections, 100 to 1,000, native (goal ≤ 12): 10.0 in the published run, and 5.00 in" in text
+    assert "- connections, 1,000 to 10,000, native (goal ≤ 12): 9.00 in the published run, and 9.00 in" in text
+    assert " times)" not in text
 
 
 def store_confirmed(second: dict[str, Any], directory: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[str, str]:
@@ -198,7 +216,7 @@ def store_confirmed(second: dict[str, Any], directory: Path, monkeypatch: pytest
     return (directory / "benchmarks.md").read_text(encoding="utf-8"), readme.read_text(encoding="utf-8")
 
 
-def test_a_ratio_that_the_second_run_contradicts_is_listed_instead_of_published(
+def test_a_ratio_that_the_second_run_does_not_confirm_is_listed_instead_of_published(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     samples = SAMPLES | {
@@ -206,7 +224,7 @@ def test_a_ratio_that_the_second_run_contradicts_is_listed_instead_of_published(
         "tiny_cpu_us": SAMPLES["tiny_cpu_us"] | {"kfake": [20.0]},
     }
     text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
-    assert "- transactions per second, 10 partitions, native: 1.50 in this run, and 1.00 in the other." in text
+    assert "10 partitions, native (goal ≥ 1.2): 1.50 in the published run, and 1.00 in the second." in text
     assert "| transactions per second" not in text and "900/s" not in text and "600/s" not in readme
     assert "| vs. kfake" not in text and "| vs. the floor" in text
 
