@@ -40,9 +40,6 @@ class Goal(NamedTuple):
         rounds = [one / other for one, other in zip(ours, theirs, strict=True)] if len(ours) == len(theirs) else []
         return Ratio(trimmed_mean(ours) / trimmed_mean(theirs), rounds)
 
-    def bound_text(self) -> str:
-        return "" if self.bound is None else f"{'≥' if MORE_IS_BETTER[self.metric] else '≤'} {self.bound:g}"
-
     def is_missed(self, value: float) -> bool:
         if self.bound is None:
             return False
@@ -91,19 +88,32 @@ GROWTH_GOALS: Final = tuple(
 )  # fmt: skip
 
 
-def table(title: str, goals: Iterable[Goal], samples: Samples, columns: Mapping[str, str]) -> Iterator[str]:
+def table(
+    title: str,
+    goals: Iterable[Goal],
+    samples: Samples,
+    columns: Mapping[str, str],
+    notes: Mapping[tuple[str, str], str] | None = None,
+) -> Iterator[str]:
     """Lines of Markdown, with missed goals in bold. `columns`: heading -> the side of a klamm.
 
-    Rows and columns without a figure are left out.
+    `notes` has the text for cells without a ratio, by label and heading. Empty rows and columns are left out.
     """
-    values = {goal: {name: goal.value(samples, side) for name, side in columns.items()} for goal in goals}
-    names = [name for name in columns if any(row[name] is not None for row in values.values())]
+    cells = {
+        goal: {
+            name: cell(goal, goal.value(samples, side)) or (notes or {}).get((goal.label, name), "")
+            for name, side in columns.items()
+        }
+        for goal in goals
+    }
+    names = [name for name in columns if any(row[name] for row in cells.values())]
     if names:
         yield f"| {title} | goal | {' | '.join(names)} |"
         yield "|" + " --- |" * (2 + len(names))
-    for goal, row in values.items():
-        if any(value is not None for value in row.values()):
-            yield f"| {' | '.join([goal.label, goal.bound_text(), *(cell(goal, row[name]) for name in names)])} |"
+    for goal, row in cells.items():
+        if any(row.values()):
+            bound = "" if goal.bound is None else f"{'≥' if MORE_IS_BETTER[goal.metric] else '≤'} {goal.bound:g}"
+            yield f"| {' | '.join([goal.label, bound, *(row[name] for name in names)])} |"
 
 
 def cell(goal: Goal, value: Ratio | None, *, with_rounds: bool = True) -> str:

@@ -79,6 +79,9 @@ up to {rounds} rounds without the best and the worst quarter. The parentheses ha
 one round. A **bold** number misses its goal. "Native" is klamm with its C extension, and "pure" is klamm with
 `KLAMM_PURE_PYTHON=1`.
 """
+_SECOND_RUN: Final = """
+A second run of the same commit confirms {confirmed} of the {total} ratios in this table and under [Scaling](#scaling):
+the larger value is at most 25 % above the smaller one. The chart and the absolute results omit unconfirmed results."""
 _ABSOLUTE: Final = """\
 ## Absolute results
 
@@ -167,11 +170,14 @@ python -m compat.bench --only tiny --before ../klamm-old  # compares with anothe
 python -m compat.bench --only log                         # recovery, and startup with many partitions
 python -m compat.bench --cluster                          # three nodes, with failovers
 python -m compat.bench --published --json run.json        # all benchmarks of this page; takes 45 minutes
-python -m compat.bench.page --store run.json              # updates this page and the README from that run
-python -m compat.bench.page --compare run.json            # lists the ratios that differ by more than 25 %
+python -m compat.bench.page --compare run.json            # fails if a ratio differs from this page's by over 25 %
 ```
 
-To publish only reproducible ratios, make two runs of one commit, and use `--store run.json --confirm second.json`.
+To update this page and the README, make two such runs of one commit. Without `--confirm`, no ratio is checked.
+
+```bash
+python -m compat.bench.page --store run.json --confirm second.json
+```
 """
 
 
@@ -196,14 +202,23 @@ def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[s
     yield ""
 
 
+def _unconfirmed(result: Result) -> dict[tuple[str, str], str]:
+    """Return what to show, by label and column, in place of a ratio whose results the second run does not confirm."""
+    return {
+        (one["label"], one["column"]): f"unconfirmed: {publishing.both_ratios(one)}"
+        for one in result.get("second_run", ())
+    }
+
+
 def _goals(result: Result) -> Iterator[str]:
     if warning := result.get("warning"):
         yield f"**Do not publish this run: {warning}.**\n"
     speeds = result["machine_speeds"].values()
     yield _GOALS.format(**result, quiet="" if warning else "quiet ", speed_factor=max(speeds) / min(speeds))
-    yield from goals.table(
-        "klamm to Kafka", goals.GOALS, publishing.trusted(result), {"native": "klamm", "pure": "pure"}
-    )
+    columns = {"native": "klamm", "pure": "pure"}
+    yield from goals.table("klamm to Kafka", goals.GOALS, publishing.trusted(result), columns, _unconfirmed(result))
+    if second_run := result.get("second_run"):
+        yield _SECOND_RUN.format(confirmed=sum(one["is_confirmed"] for one in second_run), total=len(second_run))
     yield "\n![The native ratios as a bar chart](benchmarks.svg)\n"
     labels = _FIGURES | {key: label for key, label, _ in _client_rows(result)}
     labels |= {goal.base or goal.metric: goal.label for goal in reversed(goals.GOALS)}
@@ -213,13 +228,8 @@ def _goals(result: Result) -> Iterator[str]:
         if metric in labels
     ]
     if refused:
-        yield "These baselines were cold or too noisy. The tables omit their values, and the ratios to them:\n"
+        yield "In these rows, one baseline was cold or too noisy. The tables omit its value, and the ratios to it:\n"
         yield from (*refused, "")
-    if "second_run" in result:
-        yield "A second run of the same commit confirms each ratio in this table and each scaling factor within 25 %.\n"
-    if omitted := publishing.omitted(result):
-        yield "The tables and the chart omit these ratios, because the second run did not confirm their results:\n"
-        yield from (*(f"- {publishing.describe(one)}." for one in omitted), "")
 
 
 def _absolute(result: Result, rows: Rows) -> Iterator[str]:
@@ -262,11 +272,13 @@ def _clients(result: Result, rows: Rows) -> Iterator[str]:
 
 def _growth(result: Result, rows: Rows) -> Iterator[str]:
     samples = publishing.trusted(result)
-    factors = {
-        goal.metric: f" ({goals.cell(goal, factor, with_rounds=False)} times)"
-        for goal in goals.GROWTH_GOALS
-        if (factor := goal.value(samples, "klamm"))
-    }
+    notes = _unconfirmed(result)
+    factors = {}
+    for goal in goals.GROWTH_GOALS:
+        if factor := goal.value(samples, "klamm"):
+            factors[goal.metric] = f" ({goals.cell(goal, factor, with_rounds=False)} times)"
+        elif note := notes.get((goal.label, "native")):
+            factors[goal.metric] = f" (factor {note})"
     if not factors:
         return
     yield "## Scaling\n"
@@ -347,8 +359,8 @@ def _run_in(name: str) -> Result:
     try:
         result: Result = json.loads(Path(name).read_text(encoding="utf-8"))
     except (OSError, ValueError) as error:
-        raise argparse.ArgumentTypeError(f"cannot read {name}: {error}") from error
-    if not isinstance(result, dict) or not {"samples", "cold", "machine_speeds"} <= result.keys():
+        raise argparse.ArgumentTypeError(f"cannot read {name} as JSON: {error}") from error
+    if not isinstance(result, dict) or not {"samples", "cold", "machine_speeds", "is_published_set"} <= result.keys():
         raise argparse.ArgumentTypeError(f"{name} is not from python -m compat.bench --published --json")
     return result
 
@@ -366,7 +378,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     add("--store", type=_run_in, metavar="FILE", help="first store a run of python -m compat.bench --published --json")
     add("--compare", type=_run_in, metavar="FILE", help="only list the stored ratios that such a run does not confirm")
     parser.add_argument(
-        "--confirm", type=_run_in, metavar="FILE", help="with --store: publish only the ratios that this run confirms"
+        "--confirm",
+        type=_run_in,
+        metavar="FILE",
+        help="with --store: mark the ratios that this second run does not confirm",
     )
     parser.add_argument("--only", metavar="NAMES", help=argparse.SUPPRESS)
     parser.add_argument("--rounds", metavar="N", help="with --measure: the number of rounds")
@@ -396,6 +411,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         (DOCS / "benchmarks.json").write_text(publishing.data_file(new), encoding="utf-8")
     for path, text in files(stored()).items():
         path.write_text(text, encoding="utf-8")
+        print(f"Wrote {path}")
     return 1 if has_failed else 0
 
 

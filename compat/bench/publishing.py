@@ -33,7 +33,8 @@ class Comparison(TypedDict):
     """One ratio in the published run and in a second run."""
 
     label: str
-    goal: str
+    column: str
+    """Either "native" or "pure"."""
     metric: str
     side: str
     first: float
@@ -119,10 +120,11 @@ def _part_of(metric: str) -> str:
 
 
 def disagreements(stored: Result, other: Result) -> list[str]:
-    """Describe each published ratio that another run does not confirm."""
+    """Describe each stored ratio that another run does not confirm, even if the page marks it as unconfirmed."""
     if reason := refusal(other):
         return [f"The other run confirms nothing, because {reason}."]
-    return [describe(one) for one in comparisons(stored, other) if not one["is_confirmed"]]
+    found = comparisons({**stored, "second_run": ()}, other)
+    return [f"{one['label']} ({one['column']}): {both_ratios(one)}" for one in found if not one["is_confirmed"]]
 
 
 def comparisons(result: Result, other: Result) -> Iterator[Comparison]:
@@ -135,8 +137,8 @@ def comparisons(result: Result, other: Result) -> Iterator[Comparison]:
             other_ratio = goal.value(theirs, side)
             first, second = ratio.overall, other_ratio.overall if other_ratio else None
             yield Comparison(
-                label=f"{goal.label}, {name}",
-                goal=goal.bound_text(),
+                label=goal.label,
+                column=name,
                 metric=goal.metric,
                 side=goal.own_side(side),
                 first=first,
@@ -145,13 +147,7 @@ def comparisons(result: Result, other: Result) -> Iterator[Comparison]:
             )
 
 
-def omitted(result: Result) -> list[Comparison]:
-    """Return the unconfirmed ratios of a stored run, and the other ratios that need the same results."""
-    published = {one["label"] for one in comparisons(result, result)}
-    return [one for one in result.get("second_run", ()) if one["label"] not in published]
-
-
-def describe(one: Comparison) -> str:
-    goal = f" (goal {one['goal']})" if one["goal"] else ""
-    second = "a cold or noisy baseline" if one["second"] is None else f"{one['second']:#.3g}"
-    return f"{one['label']}{goal}: {one['first']:#.3g} in the published run, and {second} in the second"
+def both_ratios(one: Comparison) -> str:
+    if one["second"] is None:
+        return f"{one['first']:#.3g}, and a cold or noisy baseline in the second run"
+    return f"{one['first']:#.3g} and {one['second']:#.3g}"

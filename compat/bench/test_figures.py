@@ -180,12 +180,12 @@ def test_two_runs_agree_within_a_quarter() -> None:
         samples = SAMPLES | {"txn_10_per_s": {"klamm": [klamm], "kafka": [600.0]}}
         return publishing.disagreements(RUN, RUN | {"samples": samples} | changes)
 
-    label = "transactions per second, 10 partitions, native (goal ≥ 1.2): 1.50 in the published run"
+    label = "transactions per second, 10 partitions (native): 1.50"
     assert disagreements(1100) == disagreements(750) == []
-    assert disagreements(1200) == [f"{label}, and 2.00 in the second"]
-    assert disagreements(600) == [f"{label}, and 1.00 in the second"]
+    assert disagreements(1200) == [f"{label} and 2.00"]
+    assert disagreements(600) == [f"{label} and 1.00"]
     (cold,) = disagreements(900, cold={"txn_10_per_s": "cold"})
-    assert cold == f"{label}, and a cold or noisy baseline in the second"
+    assert cold == f"{label}, and a cold or noisy baseline in the second run"
 
 
 def test_a_second_run_needs_no_earlier_checkout() -> None:
@@ -193,15 +193,14 @@ def test_a_second_run_needs_no_earlier_checkout() -> None:
     assert publishing.disagreements(RUN, RUN | {"samples": samples}) == []
 
 
-def test_a_ratio_that_needs_an_unconfirmed_result_is_listed_too() -> None:
+def test_a_ratio_that_needs_an_unconfirmed_result_is_marked_too() -> None:
     def run(*times_ms: float) -> dict[str, Any]:
         sizes = zip((100, 1000, 10000), times_ms, strict=True)
         return RUN | {"samples": SAMPLES | {f"growth_connections_{size}_ms": {"klamm": [ms]} for size, ms in sizes}}
 
     first = run(1.0, 10.0, 90.0)
     text, _ = page_and_readme(**first, second_run=list(publishing.comparisons(first, run(2.0, 10.0, 90.0))))
-    assert "- connections, 100 to 1,000, native (goal ≤ 12): 10.0 in the published run, and 5.00 in" in text
-    assert "- connections, 1,000 to 10,000, native (goal ≤ 12): 9.00 in the published run, and 9.00 in" in text
+    assert "(factor unconfirmed: 10.0 and 5.00) | 90 ms (factor unconfirmed: 9.00 and 9.00) |" in text
     assert " times)" not in text
 
 
@@ -216,7 +215,7 @@ def store_confirmed(second: dict[str, Any], directory: Path, monkeypatch: pytest
     return (directory / "benchmarks.md").read_text(encoding="utf-8"), readme.read_text(encoding="utf-8")
 
 
-def test_a_ratio_that_the_second_run_does_not_confirm_is_listed_instead_of_published(
+def test_a_ratio_that_the_second_run_does_not_confirm_shows_both_values(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     samples = SAMPLES | {
@@ -224,16 +223,17 @@ def test_a_ratio_that_the_second_run_does_not_confirm_is_listed_instead_of_publi
         "tiny_cpu_us": SAMPLES["tiny_cpu_us"] | {"kfake": [20.0]},
     }
     text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
-    assert "10 partitions, native (goal ≥ 1.2): 1.50 in the published run, and 1.00 in the second." in text
-    assert "| transactions per second" not in text and "900/s" not in text and "600/s" not in readme
-    assert "| vs. kfake" not in text and "| vs. the floor" in text
+    assert "10 partitions | ≥ 1.2 | unconfirmed: 1.50 and 1.00 |" in text and "confirms 4 of the 6 ratios" in text
+    assert "900/s" not in text and "600/s" not in readme
+    assert "| ≤ 0.8 | unconfirmed: 1.20 and 0.600 |" in text and "small request | ≤ 2 | 1.50 |" in text
+    assert page.main(["--compare", str(tmp_path / "2.json")]) == 1
 
 
 def test_the_page_mentions_a_second_run_only_if_there_was_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert "A second run" not in page_and_readme()[0]
     samples = SAMPLES | {"txn_10_per_s": {"klamm": [1000.0], "kafka": [600.0]}}
     text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
-    assert "A second run" in text and "did not confirm" not in text and "900/s" in readme
+    assert "confirms 6 of the 6" in text and "unconfirmed:" not in text and "900/s" in readme
 
 
 @pytest.mark.parametrize(
