@@ -69,6 +69,11 @@ def test_sequences(before: list[tuple[int, int, int]], batch: tuple[int, int, in
     assert verdict(state(*before), *batch) == expected
 
 
+@pytest.mark.parametrize(("epoch", "expected"), [(-256, ("error", FENCED)), (-2, ("error", FENCED)), (-1, None)])
+def test_an_unknown_producer_needs_an_epoch_of_at_least_minus_one(epoch: int, expected: object) -> None:
+    assert verdict(state(), epoch, 0, 1) == expected
+
+
 def test_after_a_marker_of_a_newer_epoch_sequences_begin_at_zero() -> None:
     producers = state((0, 0, 5), transactional=True)
     assert producers.append_marker(PID, 1, 0, 5, 2000, True) == CompletedTxn(PID, 0, 5, True)

@@ -250,6 +250,7 @@ class Run:
             known = self.sides[1].broker.log_dirs.get(TOPIC if topic == TOPIC_ID else OTHER, index)
             entry = known and known.producers.producers.get(producer)
             epoch, last = (entry.producer_epoch, entry.last_sequence) if entry else (0, pick([-1, 0x7FFFFFFA]))
+            epoch = max(0, epoch)  # a damaged batch can leave epoch -1, which `build_batch` refuses
             if producer >= 9 and entry and entry.current_txn_first_offset < 0 and not self.random.randrange(4):
                 epoch, last = epoch + 1, -1
             if producer >= 9 and known and not self.random.randrange(6):
