@@ -45,6 +45,8 @@ class WireClient:
         if tls is not None:
             self._socket = tls.wrap_socket(self._socket, server_hostname=host)
         self._client_id = client_id
+        self._may_need_tls = tls is None
+        """True until a connection without TLS has received data."""
         self._correlation_id = 0
         self._versions: Mapping[int, tuple[int, int]] | None = None
 
@@ -151,6 +153,8 @@ class WireClient:
         while len(data) < size:
             part = self._socket.recv(size - len(data))
             if not part:
-                raise ConnectionResetError("the broker closed the connection")
+                hint = "; it may require TLS" if self._may_need_tls else ""
+                raise ConnectionResetError(f"the broker closed the connection{hint}")
+            self._may_need_tls = False
             data += part
         return bytes(data)

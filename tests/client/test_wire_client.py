@@ -53,3 +53,16 @@ def test_another_protocol_is_recognized_by_its_first_bytes() -> None:
             client.versions()
         thread.join()
         held[0].close()
+
+
+@pytest.mark.parametrize(
+    ("sent", "message"), [(b"", "closed the connection; it may require TLS$"), (b"\0", "closed the connection$")]
+)
+def test_tls_is_suggested_only_if_the_broker_closes_without_a_byte(sent: bytes, message: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        client = WireClient(f"127.0.0.1:{listener.getsockname()[1]}")
+        with client, listener.accept()[0] as peer:
+            peer.sendall(sent)
+            peer.shutdown(socket.SHUT_WR)
+            with pytest.raises(ConnectionResetError, match=message):
+                client.versions()
