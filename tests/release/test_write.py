@@ -92,7 +92,7 @@ def test_changed_fields_keep_what_was_written_by_hand(written: Any) -> None:
         '_member_epoch: int32 = v("3+", default=-1, ignorable=True, formerly={"generation_id": "3-5"})',
         '    member_name: string = v("3+", default="", formerly={"member_id": "3-6"})',
         '        reason: string | None = v("7+", default="")',
-        '    """Offsets that are valid after the transaction commits. Sent to the group\'s coordinator.',
+        '    """Offsets that take effect when the transaction commits. The request goes to the group\'s coordinator.',
         'class TxnOffsetCommitResponse(Message, key=28, versions="0-6", flexible="3+"):',
     ):
         assert f"{line}\n" in text
@@ -190,7 +190,6 @@ class CountNodesResponse(Message, key=95, versions="0", flexible="0+"):
     assert '    Api(COUNT_NODES, "CountNodes", 0, 0, 0, BROKER | CONTROLLER, True),\n)' in read("kproto/apis.py")
 
 
-@pytest.mark.soak
 def test_versions_of_a_served_api_are_left_to_people(written: Any) -> None:
     def change(content: dict[str, Any]) -> None:
         for name in ("Heartbeat", "CreateDelegationToken"):
@@ -220,7 +219,7 @@ def test_records_errors_and_levels(written: Any) -> None:
     assert left == [
         "set PAUSED in _MESSAGES of klamm/kproto/errors.py to 'Paused.'",
         "support metadata.version 34, and then raise METADATA_VERSION_LATEST in klamm/metadata/features.py",
-        "describe PauseRecord in formats/metadata_records.py",
+        "describe PauseRecord in metadata_records.py",
     ]
     assert read("kproto/formats/metadata_records.py").endswith(
         'class PauseRecord(Message, key=30, versions="0", flexible="0+"):\n    controller_id: int32\n'
