@@ -60,15 +60,16 @@ def _divert_asyncio(record: logging.LogRecord) -> bool:
 @contextmanager
 def separate_log(started: threading.Event) -> Iterator[None]:
     """Detach klamm's loggers from the root logger until the last cluster stops. Call it on the cluster's thread."""
+    thread = threading.current_thread()  # it returns another object once gevent has patched `threading`
     with _lock:
-        _started[threading.current_thread()] = started
+        _started[thread] = started
         _KLAMM.parent = _PARENT
         logging.getLogger("asyncio").addFilter(_divert_asyncio)
     try:
         yield
     finally:
         with _lock:
-            del _started[threading.current_thread()]
+            del _started[thread]
             if not _started:
                 _KLAMM.parent = logging.root
                 logging.getLogger("asyncio").removeFilter(_divert_asyncio)
