@@ -18,7 +18,6 @@ import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
-from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -26,8 +25,8 @@ from compat.bench import brokers, cluster, goals, plot, protection, publishing, 
 from compat.bench.measure import busy_cores, load_average
 from compat.bench.metrics import SENDERS
 from compat.bench.run import Run, Servers, note
-from compat.bench.sets import PUBLISHED, PUBLISHED_IN_CLUSTERS, SETS, SHORT_TURNS, SUBJECTS
-from compat.bench.side import loadgen
+from compat.bench.sets import PUBLISHED, PUBLISHED_IN_CLUSTERS, SETS, SHORT_TURNS, SUBJECTS, in_groups
+from compat.bench.side import Side, loadgen
 from compat.bench.subject import FULL, PUBLISHED_TURN, SHORT, TURN, Subject
 from compat.bench.workloads.clients import ClientSends, sent_by
 from compat.harness.kafka_jars import ROOT
@@ -44,10 +43,10 @@ def _parser() -> argparse.ArgumentParser:
     add("--sides", "--side", metavar="NAMES", help=f"some of {', '.join(brokers.NAMES)} (default: all)")
     add("--before", metavar="DIR", type=Path, help="another checkout of klamm, for the sides 'before'")
     add("--busy", action="store_true", help="measure beside two busy processes")
-    add("--rounds", type=int, help="rounds of every subject (default: 5; with --short: 3; with --published: 12)")
+    add("--rounds", type=int, help="rounds of a subject (default: 5; with --short: 3; with --published: 12 to 30)")
     add("--short", action="store_true", help="a look, not a measurement: shorter rounds, less warming")
     add("--cluster", action="store_true", help=f"clusters of three nodes, with the subjects {', '.join(cluster.NAMES)}")
-    add("--published", action="store_true", help="all subjects of the benchmarks page; takes 45 minutes")
+    add("--published", action="store_true", help="all subjects of the benchmarks page; takes up to an hour")
     add("--log", dest="only", action="store_const", const="log", help="the same as --only log")
     add("--protection", choices=protection.KINDS, help="over TLS, or with 1,000 ACLs")
     add("--json", metavar="FILE", type=Path, help="write the figures there, too, and a plot of them beside it (.svg)")
@@ -113,25 +112,45 @@ def commit(tree: Path) -> str:
 
 def _one_node(options: argparse.Namespace, run: Run, warm_s: float) -> dict[str, Any]:
     """Measure the subjects. Returns what else the run has seen."""
-    sent, native = {}, {}
-    for _, subjects in groupby(options.subjects, lambda subject: subject.protection):
-        with ExitStack() as running:  # servers that are no longer needed must not use the cores
-            servers = Servers(options.makers, loadgen(), running, warm_s)
-            for subject in subjects:
-                note(subject.name)
-                sides = []
-                for name in (name for name in options.sides if name in subject.sides):
-                    with run.attempt(f"{subject.name} {name}"):
-                        sides.append(servers.side(name, subject, options.protection))
-                run.measure(subject, sides)
+    sent: dict[str, Any] = {}
+    native: dict[str, list[str]] = {}
+    servers: dict[str | None, Servers] = {}
+    with ExitStack() as running:
+        for group in in_groups(options.subjects):
+            kinds = {subject.protection for subject in group}
+            for kind in servers.keys() - kinds:  # servers that are no longer needed must not use the cores
+                native |= _native_modules(run, servers[kind])
+                servers.pop(kind).close()
+            for kind in kinds - servers.keys():
+                servers[kind] = Servers(options.makers, loadgen(), kind or options.protection, warm_s)
+                running.callback(servers[kind].close)
+            note(", ".join(subject.name for subject in group))
+            subjects = {subject: _sides(options, run, servers[subject.protection], subject) for subject in group}
+            run.measure_together(subjects)
+            for subject, sides in subjects.items():
                 if isinstance(subject, ClientSends) and subject.sender in SENDERS and not subject.protection and sides:
                     with run.attempt(f"{subject.name} through the proxy"):
                         sent[subject.sender.key] = sent_by(subject.sender, sides[0])
-            for (name, _), side in servers.started.items():
-                if isinstance(side.target, brokers.Klamm):
-                    with run.attempt(f"native modules of {name}"):
-                        native[name] = side.target.native_modules()
+        for remaining in servers.values():
+            native |= _native_modules(run, remaining)
     return {"sent": sent, "native_modules": native}
+
+
+def _native_modules(run: Run, servers: Servers) -> dict[str, list[str]]:
+    modules = {}
+    for name, side in servers.started.items():
+        if isinstance(side.target, brokers.Klamm):
+            with run.attempt(f"native modules of {name}"):
+                modules[name] = side.target.native_modules()
+    return modules
+
+
+def _sides(options: argparse.Namespace, run: Run, servers: Servers, subject: Subject) -> list[Side]:
+    sides = []
+    for name in (name for name in options.sides if name in subject.sides):
+        with run.attempt(f"{subject.name} {name}"):
+            sides.append(servers.side(name, subject))
+    return sides
 
 
 def bench(options: argparse.Namespace) -> dict[str, Any]:
@@ -153,7 +172,7 @@ def bench(options: argparse.Namespace) -> dict[str, Any]:
         "seconds": options.length.seconds,
     }
     new_warm_s, warm_s = _SHORT_WARM_S if options.short else _WARM_S
-    run = Run(options.rounds, options.length, warm_s, 2 if options.busy else 0, tries=3 if options.published else 1)
+    run = Run(options.rounds, options.length, warm_s, 2 if options.busy else 0, is_thorough=options.published)
     result |= _one_node(options, run, new_warm_s)
     sides = [name for name in options.sides if name in Subject.sides]
     cluster.bench(run, options.in_clusters, loadgen(), sides, options.before and options.before.resolve())

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
 from compat.bench.metrics import GROWTH, GROWTH_SIZES, MORE_IS_BETTER
 from compat.bench.report import Samples
-from compat.bench.spread import trimmed_mean
+from compat.bench.spread import is_noisy, standard_error, trimmed_mean
+
+_STANDARD_ERROR_MAX: Final = 0.045
 
 
 class Ratio(NamedTuple):
     overall: float
-    """The ratio of the trimmed means."""
+    """The trimmed mean of `rounds`. If that is empty, the ratio of the two trimmed means."""
     rounds: list[float]
     """The ratio within each round. Empty if one of the results is not measured in every round."""
 
@@ -31,14 +33,18 @@ class Goal(NamedTuple):
         """Return the side whose result is divided by the baseline. `klamm` is one of brokers.ON_DISK."""
         return f"{klamm}-memory" if self.side == "kfake" else klamm
 
+    def baseline(self, samples: Samples, klamm: str) -> Sequence[float]:
+        """Return the rounds of the result that the ratio divides by."""
+        return samples.get(self.base or self.metric, {}).get(self.side or klamm, ())
+
     def value(self, samples: Samples, klamm: str) -> Ratio | None:
         """Return the ratio, or None if it is unknown. `klamm` is one of brokers.ON_DISK."""
         ours = samples.get(self.metric, {}).get(self.own_side(klamm))
-        theirs = samples.get(self.base or self.metric, {}).get(self.side or klamm)
+        theirs = self.baseline(samples, klamm)
         if not ours or not theirs or not all(theirs) or (self.side == "before" and klamm != "klamm"):
             return None
         rounds = [one / other for one, other in zip(ours, theirs, strict=True)] if len(ours) == len(theirs) else []
-        return Ratio(trimmed_mean(ours) / trimmed_mean(theirs), rounds)
+        return Ratio(trimmed_mean(rounds) if rounds else trimmed_mean(ours) / trimmed_mean(theirs), rounds)
 
     def is_missed(self, value: float) -> bool:
         if self.bound is None:
@@ -86,6 +92,16 @@ GROWTH_GOALS: Final = tuple(
     for kind, label in GROWTH.items()
     for size, larger in pairwise(GROWTH_SIZES)
 )  # fmt: skip
+
+
+def needs_more_rounds(samples: Samples) -> bool:
+    """Return whether the ratio of any goal is still uncertain, or has a noisy baseline."""
+    return any(
+        standard_error(ratio.rounds) > _STANDARD_ERROR_MAX or is_noisy(goal.baseline(samples, klamm))
+        for goal in (*GOALS, *GROWTH_GOALS)
+        for klamm in ("klamm", "pure")
+        if (ratio := goal.value(samples, klamm))
+    )
 
 
 def table(

@@ -9,7 +9,7 @@ from typing import Any, Final, TypedDict
 
 from compat.bench import goals, report
 from compat.bench.report import Samples
-from compat.bench.spread import NOISE_MAX, noise, trimmed_mean
+from compat.bench.spread import NOISE_MAX, is_noisy, noise, trimmed_mean
 
 Result = Mapping[str, Any]
 """What `python -m compat.bench --json` writes, or the part of it that benchmarks.json keeps."""
@@ -78,7 +78,7 @@ def doubts(result: Result) -> dict[tuple[str, str], str]:
         (metric, side): f"varied by {100 * noise(values):.0f} % between its middle rounds"
         for metric, sides in result["samples"].items()
         for side, values in sides.items()
-        if (side in _REFERENCES or metric in _OWN_BASELINES) and noise(values) > NOISE_MAX
+        if (side in _REFERENCES or metric in _OWN_BASELINES) and is_noisy(values)
     }
     return noisy | {(metric, "kafka"): reason for metric, reason in result["cold"].items()}
 

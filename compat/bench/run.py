@@ -9,20 +9,24 @@ import subprocess
 import sys
 import time
 import traceback
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
-from functools import partial
+from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Final
 
-from compat.bench import protection
+from compat.bench import goals, protection
 from compat.bench.brokers import Make
 from compat.bench.measure import load_average, machine_speed
 from compat.bench.metrics import MORE_IS_BETTER
 from compat.bench.side import Side
-from compat.bench.spread import NOISE_MAX, noise, trimmed_mean
-from compat.bench.subject import Length, Subject
+from compat.bench.spread import is_noisy, trimmed_mean
+from compat.bench.subject import Figures, Length, Subject
 from compat.bench.warming import COLD_SHARE, compiler_share, warm, warm_new_broker
 
+ROUNDS_FACTOR_MAX: Final = 2.5
+"""A thorough run gives a subject at most this many times its usual rounds."""
+_TRIES_MAX: Final = 3
 _BUSY = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(1_000_000))"
 
 
@@ -43,42 +47,74 @@ def busy_processes(count: int) -> Iterator[None]:
 
 
 class Servers:
-    """The sides of a run. A server is started when a subject first needs it, and ends with `running`."""
+    """The sides with one kind of protection. A server starts when a subject first needs it, and ends with `close`."""
 
-    def __init__(self, makers: Mapping[str, Make], loadgen: Path, running: ExitStack, warm_s: float) -> None:
+    def __init__(self, makers: Mapping[str, Make], loadgen: Path, kind: str | None, warm_s: float) -> None:
         """`warm_s` limits the time for which a new Kafka is warmed up."""
-        self._makers, self._loadgen, self._running, self._warm_s = makers, loadgen, running, warm_s
-        self.started: dict[tuple[str, str | None], Side] = {}
-        """By name and protection."""
+        self._makers, self._loadgen, self._kind, self._warm_s = makers, loadgen, kind, warm_s
+        self._running = ExitStack()
+        self.started: dict[str, Side] = {}
 
-    def side(self, name: str, subject: Subject, kind: str | None) -> Side:
-        """`kind` is the protection of the whole run, if any."""
-        kind = subject.protection or kind
-        if not subject.has_own_brokers and (name, kind) in self.started:
-            return self.started[name, kind]
+    def side(self, name: str, subject: Subject) -> Side:
+        if not subject.has_own_brokers and name in self.started:
+            return self.started[name]
         target = self._makers[name]()
         self._running.callback(target.remove)
-        side = Side(target, self._loadgen, protection.protect(target, kind) if kind else None, self._makers[name])
+        tls_port = protection.protect(target, self._kind) if self._kind else None
+        side = Side(target, self._loadgen, tls_port, self._makers[name])
         if not subject.has_own_brokers:
             target.start()
-            if kind == protection.ACLS:
+            if self._kind == protection.ACLS:
                 protection.add_acls(side)
-            self.started[name, kind] = side
+            self.started[name] = side
             if name == "kafka":
                 note("warming Kafka")
                 warm_new_broker(side, self._warm_s)
         return side
 
+    def close(self) -> None:
+        self._running.close()
+
+
+@dataclass
+class _Series:
+    """The counted rounds of one subject on one side."""
+
+    subject: Subject
+    side: Side
+    rounds: list[Figures] = field(default_factory=list)
+    compiler_shares: list[float] = field(default_factory=list)
+    is_warm: bool = True
+
+    @property
+    def name(self) -> str:
+        return f"{self.subject.name} {self.side.name}"
+
+    @property
+    def is_jvm(self) -> bool:
+        """Whether the side is a Kafka that must be warmed up for the subject."""
+        return self.side.name == "kafka" and self.subject.is_warmed
+
+    @property
+    def is_compiling(self) -> bool:
+        return statistics.median(self.compiler_shares or [0]) > COLD_SHARE
+
+    @property
+    def is_noisy_jvm(self) -> bool:
+        return self.is_jvm and self.is_warm and is_noisy([_first(figures)[1] for figures in self.rounds])
+
 
 class Run:
     """The samples and the failures of a run. A side that fails in a subject has no figures there; the others go on."""
 
-    def __init__(self, rounds: int, length: Length, warm_s: float = 0, busy: int = 0, tries: int = 1) -> None:
+    def __init__(
+        self, rounds: int, length: Length, warm_s: float = 0, busy: int = 0, *, is_thorough: bool = False
+    ) -> None:
         """`warm_s` limits the rounds of a subject that only warm Kafka up. `busy`: processes beside the others.
 
-        While Kafka is not steady in a subject's rounds, all sides repeat them, up to `tries` times in all.
+        A thorough run adds rounds while a result is uncertain. If Kafka was compiling, it repeats all rounds.
         """
-        self._tries = tries
+        self._is_thorough = is_thorough
         self._rounds, self._length, self._warm_s, self._busy = rounds, length, warm_s, busy
         self.samples: dict[str, dict[str, list[float]]] = {}
         """Metric -> side -> one value a round."""
@@ -101,77 +137,106 @@ class Run:
 
     def measure(self, subject: Subject, sides: Sequence[Side]) -> None:
         """All rounds of one subject."""
-        rounds: dict[Side, list[Mapping[str, float]]] = {side: [] for side in sides}
-        machine_speeds: list[float] = []
+        self.measure_together({subject: sides})
 
-        def each(action: Callable[[Side], object], order: Sequence[Side] = sides) -> None:
-            for side in order:
-                if f"{subject.name} {side.name}" not in self.failed:
-                    with self.attempt(f"{subject.name} {side.name}"):
-                        action(side)
-
-        def turn(side: Side) -> None:
-            def load() -> None:
-                rounds[side].append(subject.measure(side, self._length))
-
-            machine_speeds.append(machine_speed())
-            if self._warm_s and _is_jvm(subject, side):
-                self.compiler_shares.setdefault(subject.name, []).append(compiler_share(side, load))
-            else:
-                load()
-
-        each(partial(subject.prepare, length=self._length))
-        is_warm: dict[Side, bool] = {}
-        for _ in range(self._tries):
-            self.compiler_shares.pop(subject.name, None)
-            rounds.update({side: [] for side in sides})
-            is_warm.clear()
-            machine_speeds.clear()
-            each(lambda side: is_warm.setdefault(side, self._warm(subject, side)))
-            with busy_processes(self._busy):
-                for number in range(min(self._rounds, subject.rounds_max or self._rounds)):
-                    each(turn, sides[::-1] if number % 2 else sides)
-            jvms = [rounds[side] for side in sides if _is_jvm(subject, side) and is_warm.get(side) and rounds[side]]
-            if not any(self._is_compiling(subject) or noise(list(map(_speed, own))) > NOISE_MAX for own in jvms):
+    def measure_together(self, subjects: Mapping[Subject, Sequence[Side]]) -> None:
+        """Measure subjects in the same rounds, so that their results can be compared with each other."""
+        everything = [_Series(subject, side) for subject, sides in subjects.items() for side in sides]
+        rounds = min(self._rounds, *(subject.usual_rounds or self._rounds for subject in subjects))
+        self._each(everything, lambda series: series.subject.prepare(series.side, self._length))
+        for _ in range(_TRIES_MAX if self._is_thorough else 1):
+            everything = [_Series(series.subject, series.side) for series in everything]
+            self._each(everything, self._warm)
+            machine_speeds = self._count_rounds(everything, rounds)
+            compiling = [series.name for series in self._working(everything) if series.is_warm and series.is_compiling]
+            if not compiling:
                 break
-            note(f"{subject.name}: Kafka was not steady")
-        for side in sides:
-            for figures in rounds[side] if f"{subject.name} {side.name}" not in self.failed else ():
-                for key, value in figures.items():
-                    self.samples.setdefault(key, {}).setdefault(side.name, []).append(value)
-                    self.machine_speeds[key] = trimmed_mean(machine_speeds)
-                    if not is_warm[side]:
-                        self.cold[key] = f"was still warming up after {self._warm_s:.0f} s"
-                    elif _is_jvm(subject, side) and self._is_compiling(subject):
-                        self.cold[key] = "was still compiling"
-            with self.attempt(f"{subject.name} {side.name}"):
-                subject.clean(side)
+            note(f"still compiling: {', '.join(compiling)}")
+        self._keep(self._working(everything), machine_speeds)
+        for series in everything:
+            with self.attempt(series.name):
+                series.subject.clean(series.side)
 
     def warm_up(self, subject: Subject, sides: Sequence[Side]) -> None:
         """Warm up the servers with a subject that is not measured."""
         for side in sides:
             subject.prepare(side, self._length)
-            self._warm(subject, side)
+            self._warm(_Series(subject, side))
             subject.clean(side)
 
-    def _warm(self, subject: Subject, side: Side) -> bool:
-        """Run the rounds that do not count. Return False if a JVM's time is up before it is warm."""
-        if self._warm_s and _is_jvm(subject, side):
-            return warm(side, lambda: _speed(subject.measure(side, self._length)), self._warm_s, subject.warm_least_s)
-        if subject.warms_itself or (self._warm_s and subject.is_warmed):
+    def _working(self, everything: Sequence[_Series]) -> list[_Series]:
+        return [series for series in everything if series.name not in self.failed]
+
+    def _each(self, everything: Sequence[_Series], action: Callable[[_Series], object]) -> None:
+        for series in self._working(everything):
+            with self.attempt(series.name):
+                action(series)
+
+    def _warm(self, series: _Series) -> None:
+        """Run the rounds that do not count."""
+        subject, side = series.subject, series.side
+        if self._warm_s and series.is_jvm:
+            series.is_warm = warm(
+                side, lambda: _speed(subject.measure(side, self._length)), self._warm_s, subject.warm_least_s
+            )
+        elif subject.warms_itself or (self._warm_s and subject.is_warmed):
             subject.measure(side, self._length)
-        return True
 
-    def _is_compiling(self, subject: Subject) -> bool:
-        return statistics.median(self.compiler_shares.get(subject.name, [0])) > COLD_SHARE
+    def _count_rounds(self, everything: Sequence[_Series], rounds: int) -> list[float]:
+        """Run the rounds that count. Return the machine's speed before each turn."""
+        machine_speeds: list[float] = []
+
+        def turn(series: _Series) -> None:
+            def load() -> None:
+                series.rounds.append(series.subject.measure(series.side, self._length))
+
+            machine_speeds.append(machine_speed())
+            if self._warm_s and series.is_jvm:
+                series.compiler_shares.append(compiler_share(series.side, load))
+            else:
+                load()
+
+        with busy_processes(self._busy):
+            for number in range(int(rounds * ROUNDS_FACTOR_MAX) if self._is_thorough else rounds):
+                if number >= rounds and not _is_uncertain(self._working(everything)):
+                    break
+                self._each(everything[::-1] if number % 2 else everything, turn)
+        return machine_speeds
+
+    def _keep(self, working: Sequence[_Series], machine_speeds: Sequence[float]) -> None:
+        for key, sides in _samples(working).items():
+            self.samples.setdefault(key, {}).update(sides)
+            self.machine_speeds[key] = trimmed_mean(machine_speeds)
+        for series in working:
+            if series.compiler_shares:
+                self.compiler_shares[series.subject.name] = series.compiler_shares
+            if not series.is_warm:
+                self.cold |= dict.fromkeys(_samples([series]), f"was still warming up after {self._warm_s:.0f} s")
+            elif series.is_compiling:
+                self.cold |= dict.fromkeys(_samples([series]), "was still compiling")
 
 
-def _speed(figures: Mapping[str, float]) -> float:
+def _samples(everything: Iterable[_Series]) -> dict[str, dict[str, list[float]]]:
+    samples: dict[str, dict[str, list[float]]] = {}
+    for series in everything:
+        for figures in series.rounds:
+            for key, value in figures.items():
+                samples.setdefault(key, {}).setdefault(series.side.name, []).append(value)
+    return samples
+
+
+def _is_uncertain(working: Sequence[_Series]) -> bool:
+    """Return whether more rounds would help. They would not while Kafka is compiling."""
+    if any(series.is_compiling for series in working):
+        return False
+    return any(series.is_noisy_jvm for series in working) or goals.needs_more_rounds(_samples(working))
+
+
+def _first(figures: Figures) -> tuple[str, float]:
+    return next(iter(figures.items()))
+
+
+def _speed(figures: Figures) -> float:
     """Return the first figure, or its inverse if less is better."""
-    key, value = next(iter(figures.items()))
+    key, value = _first(figures)
     return value if MORE_IS_BETTER[key] else 1 / max(value, 1e-9)
-
-
-def _is_jvm(subject: Subject, side: Side) -> bool:
-    """Whether the subject measures a Kafka that must be warmed up."""
-    return side.name == "kafka" and subject.is_warmed

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from compat.bench import goals
 from compat.bench.metrics import SENDERS
@@ -42,7 +42,8 @@ from compat.bench.workloads.startup import IdleMemory, Restart, Startup
 from compat.bench.workloads.transactions import ReadCommitted, Transactions
 
 _STARTS = (ClusterReady(), Startup(), IdleMemory())
-_SMALL = (OtherRules(), TinyProduce(), TinyPipelined(), ManyConnections())
+_OTHER_RULES, _TINY, _MORE_SMALL = OtherRules(), TinyProduce(), (TinyPipelined(), ManyConnections())
+_SMALL = (_OTHER_RULES, _TINY, *_MORE_SMALL)
 _CLIENTS = tuple(map(ClientSends, SENDERS))
 _CLIENTS_WITH_GOALS = tuple(
     one for one in _CLIENTS if any(goal.metric == f"{one.sender.key}_cpu_us" for goal in goals.GOALS)
@@ -50,8 +51,9 @@ _CLIENTS_WITH_GOALS = tuple(
 _LARGE = (Rebalance(), Rebalance1000(), Produce16k(), Produce1m(), Fetch())
 _ACLS = tuple(ClientSends(sender, has_acls=True) for sender in SENDERS if sender.is_also_with_acls)
 _TRANSACTIONS = (Transactions(), LibrdkafkaTransactions(), ExactlyOnce())
-_TLS = (TinyOverTls(), Produce16kOverTls())
-_TABLE = (*_STARTS, *_SMALL, *_CLIENTS, *_LARGE, LoadedMemory())
+_TLS = _TLS_TINY, _TLS_16K = TinyOverTls(), Produce16kOverTls()
+_LOADED_MEMORY = LoadedMemory()
+_TABLE = (*_STARTS, *_SMALL, *_CLIENTS, *_LARGE, _LOADED_MEMORY)
 _END_TO_END, _SERVICES_START = EndToEnd(), ServicesStart()
 SETS: Mapping[str, tuple[Subject, ...]] = {
     "table": _TABLE,
@@ -77,8 +79,23 @@ SUBJECTS: Mapping[str, Subject] = {subject.name: subject for some in SETS.values
 SHORT_TURNS = (*_TABLE, *_ACLS, *_TLS, *_TRANSACTIONS[1:])
 """A run of only these subjects has short turns."""
 PUBLISHED = (
-    *_TABLE, _END_TO_END, *_TRANSACTIONS, *_TLS, *_ACLS, _SERVICES_START,
+    *_STARTS, _OTHER_RULES, _TLS_16K, _TLS_TINY, _TINY, *_MORE_SMALL, *_CLIENTS, *_LARGE, _LOADED_MEMORY,
+    _END_TO_END, *_TRANSACTIONS, *_ACLS, _SERVICES_START,
     *(growth.Growth(kind, sides=("klamm",)) for kind in growth.KINDS),
 )  # fmt: skip
 """With `PUBLISHED_IN_CLUSTERS`, the subjects of the benchmarks page."""
 PUBLISHED_IN_CLUSTERS = ("replicated-tiny",)
+
+
+def in_groups(subjects: Sequence[Subject]) -> list[tuple[Subject, ...]]:
+    """Group the subjects that share their rounds.
+
+    Readers of the page compare small requests with and without TLS, so a slowdown of the machine must affect both.
+    """
+    groups: list[tuple[Subject, ...]] = []
+    for subject in subjects:
+        if subject is _TINY and groups and groups[-1] == (_TLS_TINY,):
+            groups[-1] += (subject,)
+        else:
+            groups.append((subject,))
+    return groups

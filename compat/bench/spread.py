@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import math
 import statistics
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
 NOISE_MAX: Final = 0.25
-"""The limit for the `noise` of a baseline, and for the difference between two runs."""
+"""The limit for the `noise` of a baseline with up to 12 rounds, and for the difference between two runs."""
+_NOISE_ROUNDS: Final = 12
 
 
 @dataclass(frozen=True)
@@ -42,3 +44,18 @@ def noise(values: Sequence[float]) -> float:
     middle = _middle(values) if len(values) > 3 else sorted(values)  # one value has no range
     median = statistics.median(middle)
     return (middle[-1] - middle[0]) / abs(median) if median else 0.0
+
+
+def is_noisy(values: Sequence[float]) -> bool:
+    """Return whether the rounds vary too much for a baseline.
+
+    A mean of more rounds is more certain, so beyond 12 rounds the limit grows with the square root of their number.
+    """
+    return noise(values) > NOISE_MAX * math.sqrt(max(1, len(values) / _NOISE_ROUNDS))
+
+
+def standard_error(values: Sequence[float]) -> float:
+    """Return the standard error of the mean, as a share of the mean."""
+    if len(values) < 2 or not any(values):
+        return 0.0
+    return statistics.stdev(values) / statistics.fmean(values) / math.sqrt(len(values))

@@ -40,8 +40,8 @@ class Subject:
     """Whether it starts the brokers that it measures. The broker of its side need not run then."""
     protection: str | None = None
     """What the brokers of its sides need (protection.py)."""
-    rounds_max: int | None = None
-    """For figures that hardly vary."""
+    usual_rounds: int | None = None
+    """Fewer rounds for figures that hardly vary. A thorough run may still add some."""
     warms_itself = False
     """Whether its first round does not count, although it starts its own brokers."""
     warm_least_s = 10.0

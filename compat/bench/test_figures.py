@@ -46,7 +46,7 @@ def test_each_goal_divides_by_its_own_side_and_is_missed_in_its_own_direction() 
         "| ratio | goal | klamm | pure |",
         "| --- | --- | --- | --- |",
         "| transactions per second, 10 partitions | ≥ 1.2 | 1.50 |  |",
-        "| small requests per second, 32 connections | ≥ 2.5 | 3.00 (1.00 to 50.00) | **0.60** |",
+        "| small requests per second, 32 connections | ≥ 2.5 | 2.54 (1.00 to 50.00) | **0.60** |",
         "| vs. kfake, in memory: CPU per small request | ≤ 0.8 | **1.20** |  |",
         "| vs. the floor (a minimal C server): CPU per small request | ≤ 2 | 1.50 |  |",
         "| vs. itself: CPU when another client has a quota and a fault rule | ≤ 1.1 | **1.50** |  |",
@@ -95,6 +95,19 @@ def test_a_row_shows_that_the_machine_was_slower_than_in_the_rest_of_the_run() -
 @pytest.mark.parametrize("rounds", [[10, 40, 10], [10, 40, 9, 1, 11], [1] * 4 + [10] * 7 + [40] * 4])
 def test_the_best_and_the_worst_rounds_do_not_count(rounds: list[float]) -> None:
     assert trimmed_mean(rounds) == 10
+
+
+def test_a_slowdown_of_the_machine_between_two_turns_does_not_change_a_ratio() -> None:
+    samples = {"tiny_per_s": {"klamm": [40.0, 40.0, 20.0, 20.0, 20.0], "kafka": [20.0, 20.0, 20.0, 10.0, 10.0]}}
+    *_, row = goals.table("ratio", goals.GOALS, samples, {"klamm": "klamm"})
+    assert "**2.00** (1.00 to 2.00)" in row
+
+
+def test_more_rounds_make_up_for_a_wider_spread() -> None:
+    def is_doubtful(rounds: int) -> bool:
+        return bool(publishing.doubts(RUN | {"samples": {"tiny_per_s": {"kafka": [85, 115] * (rounds // 2)}}}))
+
+    assert [is_doubtful(rounds) for rounds in (6, 12, 16, 18, 30)] == [True, True, True, False, False]
 
 
 def test_only_native_code_is_compared_with_the_earlier_checkout() -> None:

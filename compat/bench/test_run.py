@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import signal
 from collections.abc import Iterator, Sequence
@@ -16,6 +17,7 @@ from compat.bench import brokers, first_record, report
 from compat.bench.measure import cpu_s
 from compat.bench.metrics import SENDERS
 from compat.bench.run import Run
+from compat.bench.sets import PUBLISHED, in_groups
 from compat.bench.side import Side, loadgen
 from compat.bench.subject import TURN, Figures, Length, Subject
 from compat.bench.workloads.client_transactions import ExactlyOnce, LibrdkafkaTransactions
@@ -46,7 +48,7 @@ class Noting(Subject):
         self.cleaned += side.name
 
 
-def sides(names: str) -> list[Side]:
+def sides(names: Sequence[str]) -> list[Side]:
     targets: list[Any] = [SimpleNamespace(name=name, bootstrap="") for name in names]
     return [Side(target, Path()) for target in targets]
 
@@ -85,8 +87,8 @@ class Jvm(Subject):
         speed = self.speeds[self.turns - 1] if self.turns <= len(self.speeds) else 2.0**self.turns
         return {self.metric: speed if self.metric.endswith("per_s") else 100 / speed}
 
-    def measured(self, metric: str = "tiny_per_s", warm_s: float = 60, tries: int = 1) -> Run:
-        self.metric, run = metric, Run(2, TURN, warm_s, tries=tries)
+    def measured(self, metric: str = "tiny_per_s", warm_s: float = 60, is_thorough: bool = False) -> Run:
+        self.metric, run = metric, Run(2, TURN, warm_s, is_thorough=is_thorough)
         run.measure(self, [cast(Side, self)])
         return run
 
@@ -102,18 +104,64 @@ def test_a_jvm_is_warmed_until_its_compilers_rest() -> None:
     assert run.samples["tiny_per_s"] == {"kafka": [20, 25]} and run.cold == {}
 
 
-def test_unsteady_rounds_are_replaced_by_those_of_the_next_try() -> None:
-    warming = [10] * 9
-    run = Jvm([*warming, 10, 20, *warming, 20, 21], []).measured(tries=3)
-    assert run.samples["tiny_per_s"] == {"kafka": [20, 21]}
-    run = Jvm([*warming, 10, 11, *warming, 20, 21], [0] * 9 + [0.5] * 2).measured(tries=3)
-    assert run.samples["tiny_per_s"] == {"kafka": [20, 21]} and run.cold == {}
-
-
-def test_the_speed_of_the_machine_is_that_of_the_counted_rounds(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rounds_in_which_a_jvm_compiles_are_replaced_by_those_of_the_next_try(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("compat.bench.run.machine_speed", iter([1, 2, 30, 40]).__next__)
-    run = Jvm([*[10] * 9, 10, 20, *[10] * 9, 20, 21], []).measured(tries=3)
+    warming = [10] * 9
+    run = Jvm([*warming, 10, 20, *warming, 20, 21], [0] * 9 + [0.5] * 2).measured(is_thorough=True)
+    assert run.samples["tiny_per_s"] == {"kafka": [20, 21]} and run.cold == {}
     assert run.machine_speeds == {"tiny_per_s": 35}
+
+
+def test_a_noisy_jvm_gets_more_rounds() -> None:
+    run = Jvm([*[10] * 9, 10, 20, 19, 21, 20], []).measured(is_thorough=True)
+    assert run.samples["tiny_per_s"] == {"kafka": [10, 20, 19, 21]}
+
+
+class Replaying(Subject):
+    """Each side repeats its list of results. `turns` records the order of all turns."""
+
+    needs_warming = False
+
+    def __init__(self, metric: str, turns: list[str] | None = None, **results: Sequence[float]) -> None:
+        self.name, self.turns = metric, [] if turns is None else turns
+        self._results = {name: itertools.cycle(values) for name, values in results.items()}
+
+    def measure(self, side: Side, length: Length) -> Figures:
+        self.turns.append(f"{self.name} {side.name}")
+        return {self.name: next(self._results[side.name])}
+
+
+@pytest.mark.parametrize(
+    ("metric", "klamm", "kafka", "rounds"),
+    [
+        pytest.param("tiny_per_s", [20, 21], [10], 4, id="steady"),
+        pytest.param("tiny_per_s", [24, *[20] * 9], [10], 5, id="one more is enough"),
+        pytest.param("tiny_per_s", [10, 30], [10], 10, id="never certain"),
+        pytest.param("tiny_per_s", [20, 40], [10, 20], 10, id="steady ratio to a noisy baseline"),
+        pytest.param("many_connections_p99_ms", [10, 30], [10], 4, id="no ratio is published"),
+    ],
+)
+def test_a_thorough_run_adds_rounds_while_a_ratio_is_uncertain(
+    metric: str, klamm: list[float], kafka: list[float], rounds: int
+) -> None:
+    for is_thorough, expected in (True, rounds), (False, 4):
+        run = Run(4, TURN, is_thorough=is_thorough)
+        run.measure(Replaying(metric, klamm=klamm, kafka=kafka), sides(["klamm", "kafka"]))
+        assert [len(values) for values in run.samples[metric].values()] == [expected, expected]
+
+
+def test_subjects_that_are_measured_together_share_their_rounds() -> None:
+    run = Run(2, TURN)
+    turns: list[str] = []
+    run.measure_together({Replaying("x", turns, a=[1], b=[2]): sides("ab"), Replaying("y", turns, a=[3]): sides("a")})
+    assert turns == ["x a", "x b", "y a", "y a", "x b", "x a"]
+    assert run.samples == {"x": {"a": [1, 1], "b": [2, 2]}, "y": {"a": [3, 3]}}
+
+
+def test_small_requests_with_and_without_tls_are_measured_together() -> None:
+    groups = [[subject.name for subject in group] for group in in_groups(PUBLISHED)]
+    assert [group for group in groups if len(group) > 1] == [["tls-tiny", "tiny"]]
+    assert [name for group in groups for name in group] == [subject.name for subject in PUBLISHED]
 
 
 def test_a_jvm_is_cold_if_its_time_is_up_or_its_compilers_return() -> None:

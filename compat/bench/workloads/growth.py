@@ -113,7 +113,7 @@ def _heartbeats(client: WireClient, members: list[Any], owned: dict[str, int]) -
 
 class Growth(Subject):
     has_own_brokers = True
-    rounds_max = 8
+    usual_rounds = 8
 
     def __init__(self, cpu_s: Callable[[Side, int], float], sides: tuple[str, ...] = ON_DISK) -> None:
         self._cpu_s, self.sides = cpu_s, sides
@@ -122,8 +122,8 @@ class Growth(Subject):
     def measure(self, side: Side, length: Length) -> Figures:
         figures = {}
         number = side.state[self.name] = side.state.get(self.name, -1) + 1
-        # The largest size takes many seconds, so it is only in every third round.
-        for size in GROWTH_SIZES[:-1] if number % 3 else GROWTH_SIZES:
+        # The largest size takes many seconds, so it is only in three rounds.
+        for size in GROWTH_SIZES if number in (0, 3, 6) else GROWTH_SIZES[:-1]:
             target = side.make()
             assert isinstance(target, Klamm)
             target.overrides["message.max.bytes"] = "16000000"  # a classic group is stored in one record

@@ -16,11 +16,12 @@ class _Produce(Subject):
     options: tuple[object, ...]
     partitions = 6
     config: ClassVar[dict[str, str]] = {}
+    seconds_min = 0.0
 
     def measure(self, side: Side, length: Length) -> Figures:
         topic = side.create(self.partitions, **self.config)
         options = ("-topic", topic, "-partitions", self.partitions, *self.options)
-        report = side.load("produce", *options, seconds=length.seconds)
+        report = side.load("produce", *options, seconds=max(length.seconds, self.seconds_min))
         side.delete(topic)
         side.await_deleted(topic)
         return self.figures(report)
@@ -59,6 +60,7 @@ class ManyConnections(_Produce):
     name = "many-connections"
     sides = (*Subject.sides, "kfake", "floor")
     options = ("-conns", 1000, "-warmup", "1s")
+    seconds_min = 1.0  # in a shorter turn, each connection sends only a few requests
 
     def figures(self, report: dict[str, Any]) -> Figures:
         return {
