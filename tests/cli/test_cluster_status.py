@@ -172,6 +172,15 @@ def test_how_it_looks() -> None:
     assert lines[-1] == "4 partitions: 3 under-replicated, 1 offline; nodes 3, 9, 102 unavailable"
 
 
+def test_a_voter_that_the_new_leader_has_not_heard_from() -> None:
+    answers = Answers()
+    response = answers.quorum()
+    response.topics[0].partitions[0].current_voters[2] = replica(102, -1, -1)
+    answers.quorum = lambda: response
+    lines = [" ".join(line.split()) for line in shown(state_of(answers)).splitlines()]
+    assert "102 voter unknown 500 not since the election" in lines
+
+
 def run(*arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-m", "klamm", "cluster", "status", *arguments]
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)

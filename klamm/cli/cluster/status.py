@@ -160,14 +160,14 @@ def _quorum(state: ClusterState) -> Table:
             is_leader = replica.node_id == quorum.leader_id and role == "voter"
             lag = f"[yellow]{replica.lag}[/]" if replica.is_silent else str(replica.lag)
             caught_up = "" if is_leader else _caught_up(replica)
-            cells = [str(replica.node_id), "[green]leader[/]" if is_leader else role, str(replica.end_offset), lag]
-            table.add_row(*cells, caught_up)
+            end = str(replica.end_offset) if replica.end_offset >= 0 else "unknown"
+            table.add_row(str(replica.node_id), "[green]leader[/]" if is_leader else role, end, lag, caught_up)
     return table
 
 
 def _caught_up(replica: QuorumReplica) -> str:
     if replica.caught_up_ms_ago is None:
-        return "[red]never[/]"
+        return "[red]not since the election[/]"  # a new leader knows nothing of earlier epochs
     ago_s = replica.caught_up_ms_ago / 1000
     return f"[red]{ago_s:.0f} s ago[/]" if replica.is_silent else f"{ago_s:.1f} s ago"
 

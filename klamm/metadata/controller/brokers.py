@@ -7,6 +7,7 @@ read those changes.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
     from klamm.kproto.messages.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
 
 __all__ = ["BrokerControl", "SessionKey"]
+
+_logger = logging.getLogger(__name__)
 
 FENCE, UNFENCE = 1, -1
 """Values of `fenced` in a BrokerRegistrationChangeRecord; 0 means no change."""
@@ -231,6 +234,8 @@ class BrokerControl:
     def _expire(self, broker_id: int) -> Decision[None, Message]:
         self._sessions.expire(broker_id)
         broker = self._state().cluster.brokers.get(broker_id)
+        if broker is not None and not broker.fenced:
+            _logger.info("broker %d has stopped sending heartbeats; fencing it and electing new leaders", broker_id)
         # As in Kafka, a broker that is already fenced is fenced again.
         return Decision(None, [] if broker is None else self.fence(broker_id))
 

@@ -118,6 +118,15 @@ def test_unfenced_brokers_get_a_session_of_a_new_controller() -> None:
     assert cluster.image.cluster.brokers[3].fenced and not cluster.image.cluster.brokers[1].fenced
 
 
+def test_the_log_reports_a_failover(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO", "klamm.metadata.controller.brokers")
+    cluster = Cluster(broker(1), broker(2, fenced=True), broker(3))
+    cluster.beat(2, want_fence=True)
+    cluster.fire(2)
+    cluster.fire(3)
+    assert caplog.messages == ["broker 3 has stopped sending heartbeats; fencing it and electing new leaders"]
+
+
 def test_a_session_keeps_another_incarnation_away_until_it_ends() -> None:
     cluster = Cluster(broker(1), broker(2))
     with pytest.raises(KafkaError) as caught:
