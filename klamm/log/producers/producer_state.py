@@ -152,7 +152,8 @@ class ProducerState:
             self._check_verified(producer_id, producer_epoch, first_sequence)
         if entry is None:
             if producer_epoch < NO_PRODUCER_EPOCH:  # Kafka treats an unknown producer as having epoch -1
-                raise KafkaError(errors.INVALID_PRODUCER_EPOCH, f"producer {producer_id} has epoch {producer_epoch}")
+                message = f"producer {producer_id} has epoch {producer_epoch}, but the lowest valid epoch is -1"
+                raise KafkaError(errors.INVALID_PRODUCER_EPOCH, message)
             # Unknown producers may start with any sequence number, as retention may have removed their state.
             if (
                 producer_id in self.former
