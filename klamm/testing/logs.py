@@ -60,7 +60,7 @@ def _divert_asyncio(record: logging.LogRecord) -> bool:
 @contextmanager
 def separate_log(started: threading.Event) -> Iterator[None]:
     """Detach klamm's loggers from the root logger until the last cluster stops. Call it on the cluster's thread."""
-    thread = threading.current_thread()  # it returns another object once gevent has patched `threading`
+    thread = threading.current_thread()  # a later call returns another object if gevent has patched `threading`
     with _lock:
         _started[thread] = started
         _KLAMM.parent = _PARENT

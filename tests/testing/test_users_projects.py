@@ -79,13 +79,16 @@ with Cluster() as cluster:
 """
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize(
     ("patch", "undo"),
     [
-        ("from pyfakefs.fake_filesystem_unittest import Patcher; Patcher().setUp()", "Patcher().tearDown()"),
+        pytest.param(
+            "from pyfakefs.fake_filesystem_unittest import Patcher; Patcher().setUp()",
+            "Patcher().tearDown()",
+            marks=pytest.mark.soak,
+        ),
         ("from gevent import monkey; monkey.patch_all()", ""),
-        ("import time_machine; time_machine.travel(0, tick=False).start()", ""),
+        pytest.param("import time_machine; time_machine.travel(0, tick=False).start()", "", marks=pytest.mark.soak),
     ],
     ids=["pyfakefs", "gevent", "time-machine"],
 )
