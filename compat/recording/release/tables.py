@@ -25,6 +25,7 @@ def write_apis(root: Path, rows: Rows) -> Iterator[Path | str]:
     """Bring klamm/kproto/apis.py to the API keys of a release; gives the file if it changed, and what is left to do."""
     source = Source(root / "klamm/kproto/apis.py")
     served = set(re.findall(r"apis\.(\w+): ", (root / "klamm/server/network/api_table.py").read_text()))
+    assert served, "the rows of api_table.py have a new form"
     table = value_of(source, "_ROWS")
     assert isinstance(table, ast.Tuple)
     calls = {ast.unparse(call.args[0]): call for call in table.elts if isinstance(call, ast.Call)}
