@@ -113,11 +113,11 @@ def table(
 ) -> Iterator[str]:
     """Lines of Markdown, with missed goals in bold. `columns`: heading -> the side of a klamm.
 
-    `notes` has the text for cells without a ratio, by label and heading. Empty rows and columns are left out.
+    `notes` has the text that replaces a ratio, by label and heading. Empty rows and columns are left out.
     """
     cells = {
         goal: {
-            name: cell(goal, goal.value(samples, side)) or (notes or {}).get((goal.label, name), "")
+            name: (notes or {}).get((goal.label, name)) or cell(goal, goal.value(samples, side))
             for name, side in columns.items()
         }
         for goal in goals
@@ -128,7 +128,8 @@ def table(
         yield "|" + " --- |" * (2 + len(names))
     for goal, row in cells.items():
         if any(row.values()):
-            bound = "" if goal.bound is None else f"{'≥' if MORE_IS_BETTER[goal.metric] else '≤'} {goal.bound:g}"
+            sign, better = ("≥", "higher") if MORE_IS_BETTER[goal.metric] else ("≤", "lower")
+            bound = f"none; {better} is better" if goal.bound is None else f"{sign} {goal.bound:g}"
             yield f"| {' | '.join([goal.label, bound, *(row[name] for name in names)])} |"
 
 

@@ -7,13 +7,14 @@ import json
 import re
 import statistics
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from compat.bench import goals, plot, publishing, report, steps_page
 from compat.bench.metrics import GROWTH, GROWTH_SIZES, SENDERS
 from compat.bench.publishing import Result
+from compat.bench.spread import ROUNDS_FACTOR_MAX
 from compat.harness.kafka_jars import ROOT
 
 Rows = Mapping[str, Mapping[str, Any]]
@@ -39,13 +40,13 @@ _FIGURES: Final = {
     "rest_resident_mb": "resident memory when idle",
     "group_resident_mb": "resident memory after a consumer group has read its first record",
     "loaded_resident_mb": "resident memory after the load",
-    "tiny_per_s": "requests with one record, 32 connections",
-    "tiny_cpu_us": "broker CPU per request in that benchmark",
-    "tiny_pipelined_per_s": "requests with one record, 16 connections with 5 in flight each",
-    "tiny_pipelined_cpu_us": "broker CPU per request in that benchmark",
-    "many_connections_per_s": "requests with one record, 1,000 connections",
-    "tls_tiny_per_s": "requests with one record, 32 connections, over TLS",
-    "replicated_tiny_per_s": "requests with one record, 32 connections, three replicas",
+    "tiny_per_s": "small requests, 32 connections",
+    "tiny_cpu_us": "broker CPU per small request",
+    "tiny_pipelined_per_s": "small requests, pipelined",
+    "tiny_pipelined_cpu_us": "broker CPU per pipelined request",
+    "many_connections_per_s": "small requests, 1,000 connections",
+    "tls_tiny_per_s": "small requests over TLS",
+    "replicated_tiny_per_s": "small requests with three replicas",
     "txn_10_per_s": "transactions with 10 partitions",
     "librdkafka_txn_cpu_us": "broker CPU for such a transaction from librdkafka",
     "exactly_once_per_s": "exactly-once loop, Java",
@@ -68,26 +69,39 @@ _DECISION: Final = "decisions/0007-how-far-one-node-goes.md"
 
 _GOALS: Final = """\
 This page compares klamm's speed and memory use with Apache Kafka {kafka}. All results come from one run of commit
-{commit} on {date}, on a {quiet}{machine[system]} machine with {machine[cores]} cores and Python {machine[python]}.
-The machine's own speed varied by a factor of {speed_factor:.1f} during the run.
+{commit} on {date}, on {idle} {machine[system]} machine with {machine[cores]} cores and Python
+{machine[python]}. The machine's own speed varied by a factor of {speed_factor:.1f} during the run.
 On another machine, a ratio can be much higher or lower. [Method](#method) describes the workloads.
 
 ## Ratios and goals
 
-Each number is klamm's result divided by Kafka's, unless the row names another baseline. A result is the mean of
-up to {rounds} rounds without the best and the worst quarter. The parentheses have the lowest and highest ratio within
-one round. A **bold** number misses its goal. "Native" is klamm with its C extension, and "pure" is klamm with
-`KLAMM_PURE_PYTHON=1`.
+Each number is klamm's result divided by that of a baseline, which is Kafka unless the row names another server.
+The servers are measured in turn, usually for {rounds} to {rounds_max} rounds. The number is the mean of the rounds'
+ratios without the highest and the lowest quarter. The parentheses have the lowest and the highest ratio.
+A **bold** number misses its goal.
+
+- "Native" is klamm with its C extension, and "pure" is klamm with `KLAMM_PURE_PYTHON=1`.
+- A small request writes one record of 100 bytes. Unless the row says otherwise, 32 connections send one request at a
+  time. Pipelined requests come from 16 connections with 5 requests in flight each.
+- kfake is franz-go's fake cluster. It keeps its data in memory, so it is compared with `klamm start --memory`.
+- The floor is a minimal C server, `compat/bench/floor.c`, that shows the lowest possible cost. It appends each batch
+  to a file and responds, without any validation.
 """
 _SECOND_RUN: Final = """
 A second run of the same commit confirms {confirmed} of the {total} ratios in this table and under [Scaling](#scaling):
-the larger value is at most 25 % above the smaller one. The chart and the absolute results omit unconfirmed results."""
+the larger value is at most 25 % above the smaller one. During that run, the machine's speed varied by a factor of
+{speed_factor:.1f}."""
+_DOUBTS: Final = """\
+In these benchmarks, a baseline varied too much, or Kafka's JVM had not warmed up. The page omits that result and the
+ratios to it:
+"""
 _ABSOLUTE: Final = """\
 ## Absolute results
 
 These are the results behind the ratios. A virtual machine's speed changes during a run, so compare two rows only if
 their machine speed is similar. That column is the speed of a fixed computation between the row's measurements,
-relative to the run's median.
+relative to the run's median. An empty cell was not measured. An omitted result is either in a list above, or has an
+unconfirmed ratio.
 """
 _PROFILES: Final = """\
 Separate profiles show where the time goes in the benchmarks that miss their goal:
@@ -95,8 +109,8 @@ Separate profiles show where the time goes in the benchmarks that miss their goa
 | Benchmark | Where the time goes |
 | --- | --- |
 | small requests | The kernel takes most of the CPU time, for the same system calls as the floor's. Python is second. |
-| large batches | With native code, the kernel takes 74 % of the CPU time for batches of 16 KB and 60 % for 1 MB, \
-above all to allocate pages and copy data. Python and the validation of records share the rest. |
+| large batches | With native code, the kernel takes about 63 % of the CPU time for batches of 16 KB and 71 % for \
+1 MB, above all to allocate pages and copy data. Python and the validation of records share the rest. |
 | real clients | For aiokafka, the kernel takes the most time, with one file write for each partition. When \
 librdkafka produces, fetches and commits a record, klamm's Python code takes the most time: about 4,500 bytecodes, \
 with no hot spot. |
@@ -120,18 +134,24 @@ _METHOD: Final = """\
 ## Method
 
 All servers share the cores with each other and with the load generator. They take turns in the order A B C and then
-C B A, so that a temporary slowdown affects all of them. [benchmarks.json](benchmarks.json) has the result of every
-round. The `ratio` field in that file is klamm's median divided by Kafka's, so it differs slightly from this page.
-On two cores, differences below 25 % are not significant.
+C B A, so that a temporary slowdown affects all of them. Small requests with and without TLS share their rounds. Each
+absolute result is the mean of its middle rounds, which are all rounds but the best and the worst quarter. So the
+quotient of two results can differ a little from their ratio. On two cores, differences below 25 % are not significant.
+
+[benchmarks.json](benchmarks.json) has every round of the published run, and only the ratios of a second run. The
+`ratio` field of its `rows` is klamm's median divided by Kafka's.
 
 Before each load benchmark that includes Kafka, every server runs a warm-up round. Kafka repeats that round for at
 least 10 s, until its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active in the
-counted rounds, or the middle rounds of Kafka's main result differ by more than 25 %, all servers repeat the benchmark,
-at most twice.
+counted rounds, all servers repeat the benchmark, at most twice. Kafka's result is omitted if the compiler is still
+active then, or if Kafka has not warmed up within three minutes.
 
-A result is left out if its baseline is cold or noisy in the last try, or if Kafka has not warmed up within three
-minutes. `--store` refuses a run that began or ended on a busy machine, that had uncommitted changes, or in which Kafka
-was faster with TLS than without. `--measure` writes the page with a warning instead, and CI rejects such a page.
+A baseline is too noisy if its middle rounds differ by more than 25 %. Beyond 12 rounds, this limit grows with the
+square root of their number, to 40 % for 30 rounds. A benchmark gets more rounds while its baseline is too noisy, or
+while the standard error of one of its ratios is above 4.5 %. It stops at 2.5 times its usual number of rounds.
+
+A run is not published if it began or ended on a busy machine, if it had uncommitted changes, or if Kafka was faster
+with TLS than without.
 
 | Topic | Details |
 | --- | --- |
@@ -140,11 +160,8 @@ heap size. |
 | CPU time | This is the total for all of the server's threads, as counted by the scheduler in nanoseconds. The \
 JVM's compiler threads are not counted. |
 | rows that name no client | `compat/bench/loadgen` sends the same batch repeatedly, with `acks=all` and no producer \
-id. A small request has one 100-byte record. Its rate and CPU time exclude connection setup. |
-| floor | The floor is a minimal C server, `compat/bench/floor.c`, that shows the lowest possible cost. It reads each \
-request, appends the batch to a file and responds, without any validation. |
-| kfake | kfake is franz-go's fake cluster. It keeps its data in memory, so it is compared with \
-`klamm start --memory`. |
+id. The rate and CPU time of small requests exclude connection setup. A turn lasts 0.4 s, or 1 s with 1,000 \
+connections. |
 | ACLs | Kafka's standard authorizer is enabled, with one ACL for the benchmark's topics and 1,000 for other topics. |
 | transactions | Ten producers each send one record to every partition. Both servers have \
 `add.partitions.to.txn.retry.backoff.ms=1`, because Kafka's result would otherwise mostly measure the default 20 ms \
@@ -157,8 +174,8 @@ a classic group. |
 The first records use the requests of an idempotent producer and a classic consumer, retried every 5 ms. |
 | three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The requests go to one \
 partition. |
-| fewer rounds | Startup is measured in at most five rounds, idle memory and the HTTP services in three, and memory \
-after the load in one. Scaling has at most three rounds for 10,000, and at most eight for the other sizes. |
+| fewer rounds | The usual number of rounds is five for startup, three for idle memory and the HTTP services, and one \
+for memory after the load. Scaling has three rounds for 10,000, and usually eight for the other sizes. |
 """
 _COMMANDS: Final = """\
 To run the benchmarks, you need Linux, Java 17, Maven, Go and a C compiler:
@@ -169,11 +186,12 @@ python -m compat.bench --only java --sides klamm,pure     # some benchmarks and 
 python -m compat.bench --only tiny --before ../klamm-old  # compares with another checkout
 python -m compat.bench --only log                         # recovery, and startup with many partitions
 python -m compat.bench --cluster                          # three nodes, with failovers
-python -m compat.bench --published --json run.json        # all benchmarks of this page; takes 45 minutes
+python -m compat.bench --published --json run.json        # all benchmarks of this page; takes up to an hour
 python -m compat.bench.page --compare run.json            # fails if a ratio differs from this page's by over 25 %
 ```
 
 To update this page and the README, make two such runs of one commit. Without `--confirm`, no ratio is checked.
+Afterwards, check the hand-written sentence below the README's table.
 
 ```bash
 python -m compat.bench.page --store run.json --confirm second.json
@@ -186,6 +204,11 @@ def _cell(row: Mapping[str, Any], side: str) -> str:
         return ""
     unit = {"1/s": "/s", "us": " µs", "us/req": " µs"}.get(row["unit"], f" {row['unit']}")
     return report.short(row[side]["trimmed_mean"]) + unit
+
+
+def _cells(result: Result, rows: Rows, key: str, sides: Iterable[str]) -> Iterator[str]:
+    for side in sides:
+        yield _cell(rows[key], side) or ("omitted" if side in result["samples"][key] else "")
 
 
 def _machine_speed(result: Result, key: str) -> str:
@@ -203,41 +226,53 @@ def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[s
 
 
 def _unconfirmed(result: Result) -> dict[tuple[str, str], str]:
-    """Return what to show, by label and column, in place of a ratio whose results the second run does not confirm."""
+    """Return what to show, by label and column, in place of a ratio that the second run does not confirm."""
     return {
-        (one["label"], one["column"]): f"unconfirmed: {publishing.both_ratios(one)}"
+        (one["label"], one["column"]): f"unconfirmed: {publishing.format_ratios(one)}"
         for one in result.get("second_run", ())
+        if not one["is_confirmed"]
     }
+
+
+def _factor(speeds: Collection[float]) -> float:
+    return max(speeds) / min(speeds)
 
 
 def _goals(result: Result) -> Iterator[str]:
     if warning := result.get("warning"):
         yield f"**Do not publish this run: {warning}.**\n"
-    speeds = result["machine_speeds"].values()
-    yield _GOALS.format(**result, quiet="" if warning else "quiet ", speed_factor=max(speeds) / min(speeds))
-    columns = {"native": "klamm", "pure": "pure"}
-    yield from goals.table("klamm to Kafka", goals.GOALS, publishing.trusted(result), columns, _unconfirmed(result))
+    yield _GOALS.format(
+        **result,
+        idle="a" if warning else "an otherwise idle",
+        speed_factor=_factor(result["machine_speeds"].values()),
+        rounds_max=int(result["rounds"] * ROUNDS_FACTOR_MAX),
+    )
+    samples, columns = publishing.without_doubts(result), {"native": "klamm", "pure": "pure"}
+    yield from goals.table("klamm to Kafka", goals.GOALS, samples, columns, _unconfirmed(result))
     if second_run := result.get("second_run"):
-        yield _SECOND_RUN.format(confirmed=sum(one["is_confirmed"] for one in second_run), total=len(second_run))
+        yield _SECOND_RUN.format(
+            confirmed=sum(one["is_confirmed"] for one in second_run),
+            total=len(second_run),
+            speed_factor=_factor(result["second_machine_speeds"]),
+        )
     yield "\n![The native ratios as a bar chart](benchmarks.svg)\n"
-    labels = _FIGURES | {key: label for key, label, _ in _client_rows(result)}
-    labels |= {goal.base or goal.metric: goal.label for goal in reversed(goals.GOALS)}
+    labels = {goal.base or goal.metric: goal.label for goal in (*goals.GOALS, *goals.GROWTH_GOALS)}
+    labels |= _FIGURES | {key: label for key, label, _ in _client_rows(result)}
     refused = [
         f"- {labels[metric]}: {_HEADINGS[side]} {reason}."
         for (metric, side), reason in publishing.doubts(result).items()
         if metric in labels
     ]
     if refused:
-        yield "In these rows, one baseline was cold or too noisy. The tables omit its value, and the ratios to it:\n"
-        yield from (*refused, "")
+        yield from (_DOUBTS, *refused, "")
 
 
 def _absolute(result: Result, rows: Rows) -> Iterator[str]:
     yield _ABSOLUTE
     cells = [
-        [label, *(_cell(rows[key], side) for side in _HEADINGS), _machine_speed(result, key)]
+        [label, *_cells(result, rows, key, _HEADINGS), _machine_speed(result, key)]
         for key, label in _FIGURES.items()
-        if {"klamm", "pure"} & rows.get(key, {}).keys()
+        if key in rows
     ]
     yield from _table(["", *_HEADINGS.values(), "machine speed"], cells)
     services = {key: row["klamm"]["trimmed_mean"] for key, row in rows.items() if key.startswith("services_")}
@@ -263,7 +298,7 @@ def _client_rows(result: Result) -> Iterator[tuple[str, str, str]]:
 def _clients(result: Result, rows: Rows) -> Iterator[str]:
     sides = "klamm", "kafka", "pure", "kfake"
     if cells := [
-        [label, form, *(_cell(rows[key], side) for side in sides), _machine_speed(result, key)]
+        [label, form, *_cells(result, rows, key, sides), _machine_speed(result, key)]
         for key, label, form in _client_rows(result)
     ]:
         yield _CLIENTS
@@ -271,14 +306,14 @@ def _clients(result: Result, rows: Rows) -> Iterator[str]:
 
 
 def _growth(result: Result, rows: Rows) -> Iterator[str]:
-    samples = publishing.trusted(result)
+    samples = publishing.without_doubts(result)
     notes = _unconfirmed(result)
     factors = {}
     for goal in goals.GROWTH_GOALS:
-        if factor := goal.value(samples, "klamm"):
-            factors[goal.metric] = f" ({goals.cell(goal, factor, with_rounds=False)} times)"
-        elif note := notes.get((goal.label, "native")):
+        if note := notes.get((goal.label, "native")):
             factors[goal.metric] = f" (factor {note})"
+        elif factor := goal.value(samples, "klamm"):
+            factors[goal.metric] = f" ({goals.cell(goal, factor, with_rounds=False)} times)"
     if not factors:
         return
     yield "## Scaling\n"
@@ -289,8 +324,9 @@ def _growth(result: Result, rows: Rows) -> Iterator[str]:
     )
     keys = {label: [f"growth_{kind}_{size}_ms" for size in GROWTH_SIZES] for kind, label in GROWTH.items()}
     cells = [
-        [label, *(_cell(rows.get(key, {}), "klamm") + factors.get(key, "") for key in row)]
+        [label, *((_cell(rows[key], "klamm") or "omitted") + factors.get(key, "") for key in row)]
         for label, row in keys.items()
+        if set(row) <= rows.keys()
     ]
     yield from _table(["", *(f"{size:,}" for size in GROWTH_SIZES)], cells)
 
@@ -373,15 +409,26 @@ def main(arguments: Sequence[str] | None = None) -> int:
         nargs="*",
         choices=_PARTS,
         metavar="PART",
-        help=f"first measure the whole page; the parts {', '.join(_UNPUBLISHED)} are also measured and printed",
+        help="run all benchmarks of the page, and write the page from the results, with a warning if they may not be "
+        f"published. If PART is one of {', '.join(_UNPUBLISHED)}, also run and print those unpublished benchmarks",
     )
-    add("--store", type=_run_in, metavar="FILE", help="first store a run of python -m compat.bench --published --json")
-    add("--compare", type=_run_in, metavar="FILE", help="only list the stored ratios that such a run does not confirm")
+    add(
+        "--store",
+        type=_run_in,
+        metavar="FILE",
+        help="write the page from FILE, the result of `python -m compat.bench --published --json FILE`",
+    )
+    add(
+        "--compare",
+        type=_run_in,
+        metavar="FILE",
+        help="list the page's ratios that differ by more than 25 %% from those in FILE, and write nothing",
+    )
     parser.add_argument(
         "--confirm",
         type=_run_in,
         metavar="FILE",
-        help="with --store: mark the ratios that this second run does not confirm",
+        help="with --store: a second run of the same commit; the page marks ratios that differ by more than 25 %%",
     )
     parser.add_argument("--only", metavar="NAMES", help=argparse.SUPPRESS)
     parser.add_argument("--rounds", metavar="N", help="with --measure: the number of rounds")
@@ -395,7 +442,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             parser.error("--confirm requires --store")
         if reason := publishing.confirmation_refusal(options.store, options.confirm):
             parser.error(f"--confirm: the second run confirms nothing, because {reason}")
-        options.store = {**options.store, "second_run": list(publishing.comparisons(options.store, options.confirm))}
+        options.store = publishing.with_second_run(options.store, options.confirm)
     if options.compare:
         found = publishing.disagreements(stored(), options.compare)
         print("\n".join(found) or "All published ratios agree within 25 %.")

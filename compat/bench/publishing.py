@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from typing import Any, Final, TypedDict
 
 from compat.bench import goals, report
@@ -39,7 +39,7 @@ class Comparison(TypedDict):
     side: str
     first: float
     second: float | None
-    """None if the second run's baseline was cold or noisy."""
+    """None if the second run lacks the result, or its baseline was cold or noisy."""
     is_confirmed: bool
 
 
@@ -57,7 +57,7 @@ def refusal(result: Result) -> str | None:
         return "klamm ran without its native code"
     if failed := [what for what in result["failed"] if "before" not in what]:
         return f"these benchmarks have failed: {', '.join(failed)}"
-    plain, tls = (trusted(result).get(metric, {}).get("kafka") for metric in ("tiny_per_s", "tls_tiny_per_s"))
+    plain, tls = (without_doubts(result).get(key, {}).get("kafka") for key in ("tiny_per_s", "tls_tiny_per_s"))
     if plain and tls and trimmed_mean(tls) > trimmed_mean(plain):
         return "Kafka was faster with TLS than without, so it was cold or the machine's speed has changed"
     return None
@@ -67,9 +67,11 @@ def confirmation_refusal(result: Result, second: Result) -> str | None:
     """Return why `second` cannot confirm the ratios of `result`."""
     if second["commit"] != result["commit"]:
         return f"it has measured {second['commit']} instead of {result['commit']}"
-    if second["samples"] == result["samples"]:
-        return "it is the same run"
-    return refusal(second)
+    return _second_run_refusal(result, second)
+
+
+def _second_run_refusal(result: Result, second: Result) -> str | None:
+    return refusal(second) or ("it is the same run" if _stored_samples(second) == _stored_samples(result) else None)
 
 
 def doubts(result: Result) -> dict[tuple[str, str], str]:
@@ -83,13 +85,42 @@ def doubts(result: Result) -> dict[tuple[str, str], str]:
     return noisy | {(metric, "kafka"): reason for metric, reason in result["cold"].items()}
 
 
+def without_doubts(result: Result) -> Samples:
+    """Return the samples without the cold and the noisy references."""
+    return _without(result["samples"], doubts(result))
+
+
 def trusted(result: Result) -> Samples:
-    """Return the samples without the doubtful references, and the results that a second run does not confirm."""
+    """Return the samples of `without_doubts`, except for those with a ratio that a second run does not confirm."""
     unconfirmed = {(one["metric"], one["side"]) for one in result.get("second_run", ()) if not one["is_confirmed"]}
-    refused = doubts(result).keys() | unconfirmed
+    return _without(without_doubts(result), unconfirmed)
+
+
+def _without(samples: Samples, refused: Container[tuple[str, str]]) -> Samples:
     return {
         metric: {side: values for side, values in sides.items() if (metric, side) not in refused}
+        for metric, sides in samples.items()
+    }
+
+
+def _stored_samples(result: Result) -> Samples:
+    """Return the samples as benchmarks.json has them: with four digits, and without the earlier checkout."""
+    return {
+        metric: {side: _rounded(values) for side, values in sides.items() if not side.startswith("before")}
         for metric, sides in result["samples"].items()
+    }
+
+
+def _rounded(value: object) -> Any:
+    return json.loads(json.dumps(value), parse_float=lambda text: float(f"{float(text):.4g}"))
+
+
+def with_second_run(result: Result, second: Result) -> Result:
+    """Return `result` with what the page says about a second run."""
+    return {
+        **result,
+        "second_run": list(comparisons(result, second)),
+        "second_machine_speeds": sorted(set(second["machine_speeds"].values())),
     }
 
 
@@ -97,18 +128,16 @@ def data_file(result: Result) -> str:
     """Return the text of benchmarks.json, which has a line for each metric in `samples` and in `rows`."""
 
     def line(value: object) -> str:
-        return json.dumps(json.loads(json.dumps(value), parse_float=lambda text: float(f"{float(text):.4g}")))
+        return json.dumps(_rounded(value))
 
-    kept = {
-        metric: {side: values for side, values in sides.items() if not side.startswith("before")}
-        for metric, sides in result["samples"].items()
-    }
+    kept = _stored_samples(result)
     run = "".join(f'"{key}": {line(result[key])},\n' for key in _KEPT)
     samples = ",\n".join(f'"{metric}": {line(sides)}' for metric, sides in kept.items())
     rows = [{"part": _part_of(row["metric"])} | row for row in report.rows(trusted({**result, "samples": kept}))]
     parts = {row["part"]: {key: result[key] for key in _KEPT_FOR_PARTS} for row in rows}
     parts.get("table", {})["sent"] = result["sent"]
     if "second_run" in result:
+        run += f'"second_machine_speeds": {line(result["second_machine_speeds"])},\n'
         run += '"second_run": [\n' + ",\n".join(map(line, result["second_run"])) + "\n],\n"
     run += f'"warning": {line(refusal(result))},\n"parts": {line(parts)},\n'
     row_lines = ",\n".join(map(line, rows))
@@ -121,15 +150,15 @@ def _part_of(metric: str) -> str:
 
 def disagreements(stored: Result, other: Result) -> list[str]:
     """Describe each stored ratio that another run does not confirm, even if the page marks it as unconfirmed."""
-    if reason := refusal(other):
+    if reason := _second_run_refusal(stored, other):
         return [f"The other run confirms nothing, because {reason}."]
-    found = comparisons({**stored, "second_run": ()}, other)
-    return [f"{one['label']} ({one['column']}): {both_ratios(one)}" for one in found if not one["is_confirmed"]]
+    found = comparisons(stored, other)
+    return [f"{one['label']} ({one['column']}): {format_ratios(one)}" for one in found if not one["is_confirmed"]]
 
 
 def comparisons(result: Result, other: Result) -> Iterator[Comparison]:
-    """Compare each trusted ratio of `result` with that of another run."""
-    ours, theirs = trusted(result), trusted(other)
+    """Compare each ratio of `result` that has a usable baseline with that of another run."""
+    ours, theirs = without_doubts(result), without_doubts(other)
     for goal in (*goals.GOALS, *goals.GROWTH_GOALS):
         for side, name in ("klamm", "native"), ("pure", "pure"):
             if goal.side == "before" or (ratio := goal.value(ours, side)) is None:
@@ -147,7 +176,7 @@ def comparisons(result: Result, other: Result) -> Iterator[Comparison]:
             )
 
 
-def both_ratios(one: Comparison) -> str:
-    if one["second"] is None:
-        return f"{one['first']:#.3g}, and a cold or noisy baseline in the second run"
-    return f"{one['first']:#.3g} and {one['second']:#.3g}"
+def format_ratios(comparison: Comparison) -> str:
+    if comparison["second"] is None:
+        return f"{comparison['first']:#.3g}, and no usable result in the second run"
+    return f"{comparison['first']:#.3g} and {comparison['second']:#.3g}"

@@ -20,12 +20,10 @@ from compat.bench.brokers import Make
 from compat.bench.measure import load_average, machine_speed
 from compat.bench.metrics import MORE_IS_BETTER
 from compat.bench.side import Side
-from compat.bench.spread import is_noisy, trimmed_mean
+from compat.bench.spread import ROUNDS_FACTOR_MAX, is_noisy, trimmed_mean
 from compat.bench.subject import Figures, Length, Subject
 from compat.bench.warming import COLD_SHARE, compiler_share, warm, warm_new_broker
 
-ROUNDS_FACTOR_MAX: Final = 2.5
-"""A thorough run gives a subject at most this many times its usual rounds."""
 _TRIES_MAX: Final = 3
 _BUSY = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(1_000_000))"
 

@@ -50,7 +50,7 @@ def test_each_goal_divides_by_its_own_side_and_is_missed_in_its_own_direction() 
         "| vs. kfake, in memory: CPU per small request | ≤ 0.8 | **1.20** |  |",
         "| vs. the floor (a minimal C server): CPU per small request | ≤ 2 | 1.50 |  |",
         "| vs. itself: CPU when another client has a quota and a fault rule | ≤ 1.1 | **1.50** |  |",
-        "| vs. the checkout in `--before`: CPU for the first `Cluster()` |  | 0.60 |  |",
+        "| vs. the checkout in `--before`: CPU for the first `Cluster()` | none; lower is better | 0.60 |  |",
     ]
 
 
@@ -62,7 +62,7 @@ def test_goals_and_stored_rows_name_known_metrics() -> None:
 def test_the_page_and_the_readme_come_from_the_same_run() -> None:
     text, readme = page_and_readme()
     row = "| transactions with 10 partitions | 900/s | 600/s |"
-    assert "c0ffee00 on 2027-01-01" in text and row in text and "The tables omit" not in text
+    assert "c0ffee00 on 2027-01-01" in text and row in text and "The page omits" not in text
     assert f"| --- | --- | --- |\n{row}\n\n" in readme
     assert '"before"' not in publishing.data_file(RUN)
 
@@ -79,7 +79,7 @@ def test_the_page_and_the_readme_come_from_the_same_run() -> None:
 )
 def test_a_cold_or_noisy_reference_is_not_published(changes: dict[str, Any], reason: str) -> None:
     text, readme = page_and_readme(**changes)
-    assert f"- transactions per second, 10 partitions: {reason}." in text
+    assert f"- transactions with 10 partitions: {reason}." in text and "| 900/s | omitted |" in text
     assert "| transactions per second" not in text and "600/s" not in text and "900/s" not in readme
     assert "| small requests per second, 32 connections" in text
 
@@ -88,7 +88,7 @@ def test_a_row_shows_that_the_machine_was_slower_than_in_the_rest_of_the_run() -
     text, _ = page_and_readme(machine_speeds=RUN["machine_speeds"] | {"txn_10_per_s": 30.0})
     last_cells = {line.split(" | ")[0]: line.split(" | ")[-1] for line in text.splitlines()}
     assert last_cells["| transactions with 10 partitions"] == "60 % |"
-    assert last_cells["| requests with one record, 32 connections"] == "100 % |"
+    assert last_cells["| small requests, 32 connections"] == "100 % |"
     assert "speed varied by a factor of 1.7 " in text
 
 
@@ -173,7 +173,7 @@ def test_measure_writes_a_doubtful_run_with_a_warning(
     monkeypatch.setattr("compat.bench.__main__.bench", lambda options: RUN | changes | {"rounds": options.rounds})
     assert page.main(["--measure", "table", "--rounds", "1"]) == status
     text = (tmp_path / "benchmarks.md").read_text(encoding="utf-8")
-    assert f"Do not publish this run: {warning}." in text and "quiet" not in text and "up to 3 rounds" in text
+    assert f"Do not publish this run: {warning}." in text and "otherwise idle" not in text and "3 to 7 rounds" in text
     assert not (tmp_path / "README.md").exists()
 
 
@@ -197,24 +197,29 @@ def test_two_runs_agree_within_a_quarter() -> None:
     assert disagreements(1100) == disagreements(750) == []
     assert disagreements(1200) == [f"{label} and 2.00"]
     assert disagreements(600) == [f"{label} and 1.00"]
-    (cold,) = disagreements(900, cold={"txn_10_per_s": "cold"})
-    assert cold == f"{label}, and a cold or noisy baseline in the second run"
+    (cold,) = disagreements(901, cold={"txn_10_per_s": "cold"})
+    assert cold == f"{label}, and no usable result in the second run"
 
 
 def test_a_second_run_needs_no_earlier_checkout() -> None:
-    samples = SAMPLES | {"cluster_first_cpu_ms": {"klamm": [120.0]}}
+    samples = SAMPLES | {"cluster_first_cpu_ms": {"klamm": [121.0]}}
     assert publishing.disagreements(RUN, RUN | {"samples": samples}) == []
 
 
-def test_a_ratio_that_needs_an_unconfirmed_result_is_marked_too() -> None:
+def test_the_stored_run_does_not_confirm_itself() -> None:
+    run = RUN | {"samples": SAMPLES | {"txn_10_per_s": {"klamm": [900.123456], "kafka": [600.0]}}}
+    (disagreement,) = publishing.disagreements(json.loads(publishing.data_file(run)), run)
+    assert "it is the same run" in disagreement
+
+
+def test_a_confirmed_ratio_is_shown_although_another_ratio_of_its_result_is_unconfirmed() -> None:
     def run(*times_ms: float) -> dict[str, Any]:
         sizes = zip((100, 1000, 10000), times_ms, strict=True)
         return RUN | {"samples": SAMPLES | {f"growth_connections_{size}_ms": {"klamm": [ms]} for size, ms in sizes}}
 
     first = run(1.0, 10.0, 90.0)
-    text, _ = page_and_readme(**first, second_run=list(publishing.comparisons(first, run(2.0, 10.0, 90.0))))
-    assert "(factor unconfirmed: 10.0 and 5.00) | 90 ms (factor unconfirmed: 9.00 and 9.00) |" in text
-    assert " times)" not in text
+    text, _ = page_and_readme(**publishing.with_second_run(first, run(2.0, 10.0, 90.0)))
+    assert "| 1 ms | omitted (factor unconfirmed: 10.0 and 5.00) | 90 ms (9.00 times) |" in text
 
 
 def store_confirmed(second: dict[str, Any], directory: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[str, str]:
@@ -245,7 +250,9 @@ def test_a_ratio_that_the_second_run_does_not_confirm_shows_both_values(
 def test_the_page_mentions_a_second_run_only_if_there_was_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert "A second run" not in page_and_readme()[0]
     samples = SAMPLES | {"txn_10_per_s": {"klamm": [1000.0], "kafka": [600.0]}}
-    text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
+    speeds = RUN["machine_speeds"] | {"tiny_per_s": 20.0}
+    text, readme = store_confirmed({"samples": samples, "machine_speeds": speeds}, tmp_path, monkeypatch)
+    assert "During that run, the machine's speed varied by a factor of\n2.5." in text
     assert "confirms 6 of the 6" in text and "unconfirmed:" not in text and "900/s" in readme
 
 
