@@ -88,9 +88,10 @@ A **bold** number misses its goal.
   to a file and responds, without any validation.
 """
 _SECOND_RUN: Final = """
-A second run of the same commit confirms {confirmed} of the {total} ratios in this table and under [Scaling](#scaling):
+A second run of the same commit agrees in {agreeing} of the {total} ratios in this table and under [Scaling](#scaling):
 the larger value is at most 25 % above the smaller one. During that run, the machine's speed varied by a factor of
-{speed_factor:.1f}."""
+{speed_factor:.1f}. An "unconfirmed" cell has the ratios of both runs. Either they do not agree, or the baseline was
+cold or too noisy in the second run. The chart and the absolute results omit these results."""
 _DOUBTS: Final = """\
 In these benchmarks, a baseline varied too much, or Kafka's JVM had not warmed up. The page omits that result and the
 ratios to it:
@@ -251,7 +252,7 @@ def _goals(result: Result) -> Iterator[str]:
     yield from goals.table("klamm to Kafka", goals.GOALS, samples, columns, _unconfirmed(result))
     if second_run := result.get("second_run"):
         yield _SECOND_RUN.format(
-            confirmed=sum(one["is_confirmed"] for one in second_run),
+            agreeing=sum(publishing.agree(one["first"], one["second"]) for one in second_run),
             total=len(second_run),
             speed_factor=_factor(result["second_machine_speeds"]),
         )

@@ -39,8 +39,9 @@ class Comparison(TypedDict):
     side: str
     first: float
     second: float | None
-    """None if the second run lacks the result, or its baseline was cold or noisy."""
+    """None if the second run lacks the result."""
     is_confirmed: bool
+    """Whether the two ratios agree, and the second run's baseline was neither cold nor noisy."""
 
 
 def refusal(result: Result) -> str | None:
@@ -163,7 +164,7 @@ def comparisons(result: Result, other: Result) -> Iterator[Comparison]:
         for side, name in ("klamm", "native"), ("pure", "pure"):
             if goal.side == "before" or (ratio := goal.value(ours, side)) is None:
                 continue
-            other_ratio = goal.value(theirs, side)
+            other_ratio = goal.value(other["samples"], side)
             first, second = ratio.overall, other_ratio.overall if other_ratio else None
             yield Comparison(
                 label=goal.label,
@@ -172,11 +173,17 @@ def comparisons(result: Result, other: Result) -> Iterator[Comparison]:
                 side=goal.own_side(side),
                 first=first,
                 second=second,
-                is_confirmed=second is not None and max(first, second) <= (1 + NOISE_MAX) * min(first, second),
+                is_confirmed=agree(first, second) and goal.value(theirs, side) is not None,
             )
 
 
+def agree(first: float, second: float | None) -> bool:
+    return second is not None and max(first, second) <= (1 + NOISE_MAX) * min(first, second)
+
+
 def format_ratios(comparison: Comparison) -> str:
-    if comparison["second"] is None:
-        return f"{comparison['first']:#.3g}, and no usable result in the second run"
-    return f"{comparison['first']:#.3g} and {comparison['second']:#.3g}"
+    """Describe an unconfirmed ratio."""
+    first, second = comparison["first"], comparison["second"]
+    if second is None:
+        return f"{first:#.3g}, and no result in the second run"
+    return f"{first:#.3g} and {second:#.3g}" + (" (cold or noisy baseline)" if agree(first, second) else "")

@@ -198,7 +198,8 @@ def test_two_runs_agree_within_a_quarter() -> None:
     assert disagreements(1200) == [f"{label} and 2.00"]
     assert disagreements(600) == [f"{label} and 1.00"]
     (cold,) = disagreements(901, cold={"txn_10_per_s": "cold"})
-    assert cold == f"{label}, and no usable result in the second run"
+    assert cold == f"{label} and 1.50 (cold or noisy baseline)"
+    assert disagreements(0, samples=SAMPLES | {"txn_10_per_s": {}}) == [f"{label}, and no result in the second run"]
 
 
 def test_a_second_run_needs_no_earlier_checkout() -> None:
@@ -241,7 +242,7 @@ def test_a_ratio_that_the_second_run_does_not_confirm_shows_both_values(
         "tiny_cpu_us": SAMPLES["tiny_cpu_us"] | {"kfake": [20.0]},
     }
     text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
-    assert "10 partitions | ≥ 1.2 | unconfirmed: 1.50 and 1.00 |" in text and "confirms 4 of the 6 ratios" in text
+    assert "10 partitions | ≥ 1.2 | unconfirmed: 1.50 and 1.00 |" in text and "agrees in 4 of the 6 ratios" in text
     assert "900/s" not in text and "600/s" not in readme
     assert "| ≤ 0.8 | unconfirmed: 1.20 and 0.600 |" in text and "small request | ≤ 2 | 1.50 |" in text
     assert page.main(["--compare", str(tmp_path / "2.json")]) == 1
@@ -253,7 +254,7 @@ def test_the_page_mentions_a_second_run_only_if_there_was_one(tmp_path: Path, mo
     speeds = RUN["machine_speeds"] | {"tiny_per_s": 20.0}
     text, readme = store_confirmed({"samples": samples, "machine_speeds": speeds}, tmp_path, monkeypatch)
     assert "During that run, the machine's speed varied by a factor of\n2.5." in text
-    assert "confirms 6 of the 6" in text and "unconfirmed:" not in text and "900/s" in readme
+    assert "agrees in 6 of the 6" in text and "unconfirmed:" not in text and "900/s" in readme
 
 
 @pytest.mark.parametrize(
