@@ -34,6 +34,7 @@ class QuorumReplica:
     directory_id: str
     end_offset: int
     lag: int
+    """If the leader has not heard from the replica, `end_offset` is -1 and this is the leader's end offset."""
     fetched_ms_ago: int | None
     caught_up_ms_ago: int | None
 

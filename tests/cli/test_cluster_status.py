@@ -178,7 +178,7 @@ def test_a_voter_that_the_new_leader_has_not_heard_from() -> None:
     response.topics[0].partitions[0].current_voters[2] = replica(102, -1, -1)
     answers.quorum = lambda: response
     lines = [" ".join(line.split()) for line in shown(state_of(answers)).splitlines()]
-    assert "102 voter unknown 500 not since the election" in lines
+    assert "102 voter unknown unknown not since the election" in lines
 
 
 def run(*arguments: str) -> subprocess.CompletedProcess[str]:

@@ -160,7 +160,7 @@ def _quorum(state: ClusterState) -> Table:
             is_leader = replica.node_id == quorum.leader_id and role == "voter"
             lag = f"[yellow]{replica.lag}[/]" if replica.is_silent else str(replica.lag)
             caught_up = "" if is_leader else _caught_up(replica)
-            end = str(replica.end_offset) if replica.end_offset >= 0 else "unknown"
+            end, lag = (str(replica.end_offset), lag) if replica.end_offset >= 0 else ("unknown", "unknown")
             table.add_row(str(replica.node_id), "[green]leader[/]" if is_leader else role, end, lag, caught_up)
     return table
 
