@@ -69,16 +69,17 @@ _DECISION: Final = "decisions/0007-how-far-one-node-goes.md"
 
 _GOALS: Final = """\
 This page compares klamm's speed and memory use with Apache Kafka {kafka}. All results come from one run of commit
-{commit} on {date}, on {idle} {machine[system]} machine with {machine[cores]} cores and Python
-{machine[python]}. The machine's own speed varied by a factor of {speed_factor:.1f} during the run.
+{commit} on {date}, on {idle} {machine[system]} machine with {machine[cores]} cores and \
+Python {machine[python]}.
+The machine's own speed varied by a factor of {speed_factor:.1f} during the run.
 On another machine, a ratio can be much higher or lower. [Method](#method) describes the workloads.
 
 ## Ratios and goals
 
-Each number is klamm's result divided by that of a baseline, which is Kafka unless the row names another server.
+Each number is klamm's result divided by that of a baseline, which is Kafka unless the row names another one.
 The servers are measured in turn, usually for {rounds} to {rounds_max} rounds. The number is the mean of the rounds'
 ratios without the highest and the lowest quarter. The parentheses have the lowest and the highest ratio.
-A **bold** number misses its goal.
+A **bold** number misses its goal. Two runs can differ by 25 %, so a smaller miss is not significant.
 
 - "Native" is klamm with its C extension, and "pure" is klamm with `KLAMM_PURE_PYTHON=1`.
 - A small request writes one record of 100 bytes. Unless the row says otherwise, 32 connections send one request at a
@@ -90,19 +91,24 @@ A **bold** number misses its goal.
 _SECOND_RUN: Final = """
 A second run of the same commit agrees in {agreeing} of the {total} ratios in this table and under [Scaling](#scaling):
 the larger value is at most 25 % above the smaller one. During that run, the machine's speed varied by a factor of
-{speed_factor:.1f}. An "unconfirmed" cell has the ratios of both runs. Either they do not agree, or the baseline was
-cold or too noisy in the second run. The chart and the absolute results omit these results."""
+{speed_factor:.1f}."""
+_UNSTEADY: Final = """\
+For {count} of the ratios that agree, the second run's baseline was unsteady: it varied too much, or had not warmed up.
+They are marked as unconfirmed, with the values of both runs. The chart and the absolute results show the first run."""
+_DIFFERING: Final = """\
+A ratio that does not agree is marked as unconfirmed, with the values of both runs. The chart and the absolute results
+omit it."""
 _DOUBTS: Final = """\
 In these benchmarks, a baseline varied too much, or Kafka's JVM had not warmed up. The page omits that result and the
-ratios to it:
+ratios that use it:
 """
 _ABSOLUTE: Final = """\
 ## Absolute results
 
 These are the results behind the ratios. A virtual machine's speed changes during a run, so compare two rows only if
 their machine speed is similar. That column is the speed of a fixed computation between the row's measurements,
-relative to the run's median. An empty cell was not measured. An omitted result is either in a list above, or has an
-unconfirmed ratio.
+relative to the run's median. An empty cell was not measured. An omitted result is either in a list above, or its ratio
+differs in a second run.
 """
 _PROFILES: Final = """\
 Separate profiles show where the time goes in the benchmarks that miss their goal:
@@ -149,7 +155,8 @@ active then, or if Kafka has not warmed up within three minutes.
 
 A baseline is too noisy if its middle rounds differ by more than 25 %. Beyond 12 rounds, this limit grows with the
 square root of their number, to 40 % for 30 rounds. A benchmark gets more rounds while its baseline is too noisy, or
-while the standard error of one of its ratios is above 4.5 %. It stops at 2.5 times its usual number of rounds.
+while the standard error of one of its ratios is above 4.5 %. It stops at 2.5 times its minimum number of rounds, and
+a ratio with a higher standard error is then still published.
 
 A run is not published if it began or ended on a busy machine, if it had uncommitted changes, or if Kafka was faster
 with TLS than without.
@@ -175,8 +182,8 @@ a classic group. |
 The first records use the requests of an idempotent producer and a classic consumer, retried every 5 ms. |
 | three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The requests go to one \
 partition. |
-| fewer rounds | The usual number of rounds is five for startup, three for idle memory and the HTTP services, and one \
-for memory after the load. Scaling has three rounds for 10,000, and usually eight for the other sizes. |
+| fewer rounds | The minimum number of rounds is five for startup, three for idle memory and the HTTP services, and \
+one for memory after the load. Scaling has three rounds for 10,000, and at least eight for the other sizes. |
 """
 _COMMANDS: Final = """\
 To run the benchmarks, you need Linux, Java 17, Maven, Go and a C compiler:
@@ -188,7 +195,7 @@ python -m compat.bench --only tiny --before ../klamm-old  # compares with anothe
 python -m compat.bench --only log                         # recovery, and startup with many partitions
 python -m compat.bench --cluster                          # three nodes, with failovers
 python -m compat.bench --published --json run.json        # all benchmarks of this page; takes up to an hour
-python -m compat.bench.page --compare run.json            # fails if a ratio differs from this page's by over 25 %
+python -m compat.bench.page --compare run.json            # fails if the run does not confirm a ratio of this page
 ```
 
 To update this page and the README, make two such runs of one commit. Without `--confirm`, no ratio is checked.
@@ -251,13 +258,20 @@ def _goals(result: Result) -> Iterator[str]:
     samples, columns = publishing.without_doubts(result), {"native": "klamm", "pure": "pure"}
     yield from goals.table("klamm to Kafka", goals.GOALS, samples, columns, _unconfirmed(result))
     if second_run := result.get("second_run"):
-        yield _SECOND_RUN.format(
-            agreeing=sum(publishing.agree(one["first"], one["second"]) for one in second_run),
-            total=len(second_run),
-            speed_factor=_factor(result["second_machine_speeds"]),
-        )
+        agreeing = [one for one in second_run if publishing.agree(one["first"], one["second"])]
+        speed_factor = _factor(result["second_machine_speeds"])
+        yield _SECOND_RUN.format(agreeing=len(agreeing), total=len(second_run), speed_factor=speed_factor)
+        if count := sum(not one["is_confirmed"] for one in agreeing):
+            yield _UNSTEADY.format(count=count)
+        if len(agreeing) < len(second_run):
+            yield _DIFFERING
     yield "\n![The native ratios as a bar chart](benchmarks.svg)\n"
-    labels = {goal.base or goal.metric: goal.label for goal in (*goals.GOALS, *goals.GROWTH_GOALS)}
+    labels = {goal.base or goal.metric: goal.label for goal in goals.GOALS}
+    labels |= {
+        f"growth_{kind}_{size}_ms": f"{label.partition(':')[0]}, {size:,}"
+        for kind, label in GROWTH.items()
+        for size in GROWTH_SIZES
+    }
     labels |= _FIGURES | {key: label for key, label, _ in _client_rows(result)}
     refused = [
         f"- {labels[metric]}: {_HEADINGS[side]} {reason}."
@@ -268,6 +282,11 @@ def _goals(result: Result) -> Iterator[str]:
         yield from (_DOUBTS, *refused, "")
 
 
+def _added_by_services(result: Result, figure: str) -> list[float]:
+    with_all, without = (result["samples"][f"services_{name}_{figure}"]["klamm"] for name in ("http", "none"))
+    return [one - other for one, other in zip(with_all, without, strict=True)]
+
+
 def _absolute(result: Result, rows: Rows) -> Iterator[str]:
     yield _ABSOLUTE
     cells = [
@@ -276,12 +295,11 @@ def _absolute(result: Result, rows: Rows) -> Iterator[str]:
         if key in rows
     ]
     yield from _table(["", *_HEADINGS.values(), "machine speed"], cells)
-    services = {key: row["klamm"]["trimmed_mean"] for key, row in rows.items() if key.startswith("services_")}
-    if services:
+    if "services_http_start_s" in rows:
+        start_s, memory_mb = (_added_by_services(result, name) for name in ("start_s", "anonymous_mb"))
         yield (
-            f"All HTTP services together add "
-            f"{1000 * (services['services_http_start_s'] - services['services_none_start_s']):.0f} ms to startup and "
-            f"{services['services_http_anonymous_mb'] - services['services_none_anonymous_mb']:.0f} MB of memory.\n"
+            f"All HTTP services together add {1000 * min(start_s):.0f} to {1000 * max(start_s):.0f} ms to startup, "
+            f"depending on the round, and {statistics.median(memory_mb):.0f} MB of memory.\n"
         )
     yield _PROFILES
 
@@ -320,7 +338,8 @@ def _growth(result: Result, rows: Rows) -> Iterator[str]:
     yield "## Scaling\n"
     yield (
         "The table shows klamm's total CPU time as the number of connections, partitions or members grows. The goal "
-        f"is that\nten times as many cost at most {goals.GROWTH_FACTOR_MAX} times as much.\n"
+        f"is that\nten times as many cost at most {goals.GROWTH_FACTOR_MAX} times as much. The factor for 1,000 comes "
+        "from the ratios within the rounds,\nso it can differ a little from the quotient of the two times.\n"
         f"[The limits of one node]({_DECISION}) explains when to switch to Kafka.\n"
     )
     keys = {label: [f"growth_{kind}_{size}_ms" for size in GROWTH_SIZES] for kind, label in GROWTH.items()}
@@ -353,9 +372,10 @@ def _readme(rows: Rows) -> str:
 
 def files(result: Result) -> dict[Path, str]:
     """Return the content of each generated file. A run with a warning does not change the README."""
-    rows = {row["metric"]: row for row in report.rows(publishing.trusted(result))}
+    samples = publishing.trusted(result)
+    rows = {row["metric"]: row for row in report.rows(samples)}
     bars = [
-        {**rows[goal.metric], "label": goal.label}
+        {**rows[goal.metric], "label": goal.label, "goal_ratio": goal.value(samples, "klamm")}
         for goal in goals.GOALS
         if goal.side == "kafka" and goal.metric in rows
     ]
@@ -423,13 +443,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--compare",
         type=_run_in,
         metavar="FILE",
-        help="list the page's ratios that differ by more than 25 %% from those in FILE, and write nothing",
+        help="list the page's ratios that differ by more than 25 %% in FILE, or whose baseline is cold or noisy there; "
+        "write nothing",
     )
     parser.add_argument(
         "--confirm",
         type=_run_in,
         metavar="FILE",
-        help="with --store: a second run of the same commit; the page marks ratios that differ by more than 25 %%",
+        help="with --store: a second run of the same commit; the page marks the ratios that --compare lists",
     )
     parser.add_argument("--only", metavar="NAMES", help=argparse.SUPPRESS)
     parser.add_argument("--rounds", metavar="N", help="with --measure: the number of rounds")

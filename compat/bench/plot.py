@@ -1,7 +1,7 @@
 """Draws an SVG bar chart of how many times better or worse klamm is than Kafka in each metric.
 
-All metrics share one scale. A bar to the right means that klamm is better, and its length is the logarithm of the ratio
-of the trimmed means. The thin line shows the range between the best and worst rounds.
+All metrics share one scale. A bar to the right means that klamm is better, and its length is the logarithm of the
+ratio. The thin line shows the range between the best and worst rounds.
 """
 
 from __future__ import annotations
@@ -20,7 +20,14 @@ _TICKS = (0.01, 0.1, 0.5, 1, 2, 10, 100)
 
 
 def advantage(row: Mapping[str, Any]) -> tuple[float, float, float] | None:
-    """How many times better klamm is: overall, at worst and at best. None where one side has no figure."""
+    """How many times better klamm is: overall, at worst and at best. None where one side has no figure.
+
+    Use the row's `goal_ratio`, or divide the two sides' results if it has none.
+    """
+    if ratio := row.get("goal_ratio"):
+        power = 1 if MORE_IS_BETTER[row["metric"]] else -1
+        rounds = [one**power for one in ratio.rounds or [ratio.overall]]
+        return ratio.overall**power, min(rounds), max(rounds)
     ours, theirs = row.get("klamm"), row.get("kafka")
     if not ours or not theirs or not all(side[name] > 0 for side in (ours, theirs) for name in side):
         return None

@@ -17,7 +17,7 @@ Result = Mapping[str, Any]
 ROUNDS_MIN: Final = 3
 _BUSY_CORES_MAX: Final = 0.2
 _REFERENCES: Final = ("kafka", "kfake", "floor", "asyncio")
-_OWN_BASELINES: Final = frozenset(goal.base for goal in goals.GOALS)
+_OWN_BASELINES: Final = frozenset(goal.base for goal in (*goals.GOALS, *goals.GROWTH_GOALS))
 _KEPT: Final = (
     "kafka", "date", "commit", "machine", "rounds", "minutes", "sent", "cold", "machine_speeds", "busy_cores",
 )  # fmt: skip
@@ -92,9 +92,9 @@ def without_doubts(result: Result) -> Samples:
 
 
 def trusted(result: Result) -> Samples:
-    """Return the samples of `without_doubts`, except for those with a ratio that a second run does not confirm."""
-    unconfirmed = {(one["metric"], one["side"]) for one in result.get("second_run", ()) if not one["is_confirmed"]}
-    return _without(without_doubts(result), unconfirmed)
+    """Return the samples of `without_doubts`, except for those with a ratio that differs in a second run."""
+    differing = [one for one in result.get("second_run", ()) if not agree(one["first"], one["second"])]
+    return _without(without_doubts(result), {(one["metric"], one["side"]) for one in differing})
 
 
 def _without(samples: Samples, refused: Container[tuple[str, str]]) -> Samples:
@@ -186,4 +186,4 @@ def format_ratios(comparison: Comparison) -> str:
     first, second = comparison["first"], comparison["second"]
     if second is None:
         return f"{first:#.3g}, and no result in the second run"
-    return f"{first:#.3g} and {second:#.3g}" + (" (cold or noisy baseline)" if agree(first, second) else "")
+    return f"{first:#.3g} and {second:#.3g}" + (", unsteady baseline" if agree(first, second) else "")

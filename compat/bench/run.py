@@ -99,7 +99,7 @@ class _Series:
 
     @property
     def is_noisy_jvm(self) -> bool:
-        return self.is_jvm and self.is_warm and is_noisy([_first(figures)[1] for figures in self.rounds])
+        return self.is_jvm and self.is_warm and is_noisy([_main_figure(figures)[1] for figures in self.rounds])
 
 
 class Run:
@@ -139,19 +139,19 @@ class Run:
 
     def measure_together(self, subjects: Mapping[Subject, Sequence[Side]]) -> None:
         """Measure subjects in the same rounds, so that their results can be compared with each other."""
-        everything = [_Series(subject, side) for subject, sides in subjects.items() for side in sides]
+        all_series = [_Series(subject, side) for subject, sides in subjects.items() for side in sides]
         rounds = min(self._rounds, *(subject.usual_rounds or self._rounds for subject in subjects))
-        self._each(everything, lambda series: series.subject.prepare(series.side, self._length))
+        self._each(all_series, lambda series: series.subject.prepare(series.side, self._length))
         for _ in range(_TRIES_MAX if self._is_thorough else 1):
-            everything = [_Series(series.subject, series.side) for series in everything]
-            self._each(everything, self._warm)
-            machine_speeds = self._count_rounds(everything, rounds)
-            compiling = [series.name for series in self._working(everything) if series.is_warm and series.is_compiling]
+            all_series = [_Series(series.subject, series.side) for series in all_series]
+            self._each(all_series, self._warm)
+            machine_speeds = self._count_rounds(all_series, rounds)
+            compiling = [series.name for series in self._working(all_series) if series.is_warm and series.is_compiling]
             if not compiling:
                 break
             note(f"still compiling: {', '.join(compiling)}")
-        self._keep(self._working(everything), machine_speeds)
-        for series in everything:
+        self._keep(self._working(all_series), machine_speeds)
+        for series in all_series:
             with self.attempt(series.name):
                 series.subject.clean(series.side)
 
@@ -162,11 +162,11 @@ class Run:
             self._warm(_Series(subject, side))
             subject.clean(side)
 
-    def _working(self, everything: Sequence[_Series]) -> list[_Series]:
-        return [series for series in everything if series.name not in self.failed]
+    def _working(self, all_series: Sequence[_Series]) -> list[_Series]:
+        return [series for series in all_series if series.name not in self.failed]
 
-    def _each(self, everything: Sequence[_Series], action: Callable[[_Series], object]) -> None:
-        for series in self._working(everything):
+    def _each(self, all_series: Sequence[_Series], action: Callable[[_Series], object]) -> None:
+        for series in self._working(all_series):
             with self.attempt(series.name):
                 action(series)
 
@@ -180,7 +180,7 @@ class Run:
         elif subject.warms_itself or (self._warm_s and subject.is_warmed):
             subject.measure(side, self._length)
 
-    def _count_rounds(self, everything: Sequence[_Series], rounds: int) -> list[float]:
+    def _count_rounds(self, all_series: Sequence[_Series], rounds: int) -> list[float]:
         """Run the rounds that count. Return the machine's speed before each turn."""
         machine_speeds: list[float] = []
 
@@ -196,9 +196,9 @@ class Run:
 
         with busy_processes(self._busy):
             for number in range(int(rounds * ROUNDS_FACTOR_MAX) if self._is_thorough else rounds):
-                if number >= rounds and not _is_uncertain(self._working(everything)):
+                if number >= rounds and not _is_uncertain(self._working(all_series)):
                     break
-                self._each(everything[::-1] if number % 2 else everything, turn)
+                self._each(all_series[::-1] if number % 2 else all_series, turn)
         return machine_speeds
 
     def _keep(self, working: Sequence[_Series], machine_speeds: Sequence[float]) -> None:
@@ -214,9 +214,9 @@ class Run:
                 self.cold |= dict.fromkeys(_samples([series]), "was still compiling")
 
 
-def _samples(everything: Iterable[_Series]) -> dict[str, dict[str, list[float]]]:
+def _samples(all_series: Iterable[_Series]) -> dict[str, dict[str, list[float]]]:
     samples: dict[str, dict[str, list[float]]] = {}
-    for series in everything:
+    for series in all_series:
         for figures in series.rounds:
             for key, value in figures.items():
                 samples.setdefault(key, {}).setdefault(series.side.name, []).append(value)
@@ -230,11 +230,11 @@ def _is_uncertain(working: Sequence[_Series]) -> bool:
     return any(series.is_noisy_jvm for series in working) or goals.needs_more_rounds(_samples(working))
 
 
-def _first(figures: Figures) -> tuple[str, float]:
+def _main_figure(figures: Figures) -> tuple[str, float]:
     return next(iter(figures.items()))
 
 
 def _speed(figures: Figures) -> float:
     """Return the first figure, or its inverse if less is better."""
-    key, value = _first(figures)
+    key, value = _main_figure(figures)
     return value if MORE_IS_BETTER[key] else 1 / max(value, 1e-9)

@@ -198,7 +198,7 @@ def test_two_runs_agree_within_a_quarter() -> None:
     assert disagreements(1200) == [f"{label} and 2.00"]
     assert disagreements(600) == [f"{label} and 1.00"]
     (cold,) = disagreements(901, cold={"txn_10_per_s": "cold"})
-    assert cold == f"{label} and 1.50 (cold or noisy baseline)"
+    assert cold == f"{label} and 1.50, unsteady baseline"
     assert disagreements(0, samples=SAMPLES | {"txn_10_per_s": {}}) == [f"{label}, and no result in the second run"]
 
 
@@ -243,9 +243,31 @@ def test_a_ratio_that_the_second_run_does_not_confirm_shows_both_values(
     }
     text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
     assert "10 partitions | ≥ 1.2 | unconfirmed: 1.50 and 1.00 |" in text and "agrees in 4 of the 6 ratios" in text
-    assert "900/s" not in text and "600/s" not in readme
+    assert "900/s" not in text and "600/s" not in readme and "A ratio that does not agree" in text
     assert "| ≤ 0.8 | unconfirmed: 1.20 and 0.600 |" in text and "small request | ≤ 2 | 1.50 |" in text
     assert page.main(["--compare", str(tmp_path / "2.json")]) == 1
+
+
+def test_a_ratio_that_agrees_with_an_unsteady_second_run_is_marked(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    samples = SAMPLES | {"txn_10_per_s": {"klamm": [960.0] * 3, "kafka": [400.0, 600.0, 800.0]}}
+    text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
+    assert "| unconfirmed: 1.50 and 1.60, unsteady baseline |" in text and "For 1 of the ratios that agree" in text
+    assert "900/s" in readme
+
+
+def test_a_noisy_baseline_of_a_scaling_factor_is_not_published() -> None:
+    times_ms = {100: [75.0, 100.0, 124.0], 1000: [900.0], 10000: [8100.0]}
+    samples = {f"growth_classic_{size}_ms": {"klamm": rounds} for size, rounds in times_ms.items()}
+    text, _ = page_and_readme(samples=SAMPLES | samples)
+    assert "| omitted | 900 ms | 8,100 ms (9.00 times) |" in text
+    assert "- members of a classic group, 100: klamm varied by 49 %" in text
+
+
+def test_the_chart_shows_the_ratios_of_the_table() -> None:
+    chart = page.files(json.loads(publishing.data_file(RUN)))[page.DOCS / "benchmarks.svg"]
+    assert ">2.54x<" in chart
 
 
 def test_the_page_mentions_a_second_run_only_if_there_was_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

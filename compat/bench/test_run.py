@@ -14,10 +14,11 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from compat.bench import brokers, first_record, report
+from compat.bench.__main__ import _one_node, parse
 from compat.bench.measure import cpu_s
 from compat.bench.metrics import SENDERS
 from compat.bench.run import Run
-from compat.bench.sets import PUBLISHED, in_groups
+from compat.bench.sets import PUBLISHED, SUBJECTS, in_groups
 from compat.bench.side import Side, loadgen
 from compat.bench.subject import TURN, Figures, Length, Subject
 from compat.bench.workloads.client_transactions import ExactlyOnce, LibrdkafkaTransactions
@@ -162,6 +163,30 @@ def test_small_requests_with_and_without_tls_are_measured_together() -> None:
     groups = [[subject.name for subject in group] for group in in_groups(PUBLISHED)]
     assert [group for group in groups if len(group) > 1] == [["tls-tiny", "tiny"]]
     assert [name for group in groups for name in group] == [subject.name for subject in PUBLISHED]
+
+
+def test_servers_run_only_while_their_subjects_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:
+    events: list[str] = []
+
+    class Servers:
+        def __init__(self, makers: object, loadgen: object, kind: str | None, warm_s: float) -> None:
+            self.kind, self.started = kind or "plain", dict[str, Side]()
+            events.append(f"start {self.kind}")
+
+        def side(self, name: str, subject: Subject) -> None:
+            pass
+
+        def close(self) -> None:
+            if f"stop {self.kind}" not in events:
+                events.append(f"stop {self.kind}")
+
+    monkeypatch.setattr("compat.bench.__main__.Servers", Servers)
+    monkeypatch.setattr("compat.bench.__main__.loadgen", Path)
+    monkeypatch.setattr(Run, "measure_together", lambda _, subjects: events.append("+".join(s.name for s in subjects)))
+    options = parse([])
+    options.subjects = [SUBJECTS[name] for name in ("tls-produce-16k", "tls-tiny", "tiny", "fetch")]
+    _one_node(options, Run(1, TURN), 0)
+    assert events == ["start tls", "tls-produce-16k", "start plain", "tls-tiny+tiny", "stop tls", "fetch", "stop plain"]
 
 
 def test_a_jvm_is_cold_if_its_time_is_up_or_its_compilers_return() -> None:
