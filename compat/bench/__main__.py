@@ -41,7 +41,7 @@ def _parser() -> argparse.ArgumentParser:
     add = parser.add_argument
     add("--only", metavar="NAMES", help=f"sets ({', '.join(SETS)}; default: table) or subjects ({', '.join(SUBJECTS)})")
     add("--sides", "--side", metavar="NAMES", help=f"some of {', '.join(brokers.NAMES)} (default: all)")
-    add("--before", metavar="DIR", type=Path, help="another checkout of klamm, for the sides 'before'")
+    add("--before", metavar="DIR", type=Path, help="another checkout of klamm, for the sides named before*")
     add("--busy", action="store_true", help="measure beside two busy processes")
     add("--rounds", type=int, help="rounds of a subject (default: 5; with --short: 3; with --published: 12 to 30)")
     add("--short", action="store_true", help="a look, not a measurement: shorter rounds, less warming")
@@ -79,7 +79,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     options.rounds = options.rounds or (3 if options.short else 12 if options.published else 5)
     options.makers = brokers.makers(options.before and options.before.resolve())
     sides = [name for name in options.makers if name in Subject.sides or not (options.protection or options.cluster)]
-    default = [name for name in sides if name != "pure" or not options.cluster]
+    default = [name for name in sides if not (options.cluster and brokers.is_pure(name))]
     options.sides = chosen(options.sides, sides, "side") if options.sides else default
     options.length = SHORT if options.short else FULL
     options.subjects, options.in_clusters = [], ()
@@ -189,7 +189,7 @@ def lines(result: Mapping[str, Any]) -> Iterator[str]:
     for key, sent in result["sent"].items():
         yield f"{key} sends Produce {report.form(sent)}"
     for name, modules in result["native_modules"].items():
-        if not name.startswith("pure"):
+        if not brokers.is_pure(name):
             yield f"{name} has loaded {', '.join(modules) or 'NO NATIVE MODULE'}"
     columns = {name: name for name in brokers.ON_DISK}
     for title, some in (("klamm to Kafka", goals.GOALS), ("CPU for ten times as many", goals.GROWTH_GOALS)):

@@ -14,10 +14,10 @@ from compat.harness.kafka_jars import ROOT, cache_dir, cache_lock, program
 from compat.harness.targets import PYTHON, KafkaTarget, KlammTarget, ProcessTarget, answers_api_versions
 from compat.kit.kfake.target import Kfake
 
-ON_DISK: Final = ("klamm", "pure", "before")
-"""klamm with its native path, without it, and from another checkout."""
-IN_MEMORY: Final = tuple(f"{name}-memory" for name in ON_DISK)
-"""The same with `--memory`, for the comparison with kfake."""
+ON_DISK: Final = ("klamm", "pure", "before", "before-pure")
+"""klamm with and without native code, from this checkout and from another one."""
+IN_MEMORY: Final = ("klamm-memory", "pure-memory", "before-memory")
+"""klamm with `--memory`, for the comparison with kfake."""
 NAMES: Final = (*ON_DISK, "kafka", *IN_MEMORY, "kfake", "floor", "asyncio")
 
 # What bin/kafka-server-start.sh gives the JVM.
@@ -40,10 +40,18 @@ OVERRIDES: Final[Mapping[str, str]] = {
 }
 
 
+def is_pure(name: str) -> bool:
+    return "pure" in name.split("-")
+
+
+def is_before(name: str) -> bool:
+    return name.startswith("before")
+
+
 def environment_of(name: str) -> dict[str, str]:
     """Return the environment variables of a klamm side."""
     others = {key: value for key, value in os.environ.items() if key != "KLAMM_PURE_PYTHON"}
-    return others | ({"KLAMM_PURE_PYTHON": "1"} if name.startswith("pure") else {})
+    return others | ({"KLAMM_PURE_PYTHON": "1"} if is_pure(name) else {})
 
 
 class Klamm(KlammTarget):
@@ -134,6 +142,6 @@ def makers(before: Path | None = None) -> dict[str, Make]:
     """By name, in the order of NAMES. The sides "before" exist if there is a checkout for them."""
     known: dict[str, Make] = {"kafka": kafka, "kfake": Kfake, "floor": Floor, "asyncio": Asyncio}
     for name in (*ON_DISK, *IN_MEMORY):
-        if tree := before if name.startswith("before") else ROOT:
+        if tree := before if is_before(name) else ROOT:
             known[name] = partial(Klamm, name, tree)
     return {name: known[name] for name in NAMES if name in known}

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from compat.bench.brokers import is_before
 from compat.bench.cluster_side import ClusterSide, fresh_cluster
 from compat.bench.metrics import CLUSTER_SIZES
 from compat.bench.run import Run, note
@@ -29,8 +30,8 @@ NAMES = (*(subject.name for subject in SUBJECTS), *SCALES)
 
 
 def bench(run: Run, wanted: Sequence[str], loadgen: Path, sides: Sequence[str], before: Path | None = None) -> None:
-    """`before` is the checkout of the side with that name."""
-    trees = {name: before if before and name == "before" else ROOT for name in sides}
+    """`before` is the checkout of the sides "before" and "before-pure"."""
+    trees = {name: before if before and is_before(name) else ROOT for name in sides}
     subjects = [subject for subject in SUBJECTS if subject.name in wanted]
     if subjects:
         with run.attempt("clusters"), ExitStack() as running:

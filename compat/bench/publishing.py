@@ -8,6 +8,7 @@ from collections.abc import Container, Iterator, Mapping
 from typing import Any, Final, TypedDict
 
 from compat.bench import goals, report
+from compat.bench.brokers import is_before
 from compat.bench.report import Samples
 from compat.bench.spread import NOISE_MAX, is_noisy, noise, trimmed_mean
 
@@ -107,7 +108,7 @@ def _without(samples: Samples, refused: Container[tuple[str, str]]) -> Samples:
 def _stored_samples(result: Result) -> Samples:
     """Return the samples as benchmarks.json has them: with four digits, and without the earlier checkout."""
     return {
-        metric: {side: _rounded(values) for side, values in sides.items() if not side.startswith("before")}
+        metric: {side: _rounded(values) for side, values in sides.items() if not is_before(side)}
         for metric, sides in result["samples"].items()
     }
 

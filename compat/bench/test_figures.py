@@ -299,6 +299,19 @@ def test_an_unsuitable_second_run_is_refused(
     assert reason in capsys.readouterr().err and not (tmp_path / "benchmarks.json").exists()
 
 
+def test_another_checkout_is_measured_with_and_without_native_code(tmp_path: Path) -> None:
+    (tmp_path / "klamm").mkdir()
+    (tmp_path / "klamm/__main__.py").touch()
+    options = parse(["--before", str(tmp_path)])
+    assert {"before", "before-pure"} <= set(options.sides)
+    found = {}
+    for name in "klamm", "pure", "before", "before-pure":
+        server = options.makers[name]()
+        found[name] = server.tree == tmp_path.resolve(), server.environment.get("KLAMM_PURE_PYTHON")
+        server.remove()
+    assert found == {"klamm": (False, None), "pure": (False, "1"), "before": (True, None), "before-pure": (True, "1")}
+
+
 def test_the_default_is_the_whole_table() -> None:
     assert parse([]).subjects == list(SETS["table"])
 
