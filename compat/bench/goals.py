@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
@@ -109,17 +109,14 @@ def table(
     goals: Iterable[Goal],
     samples: Samples,
     columns: Mapping[str, str],
-    notes: Mapping[tuple[str, str], str] | None = None,
+    annotate: Callable[[Goal, str, str], str] = lambda goal, heading, text: text,
 ) -> Iterator[str]:
     """Lines of Markdown, with missed goals in bold. `columns`: heading -> the side of a klamm.
 
-    `notes` has the text that replaces a ratio, by label and heading. Empty rows and columns are left out.
+    `annotate` can change the text of a cell. Empty rows and columns are left out.
     """
     cells = {
-        goal: {
-            name: (notes or {}).get((goal.label, name)) or cell(goal, goal.value(samples, side))
-            for name, side in columns.items()
-        }
+        goal: {name: annotate(goal, name, cell(goal, goal.value(samples, side))) for name, side in columns.items()}
         for goal in goals
     }
     names = [name for name in columns if any(row[name] for row in cells.values())]

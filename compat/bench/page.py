@@ -8,6 +8,7 @@ import re
 import statistics
 import sys
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -79,7 +80,8 @@ On another machine, a ratio can be much higher or lower. [Method](#method) descr
 Each number is klamm's result divided by that of a baseline, which is Kafka unless the row names another one.
 The servers are measured in turn, usually for {rounds} to {rounds_max} rounds. The number is the mean of the rounds'
 ratios without the highest and the lowest quarter. The parentheses have the lowest and the highest ratio.
-A **bold** number misses its goal. Two runs can differ by 25 %, so a smaller miss is not significant.
+A **bold** number misses its goal. Timings can differ by 25 % between runs, so a timing that is this close to its goal
+can fall on either side of it.
 
 - "Native" is klamm with its C extension, and "pure" is klamm with `KLAMM_PURE_PYTHON=1`.
 - A small request writes one record of 100 bytes. Unless the row says otherwise, 32 connections send one request at a
@@ -90,25 +92,24 @@ A **bold** number misses its goal. Two runs can differ by 25 %, so a smaller mis
 """
 _SECOND_RUN: Final = """
 A second run of the same commit agrees in {agreeing} of the {total} ratios in this table and under [Scaling](#scaling):
-the larger value is at most 25 % above the smaller one. During that run, the machine's speed varied by a factor of
-{speed_factor:.1f}."""
-_UNSTEADY: Final = """\
-For {count} of the ratios that agree, the second run's baseline was unsteady: it varied too much, or had not warmed up.
-They are marked as unconfirmed, with the values of both runs. The chart and the absolute results show the first run."""
+the larger value is at most 25 % above the smaller one.
+During that run, the machine's speed varied by a factor of {speed_factor:.1f}."""
+_DOUBTFUL_SECOND_RUN: Final = """\
+For {count} of the ratios that agree, the second run was too noisy or too cold to be published itself. Their cells
+also show its value, and `--compare` does not count them as confirmed."""
 _DIFFERING: Final = """\
 A ratio that does not agree is marked as unconfirmed, with the values of both runs. The chart and the absolute results
 omit it."""
 _DOUBTS: Final = """\
-In these benchmarks, a baseline varied too much, or Kafka's JVM had not warmed up. The page omits that result and the
-ratios that use it:
+The page omits these noisy or cold results, and any ratios that use them:
 """
 _ABSOLUTE: Final = """\
 ## Absolute results
 
 These are the results behind the ratios. A virtual machine's speed changes during a run, so compare two rows only if
 their machine speed is similar. That column is the speed of a fixed computation between the row's measurements,
-relative to the run's median. An empty cell was not measured. An omitted result is either in a list above, or its ratio
-differs in a second run.
+relative to the run's median. An empty cell was not measured. A result is omitted if it is listed above, or if the
+second run's ratio differs by more than 25 %.
 """
 _PROFILES: Final = """\
 Separate profiles show where the time goes in the benchmarks that miss their goal:
@@ -146,7 +147,8 @@ absolute result is the mean of its middle rounds, which are all rounds but the b
 quotient of two results can differ a little from their ratio. On two cores, differences below 25 % are not significant.
 
 [benchmarks.json](benchmarks.json) has every round of the published run, and only the ratios of a second run. The
-`ratio` field of its `rows` is klamm's median divided by Kafka's.
+`ratio` field of its `rows` is klamm's median divided by Kafka's. The `omitted` field lists the servers whose results
+are not reliable enough for this page.
 
 Before each load benchmark that includes Kafka, every server runs a warm-up round. Kafka repeats that round for at
 least 10 s, until its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active in the
@@ -154,9 +156,9 @@ counted rounds, all servers repeat the benchmark, at most twice. Kafka's result 
 active then, or if Kafka has not warmed up within three minutes.
 
 A baseline is too noisy if its middle rounds differ by more than 25 %. Beyond 12 rounds, this limit grows with the
-square root of their number, to 40 % for 30 rounds. A benchmark gets more rounds while its baseline is too noisy, or
-while the standard error of one of its ratios is above 4.5 %. It stops at 2.5 times its minimum number of rounds, and
-a ratio with a higher standard error is then still published.
+square root of their number, to 40 % for 30 rounds. A benchmark gets more rounds while one of its ratios has a noisy
+baseline or a standard error above 4.5 %. It stops at 2.5 times its usual number of rounds, and a ratio with a higher
+standard error is then still published.
 
 A run is not published if it began or ended on a busy machine, if it had uncommitted changes, or if Kafka was faster
 with TLS than without.
@@ -182,7 +184,7 @@ a classic group. |
 The first records use the requests of an idempotent producer and a classic consumer, retried every 5 ms. |
 | three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The requests go to one \
 partition. |
-| fewer rounds | The minimum number of rounds is five for startup, three for idle memory and the HTTP services, and \
+| fewer rounds | The usual number of rounds is five for startup, three for idle memory and the HTTP services, and \
 one for memory after the load. Scaling has three rounds for 10,000, and at least eight for the other sizes. |
 """
 _COMMANDS: Final = """\
@@ -233,13 +235,14 @@ def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[s
     yield ""
 
 
-def _unconfirmed(result: Result) -> dict[tuple[str, str], str]:
-    """Return what to show, by label and column, in place of a ratio that the second run does not confirm."""
-    return {
-        (one["label"], one["column"]): f"unconfirmed: {publishing.format_ratios(one)}"
-        for one in result.get("second_run", ())
-        if not one["is_confirmed"]
-    }
+def _with_second_ratio(result: Result, goal: goals.Goal, column: str, text: str) -> str:
+    """Return the `text` of a ratio, or both runs' values if the second run does not confirm it."""
+    for one in result.get("second_run", ()):
+        if (one["label"], one["column"]) == (goal.label, column) and not one["is_confirmed"]:
+            if publishing.agree(one["first"], one["second"]):
+                return f"{text}; doubtful second run: {one['second']:#.3g}"
+            return f"unconfirmed: {publishing.format_ratios(one)}"
+    return text
 
 
 def _factor(speeds: Collection[float]) -> float:
@@ -256,16 +259,16 @@ def _goals(result: Result) -> Iterator[str]:
         rounds_max=int(result["rounds"] * ROUNDS_FACTOR_MAX),
     )
     samples, columns = publishing.without_doubts(result), {"native": "klamm", "pure": "pure"}
-    yield from goals.table("klamm to Kafka", goals.GOALS, samples, columns, _unconfirmed(result))
+    yield from goals.table("klamm to Kafka", goals.GOALS, samples, columns, partial(_with_second_ratio, result))
     if second_run := result.get("second_run"):
         agreeing = [one for one in second_run if publishing.agree(one["first"], one["second"])]
         speed_factor = _factor(result["second_machine_speeds"])
         yield _SECOND_RUN.format(agreeing=len(agreeing), total=len(second_run), speed_factor=speed_factor)
         if count := sum(not one["is_confirmed"] for one in agreeing):
-            yield _UNSTEADY.format(count=count)
+            yield _DOUBTFUL_SECOND_RUN.format(count=count)
         if len(agreeing) < len(second_run):
             yield _DIFFERING
-    yield "\n![The native ratios as a bar chart](benchmarks.svg)\n"
+    yield "\n![How many times better or worse native klamm is than Kafka](benchmarks.svg)\n"
     labels = {goal.base or goal.metric: goal.label for goal in goals.GOALS}
     labels |= {
         f"growth_{kind}_{size}_ms": f"{label.partition(':')[0]}, {size:,}"
@@ -283,8 +286,9 @@ def _goals(result: Result) -> Iterator[str]:
 
 
 def _added_by_services(result: Result, figure: str) -> list[float]:
+    """Return the cost in each round. Noise can make a difference negative, which counts as no cost."""
     with_all, without = (result["samples"][f"services_{name}_{figure}"]["klamm"] for name in ("http", "none"))
-    return [one - other for one, other in zip(with_all, without, strict=True)]
+    return [max(0, one - other) for one, other in zip(with_all, without, strict=True)]
 
 
 def _absolute(result: Result, rows: Rows) -> Iterator[str]:
@@ -326,14 +330,12 @@ def _clients(result: Result, rows: Rows) -> Iterator[str]:
 
 def _growth(result: Result, rows: Rows) -> Iterator[str]:
     samples = publishing.without_doubts(result)
-    notes = _unconfirmed(result)
     factors = {}
     for goal in goals.GROWTH_GOALS:
-        if note := notes.get((goal.label, "native")):
-            factors[goal.metric] = f" (factor {note})"
-        elif factor := goal.value(samples, "klamm"):
-            factors[goal.metric] = f" ({goals.cell(goal, factor, with_rounds=False)} times)"
-    if not factors:
+        if factor := goal.value(samples, "klamm"):
+            text = f"{goals.cell(goal, factor, with_rounds=False)} times"
+            factors[goal.metric] = f" ({_with_second_ratio(result, goal, 'native', text)})"
+    if not any(goal.metric in rows for goal in goals.GROWTH_GOALS):
         return
     yield "## Scaling\n"
     yield (

@@ -42,7 +42,7 @@ class Comparison(TypedDict):
     second: float | None
     """None if the second run lacks the result."""
     is_confirmed: bool
-    """Whether the two ratios agree, and the second run's baseline was neither cold nor noisy."""
+    """Whether the two ratios agree, and the second run's ratio uses no result that is in `doubts`."""
 
 
 def refusal(result: Result) -> str | None:
@@ -135,7 +135,11 @@ def data_file(result: Result) -> str:
     kept = _stored_samples(result)
     run = "".join(f'"{key}": {line(result[key])},\n' for key in _KEPT)
     samples = ",\n".join(f'"{metric}": {line(sides)}' for metric, sides in kept.items())
-    rows = [{"part": _part_of(row["metric"])} | row for row in report.rows(trusted({**result, "samples": kept}))]
+    shown = trusted({**result, "samples": kept})
+    rows = [{"part": _part_of(row["metric"])} | row for row in report.rows(kept)]
+    for row in rows:
+        if omitted := kept[row["metric"]].keys() - shown[row["metric"]].keys():
+            row["omitted"] = sorted(omitted)
     parts = {row["part"]: {key: result[key] for key in _KEPT_FOR_PARTS} for row in rows}
     parts.get("table", {})["sent"] = result["sent"]
     if "second_run" in result:
@@ -187,4 +191,6 @@ def format_ratios(comparison: Comparison) -> str:
     first, second = comparison["first"], comparison["second"]
     if second is None:
         return f"{first:#.3g}, and no result in the second run"
-    return f"{first:#.3g} and {second:#.3g}" + (", unsteady baseline" if agree(first, second) else "")
+    return f"{first:#.3g} and {second:#.3g}" + (
+        ", but the second run was noisy or cold" if agree(first, second) else ""
+    )

@@ -198,7 +198,7 @@ def test_two_runs_agree_within_a_quarter() -> None:
     assert disagreements(1200) == [f"{label} and 2.00"]
     assert disagreements(600) == [f"{label} and 1.00"]
     (cold,) = disagreements(901, cold={"txn_10_per_s": "cold"})
-    assert cold == f"{label} and 1.50, unsteady baseline"
+    assert cold == f"{label} and 1.50, but the second run was noisy or cold"
     assert disagreements(0, samples=SAMPLES | {"txn_10_per_s": {}}) == [f"{label}, and no result in the second run"]
 
 
@@ -220,7 +220,7 @@ def test_a_confirmed_ratio_is_shown_although_another_ratio_of_its_result_is_unco
 
     first = run(1.0, 10.0, 90.0)
     text, _ = page_and_readme(**publishing.with_second_run(first, run(2.0, 10.0, 90.0)))
-    assert "| 1 ms | omitted (factor unconfirmed: 10.0 and 5.00) | 90 ms (9.00 times) |" in text
+    assert "| 1 ms | omitted (unconfirmed: 10.0 and 5.00) | 90 ms (9.00 times) |" in text
 
 
 def store_confirmed(second: dict[str, Any], directory: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[str, str]:
@@ -248,13 +248,16 @@ def test_a_ratio_that_the_second_run_does_not_confirm_shows_both_values(
     assert page.main(["--compare", str(tmp_path / "2.json")]) == 1
 
 
-def test_a_ratio_that_agrees_with_an_unsteady_second_run_is_marked(
+def test_a_ratio_that_agrees_with_a_noisy_second_run_keeps_its_spread_and_its_miss(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    samples = SAMPLES | {"txn_10_per_s": {"klamm": [960.0] * 3, "kafka": [400.0, 600.0, 800.0]}}
+    samples = SAMPLES | {
+        "txn_10_per_s": {"klamm": [960.0] * 3, "kafka": [400.0, 600.0, 800.0]},
+        "tiny_per_s": {"klamm": [50.0] * 3, "pure": [13.0] * 3, "kafka": [10.0, 20.0, 30.0]},
+    }
     text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
-    assert "| unconfirmed: 1.50 and 1.60, unsteady baseline |" in text and "For 1 of the ratios that agree" in text
-    assert "900/s" in readme
+    assert "| 2.54 (1.00 to 50.00); doubtful second run: 2.50 | **0.60**; doubtful second run: 0.650 |" in text
+    assert "For 3 of the ratios that agree" in text and "900/s" in readme
 
 
 def test_a_noisy_baseline_of_a_scaling_factor_is_not_published() -> None:
@@ -265,9 +268,34 @@ def test_a_noisy_baseline_of_a_scaling_factor_is_not_published() -> None:
     assert "- members of a classic group, 100: klamm varied by 49 %" in text
 
 
-def test_the_chart_shows_the_ratios_of_the_table() -> None:
-    chart = page.files(json.loads(publishing.data_file(RUN)))[page.DOCS / "benchmarks.svg"]
-    assert ">2.54x<" in chart
+def test_scaling_times_are_shown_even_if_no_factor_can_be_published() -> None:
+    times_ms = {100: [100.0], 1000: [750.0, 1000.0, 1240.0], 10000: [8100.0]}
+    samples = {f"growth_classic_{size}_ms": {"klamm": rounds} for size, rounds in times_ms.items()}
+    assert "| 100 ms | omitted | 8,100 ms |" in page_and_readme(samples=SAMPLES | samples)[0]
+
+
+def test_a_stored_row_keeps_a_result_that_the_page_omits() -> None:
+    data = json.loads(publishing.data_file(RUN | {"cold": {"txn_10_per_s": "was still compiling"}}))
+    (row,) = (row for row in data["rows"] if "omitted" in row)
+    assert (row["metric"], row["omitted"], row["kafka"]["median"]) == ("txn_10_per_s", ["kafka"], 600)
+
+
+def test_the_cost_of_the_http_services_is_taken_within_each_round() -> None:
+    samples = {
+        "services_none_start_s": {"klamm": [0.2, 0.4, 0.3]},
+        "services_http_start_s": {"klamm": [0.3, 0.35, 0.45]},
+        "services_none_anonymous_mb": {"klamm": [20.0] * 3},
+        "services_http_anonymous_mb": {"klamm": [25.0, 26.0, 30.0]},
+    }
+    text, _ = page_and_readme(samples=SAMPLES | samples)
+    assert "add 0 to 150 ms to startup, depending on the round, and 6 MB" in text
+
+
+def test_the_chart_shows_how_many_times_better_the_ratios_of_the_table_are() -> None:
+    samples = SAMPLES | {"start_group_s": {"klamm": [0.5], "kafka": [4.0]}}
+    run = RUN | {"samples": samples, "machine_speeds": dict.fromkeys(samples, 50.0)}
+    chart = page.files(json.loads(publishing.data_file(run)))[page.DOCS / "benchmarks.svg"]
+    assert ">2.54x<" in chart and ">8x<" in chart
 
 
 def test_the_page_mentions_a_second_run_only_if_there_was_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -275,7 +303,7 @@ def test_the_page_mentions_a_second_run_only_if_there_was_one(tmp_path: Path, mo
     samples = SAMPLES | {"txn_10_per_s": {"klamm": [1000.0], "kafka": [600.0]}}
     speeds = RUN["machine_speeds"] | {"tiny_per_s": 20.0}
     text, readme = store_confirmed({"samples": samples, "machine_speeds": speeds}, tmp_path, monkeypatch)
-    assert "During that run, the machine's speed varied by a factor of\n2.5." in text
+    assert "During that run, the machine's speed varied by a factor of 2.5." in text
     assert "agrees in 6 of the 6" in text and "unconfirmed:" not in text and "900/s" in readme
 
 
