@@ -21,19 +21,31 @@ def run(files):
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-m", "not slow", *sys.argv[1:], *files]
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     print(done.stdout, flush=True)
-    return done.returncode
+    return done
+
+
+def failures(done):
+    """Return the lines that name what has failed in one process."""
+    if done.returncode in (0, NO_TESTS):
+        return []
+    summary = done.stdout.rpartition(" short test summary info ")[2].splitlines()
+    named = [line for line in summary if line.startswith(("FAILED tests", "ERROR tests"))]
+    return named or [f"a pytest process exited with status {done.returncode}"]
 
 
 def main():
     os.chdir(Path(__file__).parents[1])
     files = sorted({path.as_posix() for path in Path("tests").rglob("test_*.py")} - {LONGEST})
-    count = min((os.cpu_count() or 1) + 2, 8)  # more than there are cores, as some tests wait
+    count = min((os.cpu_count() or 1) + 2, 8, len(files))  # more than there are cores, as some tests wait
     shares = [[LONGEST], *(files[first::count] for first in range(count))]
     print(f"running the tests in {len(shares)} processes; each reports when it is done", flush=True)
     began = time.monotonic()
     with ThreadPoolExecutor(len(shares)) as pool:
-        statuses = set(pool.map(run, shares))
-    has_passed = statuses - {NO_TESTS} == {0}
+        results = list(pool.map(run, shares))
+    for done in results:  # the output of later processes has scrolled these away
+        for line in failures(done):
+            print(line)
+    has_passed = {done.returncode for done in results} - {NO_TESTS} == {0}
     print(f"{'all tests passed' if has_passed else 'FAILED: see above'} in {time.monotonic() - began:.0f} s")
     return 0 if has_passed else 1
 

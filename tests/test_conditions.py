@@ -41,6 +41,19 @@ def test_many_descriptors_are_open_on_request(tmp_path):
     assert done.returncode == 0, done.stdout
 
 
+def test_the_parallel_run_ends_with_its_failures(tmp_path):
+    (tmp_path / "tests/kit").mkdir(parents=True)
+    shutil.copy(ROOT / "tests/__main__.py", tmp_path / "tests")
+    (tmp_path / "tests/kit/test_kafka_responses.py").write_text("def test_wrong(): assert 0")
+    (tmp_path / "tests/test_crash.py").write_text("import os\ndef test_crash(): os._exit(9)")
+    environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    command = [sys.executable, tmp_path / "tests"]
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    wrong, crash, _ = done.stdout.splitlines()[-3:]
+    assert wrong.startswith("FAILED tests/kit/test_kafka_responses.py::test_wrong")
+    assert (done.returncode, crash) == (1, "a pytest process exited with status 9")
+
+
 def test_a_run_that_skips_everything_fails(tmp_path):
     done = run_pytest(tmp_path, "def test_skipped(): pytest.skip()")
     assert done.returncode == pytest.ExitCode.NO_TESTS_COLLECTED and "nothing was checked" in done.stdout
