@@ -138,7 +138,7 @@ class Side:
             mock.patch.object(Listener, "start", return_value=9092),
             mock.patch.object(replication_harness, "MemoryDisk", RealDisk if folder else MemoryDisk),
         ):
-            await self.harness.start(1, dirs=(self.path,), replica_lag_time_max_ms="3600000")
+            await self.harness.start(1, dirs=(self.path,))
         self.broker = self.harness[1]
         broker = self.broker.broker
         broker.kafka_clock = broker.runtime.kafka_clock = SimpleNamespace(time_ms=lambda: NOW_MS)

@@ -52,7 +52,7 @@ async def follower() -> AsyncIterator[Follower]:
     """A follower that is in step at offset 2. Offset 0 has leader epoch 0, and offset 1 has epoch 1."""
     harness = ReplicationHarness()
     try:
-        await harness.start(2, replica_lag_time_max_ms="3600000")
+        await harness.start(2)
         await harness[2].stop()
         harness.create([1, 2])
         await harness[1].produced(acks=1)
@@ -121,5 +121,5 @@ async def test_a_follower_that_has_left_the_isr_is_throttled(follower):
     )
     follower.leader.replicas.leader_quota.record(1 << 20)
     follower.harness.change(isr=[1])
-    await follower.leader.produced()
+    await follower.leader.produced(acks=1)
     assert [row.records for row in follower.fetch(2) if row.records] == []

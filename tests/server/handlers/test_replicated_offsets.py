@@ -100,7 +100,7 @@ def latest(harness: ReplicationHarness, version: int, timestamp: int = _LATEST) 
 
 async def test_a_new_leader_names_no_end_before_it_knows_what_is_committed(harness: ReplicationHarness) -> None:
     """KIP-207. Broker 3 is in the ISR but down, so it is unknown whether it has all the others' records."""
-    await harness.start(3, replica_lag_time_max_ms="60000")
+    await harness.start(3)
     harness.create([1, 2, 3])
     await harness[3].stop()
     harness[1].produce(batch(3), timeout_ms=60_000)

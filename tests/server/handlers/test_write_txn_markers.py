@@ -138,7 +138,7 @@ async def test_the_response_waits_for_followers(harness: ReplicationHarness) -> 
 
 @pytest.mark.settings("request.timeout.ms")
 async def test_markers_that_are_not_replicated_in_time(harness: ReplicationHarness) -> None:
-    await harness.start(2, request_timeout_ms="50", replica_lag_time_max_ms="60000")
+    await harness.start(2, request_timeout_ms="50")
     harness.create([1, 2])
     await harness[2].stop()
     assert await asyncio.wait_for(end(harness, 5, 6), 10) == [errors.REQUEST_TIMED_OUT] * 2

@@ -52,7 +52,8 @@ Produced = ProduceResponse.TopicProduceResponse.PartitionProduceResponse
 TOPIC = "t"
 TOPIC_ID = bytes(range(16))
 LEVEL = 27
-SETTINGS = {"replica.fetch.backoff.ms": "20", "replica.fetch.wait.max.ms": "100", "replica.lag.time.max.ms": "600"}
+SETTINGS = {"replica.fetch.backoff.ms": "20", "replica.fetch.wait.max.ms": "100", "replica.lag.time.max.ms": "3600000"}
+"""No follower leaves the ISR because the machine is slow. A test of lagging followers sets a short limit."""
 
 
 def batch(count: int = 1, size: int = 20, first: int = 0) -> bytes:

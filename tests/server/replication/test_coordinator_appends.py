@@ -12,7 +12,6 @@ from tests.server.replication.replication_harness import TOPIC, ReplicationHarne
 
 MUCH_LATER = {
     "replica_fetch_wait_max_ms": "300000",
-    "replica_lag_time_max_ms": "600000",
     "replica_socket_timeout_ms": "600000",
 }
 

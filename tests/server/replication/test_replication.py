@@ -80,7 +80,7 @@ async def test_replication_times_out(harness: ReplicationHarness) -> None:
 
 
 async def test_a_lagging_follower_leaves_and_rejoins_the_isr(harness: ReplicationHarness) -> None:
-    await harness.start(3)
+    await harness.start(3, replica_lag_time_max_ms="600")
     harness.create([1, 2, 3], min_insync_replicas="2")
     await harness[1].produced()
     await harness[3].stop()
@@ -88,12 +88,13 @@ async def test_a_lagging_follower_leaves_and_rejoins_the_isr(harness: Replicatio
     assert answer.error_code == errors.NONE
     assert harness.partition().isr == (1, 2)
     await harness[2].stop()
-    assert (await harness[1].produced(timeout_ms=1000)).error_code == errors.REQUEST_TIMED_OUT
-    assert harness.partition().isr == (1,)
+    waiting = harness[1].produce(timeout_ms=60_000)
+    await eventually(lambda: harness.partition().isr == (1,))
     assert (await harness[1].produced()).error_code == errors.NOT_ENOUGH_REPLICAS
     high_watermark = harness[1].log().high_watermark
     assert (await harness[1].produced(acks=1)).error_code == errors.NONE
     assert harness[1].log().high_watermark == high_watermark  # nothing is committed below min.insync.replicas
+    assert not waiting.done()
     await harness.start_broker(harness[2])
     await eventually(lambda: set(harness.partition().isr) == {1, 2})
     await harness.start_broker(harness[3])
@@ -302,6 +303,7 @@ async def test_a_follower_below_the_leaders_log_start_restarts_there(harness: Re
     harness.create([1, 2])
     await harness[1].produced()
     await harness[2].stop()
+    harness.fence(2)
     harness.change(isr=[1])
     for _ in range(10):
         await harness[1].produced(batch(1, 100))
@@ -318,6 +320,7 @@ async def test_an_unclean_leader_has_less(harness: ReplicationHarness) -> None:
     harness.create([1, 2])
     await harness[1].produced(batch(3))
     await harness[2].stop()
+    harness.fence(2)
     harness.change(isr=[1])
     await harness[1].produced(batch(4))
     await harness[1].stop()
@@ -383,9 +386,7 @@ async def test_more_records_than_a_fetch_returns(harness: ReplicationHarness) ->
 
 async def test_a_leader_limits_what_followers_fetch(harness: ReplicationHarness) -> None:
     """The leader applies `fetch.max.bytes`. A follower with a larger `min_bytes` does not wait for more."""
-    await harness.start(
-        2, replica_fetch_min_bytes="1000000", replica_fetch_wait_max_ms="20000", replica_lag_time_max_ms="30000"
-    )
+    await harness.start(2, replica_fetch_min_bytes="1000000", replica_fetch_wait_max_ms="20000")
     harness[1].broker.fetch_max_bytes = 4000
     harness.create([1, 2])
     answers = [harness[1].produce(batch(1, 1000)) for _ in range(4)]

@@ -30,9 +30,7 @@ def frame(index: int) -> bytes:
 @pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the bounds are counted with Python 3.11")
 async def test_requests_that_arrive_together_are_replicated_together_and_cheaply() -> None:
     harness, meter = ReplicationHarness(), Meter()
-    await harness.start(
-        3, replica_fetch_wait_max_ms="60000", replica_lag_time_max_ms="120000", replica_socket_timeout_ms="120000"
-    )
+    await harness.start(3, replica_fetch_wait_max_ms="60000", replica_socket_timeout_ms="120000")
     try:
         harness.create([1, 2, 3], partitions=PARTITIONS)
         clients = [Client(harness[1], number) for number in range(CONNECTIONS)]
