@@ -20,6 +20,7 @@ import pytest
 from confluent_kafka import Producer
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient
 
+from compat.harness.ports import free_port
 from compat.harness.waiting import wait_until
 from klamm import __version__
 from tests.cli.test_embed import control
@@ -384,8 +385,7 @@ def test_the_control_port_describes_the_cluster(shared):
 
 
 def test_a_public_control_port_has_no_client_settings(shared):
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     cluster = shared.start({"secure": "tls", "control": port})
     trust = ssl.create_default_context(cafile=cluster["client_config"]["ssl.ca.location"])
     with closing(HTTPSConnection("localhost", port, context=trust, timeout=30)) as connection:

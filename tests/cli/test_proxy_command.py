@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from compat.harness.ports import free_port
-from compat.harness.waiting import wait_until_ready
+from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.cli.main import main
 from klamm.client.sasl_login import SaslLogin
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
@@ -168,8 +168,13 @@ def test_a_signal_releases_what_is_held(cluster: Cluster, tmp_path: Path) -> Non
         answer = pool.submit(ask, proxy.address)
         with pytest.raises(TimeoutError):
             answer.result(0.3)
-        proxy.process.send_signal(signal.SIGUSR1)
-        assert answer.result(START_TIMEOUT_S).error_code == 0
+
+        def is_released() -> bool:  # a signal has no effect until the response has reached the proxy
+            proxy.process.send_signal(signal.SIGUSR1)
+            return answer.done()
+
+        wait_until(is_released)
+        assert answer.result().error_code == 0
     proxy.stop()
 
 

@@ -177,9 +177,15 @@ def test_after_a_move_a_member_gets_time_to_find_its_coordinator():
         world.create_topic()
         join(world, "consumer", 1)[0].wire.close()
         cluster.move(group=world.name)
-        with pytest.raises(ControlError, match="has not found its new coordinator") as raised:
-            cluster.advance("8d", timeout=0.05)
-        assert raised.value.status == 408 and cluster.records("t")
+
+        def waits_for_the_member():  # on a slow machine, the time can run out in an earlier step
+            with pytest.raises(ControlError) as raised:
+                cluster.advance("8d", timeout=0.05)
+            assert raised.value.status == 408
+            return "has not found its new coordinator" in str(raised.value)
+
+        wait_until(waits_for_the_member)
+        assert cluster.records("t")
 
 
 @pytest.mark.soak

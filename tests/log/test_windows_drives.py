@@ -186,7 +186,8 @@ def test_a_name_that_the_file_system_refuses_fails_alone(harness, number):
 
 
 @pytest.mark.parametrize("name", ["t-0/00000000000000000000.log", checkpoint.HIGH_WATERMARK])
-async def test_a_topic_is_created_again_when_the_file_is_closed_and_others_do_not_wait(harness, name):
+async def test_a_topic_is_created_again_when_the_file_is_closed_and_others_do_not_wait(harness, name, monkeypatch):
+    monkeypatch.setattr("klamm.server.replication.replicas._RETRY_MS", 10.0)
     async with served_node("metrics", disk=harness.disk) as served:
         await served.create("t")
         await served.produce("t", b"old")

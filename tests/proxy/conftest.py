@@ -61,9 +61,13 @@ class Running:
     def address(self) -> str:
         return self.proxy.address
 
-    def call(self, function: Callable[[], Any]) -> None:
-        """Call a function on the proxy's thread."""
-        self._loop.call_soon_threadsafe(function)
+    def call(self, function: Callable[[], Any]) -> Any:
+        """Call a function on the proxy's thread, and return its result."""
+
+        async def called() -> Any:
+            return function()
+
+        return asyncio.run_coroutine_threadsafe(called(), self._loop).result(20)
 
     def stop(self) -> None:
         self._loop.call_soon_threadsafe(self._stop.set)

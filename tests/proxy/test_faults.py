@@ -12,6 +12,7 @@ import pytest
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaTimeoutError, TopicAuthorizationFailedError
 
+from compat.harness.waiting import wait_until
 from klamm.faults.rules import parse_rule
 from klamm.kproto import errors
 from klamm.kproto.errors import ProtocolError
@@ -130,9 +131,11 @@ def test_delay_of_the_request(proxied: Starting) -> None:
 
 def test_a_dropped_answer(proxied: Starting) -> None:
     running = proxied(parse_rule("api=ListGroups,do=drop"))
-    with WireClient(running.address, timeout_s=0.3) as client, pytest.raises(TimeoutError):
-        ask(client)
-    assert "< ListGroups v5" in "".join(running.shown), "the server has answered"
+    with WireClient(running.address, timeout_s=0.3) as client:
+        correlation_id = client.send(LIST_GROUPS, 5)
+        wait_until(lambda: "< ListGroups v5" in "".join(running.shown), "the server's response")
+        with pytest.raises(TimeoutError):
+            client.receive(ListGroupsResponse, 5, correlation_id)
 
 
 def test_a_dropped_request(proxied: Starting) -> None:
@@ -204,10 +207,11 @@ def test_held_until_told(proxied: Starting) -> None:
     running = proxied(parse_rule("api=Produce,do=hold,nth=1,name=x"))
     sending, topic = producer(running), new_topic()
     future = sending.send(topic, b"x")
+    wait_until(lambda: "< Produce" in "".join(running.shown), "the server's response")
+    assert running.call(lambda: running.faults.release("another")) == 0
     with pytest.raises(KafkaTimeoutError):
-        future.get(timeout=0.3)
-    running.call(lambda: running.faults.release("another"))
-    running.call(lambda: running.faults.release("x"))
+        future.get(timeout=0.1)
+    assert running.call(lambda: running.faults.release("x")) == 1
     assert future.get(timeout=20).offset == 0
     sending.close()
 

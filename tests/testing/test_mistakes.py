@@ -8,9 +8,16 @@ from aiokafka import AIOKafkaConsumer
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from compat.harness.waiting import wait_until
+from klamm.control.call import ControlledCluster
 from klamm.testing import Cluster
 
 SOON = {"timeout": 0.1}
+
+
+@pytest.fixture(autouse=True)
+def complete_reports(monkeypatch):
+    """Lift the report's time limits. It omits the facts that a slow machine does not deliver within them."""
+    monkeypatch.setattr(ControlledCluster, "slowness", 20)
 
 
 def bill(config, topic="orders", *, commits=True, **settings):

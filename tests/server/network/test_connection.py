@@ -469,7 +469,7 @@ async def test_a_peer_that_does_not_read_is_closed_when_it_is_idle() -> None:
             deaf.setblocking(False)
             await loop.sock_connect(deaf, ("127.0.0.1", port))
             await loop.sock_sendall(deaf, frame(METADATA) * 3)
-            await eventually(lambda: listener.connection_count == 1)
+            await eventually(lambda: listener.accepted_count == 1)
             await eventually(lambda: listener.connection_count == 0)
 
 

@@ -86,11 +86,11 @@ async def test_a_broker_throttles_and_stops_when_the_quota_is_removed(value: flo
             ops = [row.OpData(key=RATE, value=quota or 0.0, remove=quota is None)]
             entity = [row.EntityData(entity_type="client-id", entity_name="test")]
             await node.ask(AlterClientQuotasRequest(entries=[row(entity=entity, ops=ops)], validate_only=False))
+        begun_ms = node.node.clock.monotonic_ms()
         response = await node.produce("t", bytes(11_000))
         assert (response.throttle_time_ms > 0) is (value is not None)
         if value is not None:
             assert response.throttle_time_ms < 1500
-            begun_ms = node.node.clock.monotonic_ms()
             await node.ask(MetadataRequest(topics=[]))
             assert node.node.clock.monotonic_ms() - begun_ms >= response.throttle_time_ms * 0.9
 

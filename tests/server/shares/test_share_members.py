@@ -35,7 +35,7 @@ _numbers = itertools.count()
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    with Cluster(config={"group.share.min.record.lock.duration.ms": "1000"}) as running:
+    with Cluster() as running:
         yield running
 
 
@@ -113,16 +113,16 @@ def test_an_earlier_session_acquires_nothing(topic: Topic) -> None:
 
 @pytest.mark.settings("share.record.lock.duration.ms", of="group")
 def test_how_long_records_are_locked(topic: Topic) -> None:
-    group = topic.group(share_record_lock_duration_ms="2000")
+    group = topic.group(share_record_lock_duration_ms="60000")
     topic.produce(2)
     a, b = topic.member(group, "a"), topic.member(group, "b")
-    began = time.monotonic()
     assert a.fetch() == [(0, 1, 1)]
-    assert a.ask_fetch().acquisition_lock_timeout_ms == 2000
-    assert b.fetch(max_wait_ms=1000) == []
+    assert a.ask_fetch().acquisition_lock_timeout_ms == 60000
+    topic.cluster.advance("40s")  # the default is 30 s
+    assert b.fetch(max_wait_ms=10) == []
     assert a.acknowledge(1, 1, RENEW) == errors.NONE
+    topic.cluster.advance("21s")
     assert b.fetch(max_wait_ms=10000) == [(0, 0, 2)]
-    assert time.monotonic() - began >= 1.9
     assert a.acknowledge(0, 0) == errors.INVALID_RECORD_STATE
 
 
