@@ -110,7 +110,8 @@ class ConsumerNotes:
             if library != "librdkafka":
                 at_ms = now_ms
             elif row.current_leader_epoch >= 0:  # without an epoch, the application may only want the watermarks
-                at_ms, in_a_row = now_ms, in_a_row + 1 if now_ms - at_ms < _RETRY_MIN_MS else 1
+                in_a_row = in_a_row + 1 if now_ms - at_ms < _RETRY_MIN_MS else 1
+                at_ms = now_ms
             _put(self._lookups, key, (at_ms, in_a_row))
 
 
