@@ -5,6 +5,7 @@ result to a controller.
 """
 
 import os
+import re
 import subprocess
 import sys
 import time
@@ -28,7 +29,8 @@ def failures(done):
     """Return the lines that name what has failed in one process."""
     if done.returncode in (0, NO_TESTS):
         return []
-    summary = done.stdout.rpartition(" short test summary info ")[2].splitlines()
+    without_colors = re.sub(r"\x1b\[[0-9;]*m", "", done.stdout)
+    summary = without_colors.rpartition(" short test summary info ")[2].splitlines()
     named = [line for line in summary if line.startswith(("FAILED tests", "ERROR tests"))]
     return named or [f"a pytest process exited with status {done.returncode}"]
 

@@ -47,7 +47,7 @@ def test_the_parallel_run_ends_with_its_failures(tmp_path):
     (tmp_path / "tests/kit/test_kafka_responses.py").write_text("def test_wrong(): assert 0")
     (tmp_path / "tests/test_crash.py").write_text("import os\ndef test_crash(): os._exit(9)")
     environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    command = [sys.executable, tmp_path / "tests"]
+    command = [sys.executable, tmp_path / "tests", "--color=yes"]
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     wrong, crash, _ = done.stdout.splitlines()[-3:]
     assert wrong.startswith("FAILED tests/kit/test_kafka_responses.py::test_wrong")
