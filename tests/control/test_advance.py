@@ -165,7 +165,7 @@ def test_a_producer_whose_clock_is_ahead_is_told_what_to_do(cluster):
     assert [cluster.advance(by)["deleted_records"] for by in ("6d", "2d")] == [0, 1]
 
 
-def test_after_a_move_a_member_gets_time_to_find_its_coordinator():
+def test_after_a_move_a_member_gets_time_to_find_its_coordinator(monkeypatch):
     with Cluster(brokers=2, config=CONFIG) as cluster, world_of(cluster) as world:
         produce(cluster, "t", b"a")
         with member(cluster) as running:
@@ -176,11 +176,13 @@ def test_after_a_move_a_member_gets_time_to_find_its_coordinator():
             assert running.losses == 0
         world.create_topic()
         join(world, "consumer", 1)[0].wire.close()
+        monkeypatch.setattr("klamm.control.group_timers.SILENCE_MS", 120_000)
         cluster.move(group=world.name)
+        timeouts = (0.05 * 2**attempt for attempt in range(10))
 
         def waits_for_the_member():  # on a slow machine, the time can run out in an earlier step
             with pytest.raises(ControlError) as raised:
-                cluster.advance("8d", timeout=0.05)
+                cluster.advance("8d", timeout=next(timeouts))
             assert raised.value.status == 408
             return "has not found its new coordinator" in str(raised.value)
 

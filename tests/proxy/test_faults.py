@@ -140,8 +140,11 @@ def test_a_dropped_answer(proxied: Starting) -> None:
 
 def test_a_dropped_request(proxied: Starting) -> None:
     running = proxied(parse_rule("api=ListGroups,do=drop,side=request"))
-    with WireClient(running.address, timeout_s=0.3) as client, pytest.raises(TimeoutError):
-        ask(client)
+    with WireClient(running.address, timeout_s=0.3) as client:
+        correlation_id = client.send(LIST_GROUPS, 5)
+        wait_until(lambda: "> ListGroups v5" in "".join(running.shown), "the request")
+        with pytest.raises(TimeoutError):
+            client.receive(ListGroupsResponse, 5, correlation_id)
     assert "< ListGroups v5" not in "".join(running.shown), "the server was not asked"
 
 

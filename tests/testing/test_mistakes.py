@@ -16,8 +16,8 @@ SOON = {"timeout": 0.1}
 
 @pytest.fixture(autouse=True)
 def complete_reports(monkeypatch):
-    """Lift the report's time limits. It omits the facts that a slow machine does not deliver within them."""
-    monkeypatch.setattr(ControlledCluster, "slowness", 20)
+    """Raise the report's time limits, so that a slow machine still gets a complete report."""
+    monkeypatch.setattr(ControlledCluster, "slowness", 5)
 
 
 def bill(config, topic="orders", *, commits=True, **settings):

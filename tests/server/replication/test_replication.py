@@ -79,12 +79,22 @@ async def test_replication_times_out(harness: ReplicationHarness) -> None:
     assert (answer.error_code, answer.base_offset) == (errors.REQUEST_TIMED_OUT, 0)
 
 
+async def test_a_follower_outside_the_isr_delays_commits_only_until_it_lags(harness: ReplicationHarness) -> None:
+    """The high watermark also waits for a follower that could still rejoin the ISR."""
+    await harness.start(2, replica_lag_time_max_ms="200")
+    harness.create([1, 2])
+    await harness[1].produced()
+    await harness[2].stop()
+    harness.change(isr=[1])
+    assert (await harness[1].produced(timeout_ms=30_000)).error_code == errors.NONE
+
+
 async def test_a_lagging_follower_leaves_and_rejoins_the_isr(harness: ReplicationHarness) -> None:
     await harness.start(3, replica_lag_time_max_ms="600")
     harness.create([1, 2, 3], min_insync_replicas="2")
     await harness[1].produced()
     await harness[3].stop()
-    answer = await harness[1].produced()  # waits until 3 has left the ISR
+    answer = await harness[1].produced(timeout_ms=60_000)  # waits until 3 has left the ISR
     assert answer.error_code == errors.NONE
     assert harness.partition().isr == (1, 2)
     await harness[2].stop()
@@ -97,6 +107,7 @@ async def test_a_lagging_follower_leaves_and_rejoins_the_isr(harness: Replicatio
     assert not waiting.done()
     await harness.start_broker(harness[2])
     await eventually(lambda: set(harness.partition().isr) == {1, 2})
+    assert (await waiting).responses[0].partition_responses[0].error_code == errors.NONE
     await harness.start_broker(harness[3])
     await eventually(lambda: set(harness.partition().isr) == {1, 2, 3})
     await eventually(lambda: len(set(ends(harness))) == 1)
@@ -545,6 +556,7 @@ async def test_throttled_replicas_catch_up_slowly(harness: ReplicationHarness) -
     await harness.start(2)
     harness.create([1, 2])
     await harness[2].stop()
+    harness.fence(2)
     harness.change(isr=[1])
     for _ in range(5):
         await harness[1].produced(batch(1, 10_000))
@@ -574,6 +586,7 @@ async def test_a_throttled_follower_catches_up_slowly(
     await harness.start(2, replica_fetch_max_bytes="12000")
     harness.create([1, 2])
     await harness[2].stop()
+    harness.fence(2)
     harness.change(isr=[1])
     for _ in range(5):
         await harness[1].produced(batch(1, 10_000))

@@ -111,7 +111,10 @@ class ShareMember:
         return self.wire.send(request, 2)
 
     def ask_fetch(self, **values: Any) -> ShareFetchResponse:
-        answer = self.wire.receive(ShareFetchResponse, 2, self.send_fetch(**values))
+        return self._receive_fetch(self.send_fetch(**values))
+
+    def _receive_fetch(self, correlation_id: int) -> ShareFetchResponse:
+        answer = self.wire.receive(ShareFetchResponse, 2, correlation_id)
         if not answer.error_code:
             self.epoch = self.epoch + 1 if self.epoch >= 0 else 0
         return answer
@@ -120,7 +123,11 @@ class ShareMember:
         """Fetch and return the acquired ranges. The first request waits for the group's state to load."""
         if self.epoch == 0:
             values.setdefault("max_wait_ms", 5000)
-        answer = self.ask_fetch(**values)
+        return self.acquired(self.send_fetch(**values))
+
+    def acquired(self, correlation_id: int) -> Acquired:
+        """Wait for the response to `send_fetch`, and return the acquired ranges."""
+        answer = self._receive_fetch(correlation_id)
         assert answer.error_code == errors.NONE
         for topic in answer.responses:
             (row,) = topic.partitions

@@ -120,9 +120,10 @@ def test_how_long_records_are_locked(topic: Topic) -> None:
     assert a.ask_fetch().acquisition_lock_timeout_ms == 60000
     topic.cluster.advance("40s")  # the default is 30 s
     assert b.fetch(max_wait_ms=10) == []
+    waiting = b.send_fetch(max_wait_ms=60000)
     assert a.acknowledge(1, 1, RENEW) == errors.NONE
     topic.cluster.advance("21s")
-    assert b.fetch(max_wait_ms=10000) == [(0, 0, 2)]
+    assert b.acquired(waiting) == [(0, 0, 2)]
     assert a.acknowledge(0, 0) == errors.INVALID_RECORD_STATE
 
 
