@@ -16,7 +16,7 @@ from compat.kit.kfake.target import Kfake
 
 ON_DISK: Final = ("klamm", "pure", "before", "before-pure")
 """klamm with and without native code, from this checkout and from another one."""
-IN_MEMORY: Final = ("klamm-memory", "pure-memory", "before-memory")
+IN_MEMORY: Final = tuple(f"{name}-memory" for name in ON_DISK)
 """klamm with `--memory`, for the comparison with kfake."""
 NAMES: Final = (*ON_DISK, "kafka", *IN_MEMORY, "kfake", "floor", "asyncio")
 
