@@ -130,10 +130,14 @@ def table(
             yield f"| {' | '.join([goal.label, bound, *(row[name] for name in names)])} |"
 
 
+def number_format(ratio: float) -> str:
+    return f".{3 if ratio < 0.1 else 2 if ratio < 10 else 1 if ratio < 100 else 0}f"
+
+
 def cell(goal: Goal, value: Ratio | None, *, with_rounds: bool = True) -> str:
     if value is None:
         return ""
-    form = f".{3 if value.overall < 0.1 else 2 if value.overall < 10 else 1 if value.overall < 100 else 0}f"
+    form = number_format(value.overall)
     text = f"**{value.overall:{form}}**" if goal.is_missed(value.overall) else f"{value.overall:{form}}"
     if with_rounds and len(value.rounds) > 1:
         text += f" ({min(value.rounds):{form}} to {max(value.rounds):{form}})"

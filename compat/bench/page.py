@@ -80,8 +80,8 @@ On another machine, a ratio can be much higher or lower. [Method](#method) descr
 Each number is klamm's result divided by that of a baseline, which is Kafka unless the row names another one.
 The servers are measured in turn, usually for {rounds} to {rounds_max} rounds. The number is the mean of the rounds'
 ratios without the highest and the lowest quarter. The parentheses have the lowest and the highest ratio.
-A **bold** number misses its goal. Timings can differ by 25 % between runs, so a timing that is this close to its goal
-can fall on either side of it.
+A **bold** number misses its goal. A speed or CPU ratio can differ by 25 % between runs, so a ratio within 25 % of its
+goal may meet it in one run and miss it in the next.
 
 - "Native" is klamm with its C extension, and "pure" is klamm with `KLAMM_PURE_PYTHON=1`.
 - A small request writes one record of 100 bytes. Unless the row says otherwise, 32 connections send one request at a
@@ -95,13 +95,13 @@ A second run of the same commit agrees in {agreeing} of the {total} ratios in th
 the larger value is at most 25 % above the smaller one.
 During that run, the machine's speed varied by a factor of {speed_factor:.1f}."""
 _DOUBTFUL_SECOND_RUN: Final = """\
-For {count} of the ratios that agree, the second run was too noisy or too cold to be published itself. Their cells
-also show its value, and `--compare` does not count them as confirmed."""
+For {count} of the ratios that agree, the second run's baseline varied too much, or Kafka's JVM had not warmed up.
+Those cells also show the second run's ratio, and `--compare` does not count them as confirmed."""
 _DIFFERING: Final = """\
 A ratio that does not agree is marked as unconfirmed, with the values of both runs. The chart and the absolute results
 omit it."""
 _DOUBTS: Final = """\
-The page omits these noisy or cold results, and any ratios that use them:
+The page omits these unreliable results, and any ratios that use them:
 """
 _ABSOLUTE: Final = """\
 ## Absolute results
@@ -147,8 +147,8 @@ absolute result is the mean of its middle rounds, which are all rounds but the b
 quotient of two results can differ a little from their ratio. On two cores, differences below 25 % are not significant.
 
 [benchmarks.json](benchmarks.json) has every round of the published run, and only the ratios of a second run. The
-`ratio` field of its `rows` is klamm's median divided by Kafka's. The `omitted` field lists the servers whose results
-are not reliable enough for this page.
+`ratio` field of its `rows` is klamm's median divided by Kafka's. If a server's result is not reliable enough for this
+page, the row names that server in an `omitted` field. Its `ratio` still uses that result.
 
 Before each load benchmark that includes Kafka, every server runs a warm-up round. Kafka repeats that round for at
 least 10 s, until its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active in the
@@ -156,9 +156,9 @@ counted rounds, all servers repeat the benchmark, at most twice. Kafka's result 
 active then, or if Kafka has not warmed up within three minutes.
 
 A baseline is too noisy if its middle rounds differ by more than 25 %. Beyond 12 rounds, this limit grows with the
-square root of their number, to 40 % for 30 rounds. A benchmark gets more rounds while one of its ratios has a noisy
-baseline or a standard error above 4.5 %. It stops at 2.5 times its usual number of rounds, and a ratio with a higher
-standard error is then still published.
+square root of their number, to 40 % for 30 rounds. A benchmark gets more rounds while Kafka or another baseline is too
+noisy, or while one of its ratios has a standard error above 4.5 %. It stops at 2.5 times its minimum number of rounds,
+and a ratio with a higher standard error is then still published.
 
 A run is not published if it began or ended on a busy machine, if it had uncommitted changes, or if Kafka was faster
 with TLS than without.
@@ -184,7 +184,7 @@ a classic group. |
 The first records use the requests of an idempotent producer and a classic consumer, retried every 5 ms. |
 | three replicas | The cluster has three combined nodes, and `min.insync.replicas=2`. The requests go to one \
 partition. |
-| fewer rounds | The usual number of rounds is five for startup, three for idle memory and the HTTP services, and \
+| fewer rounds | The minimum number of rounds is five for startup, three for idle memory and the HTTP services, and \
 one for memory after the load. Scaling has three rounds for 10,000, and at least eight for the other sizes. |
 """
 _COMMANDS: Final = """\
@@ -240,7 +240,7 @@ def _with_second_ratio(result: Result, goal: goals.Goal, column: str, text: str)
     for one in result.get("second_run", ()):
         if (one["label"], one["column"]) == (goal.label, column) and not one["is_confirmed"]:
             if publishing.agree(one["first"], one["second"]):
-                return f"{text}; doubtful second run: {one['second']:#.3g}"
+                return f"{text}; doubtful second run: {one['second']:{goals.number_format(one['first'])}}"
             return f"unconfirmed: {publishing.format_ratios(one)}"
     return text
 

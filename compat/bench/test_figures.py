@@ -256,7 +256,7 @@ def test_a_ratio_that_agrees_with_a_noisy_second_run_keeps_its_spread_and_its_mi
         "tiny_per_s": {"klamm": [50.0] * 3, "pure": [13.0] * 3, "kafka": [10.0, 20.0, 30.0]},
     }
     text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
-    assert "| 2.54 (1.00 to 50.00); doubtful second run: 2.50 | **0.60**; doubtful second run: 0.650 |" in text
+    assert "| 2.54 (1.00 to 50.00); doubtful second run: 2.50 | **0.60**; doubtful second run: 0.65 |" in text
     assert "For 3 of the ratios that agree" in text and "900/s" in readme
 
 
