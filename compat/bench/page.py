@@ -112,19 +112,23 @@ relative to the run's median. An empty cell was not measured. A result is omitte
 second run's ratio differs by more than 25 %.
 """
 _PROFILES: Final = """\
-Separate profiles show where the time goes in the benchmarks that miss their goal:
+Separate profiles show where the time goes in the benchmarks that miss their goal. The percentages are shares of
+the broker's CPU time with native code, as sampled by `perf`.
 
 | Benchmark | Where the time goes |
 | --- | --- |
-| small requests | The kernel takes most of the CPU time, for the same system calls as the floor's. Python is second. |
-| large batches | With native code, the kernel takes about 63 % of the CPU time for batches of 16 KB and 71 % for \
+| small requests | The kernel takes 66 %, for the same system calls as the floor's. Python takes 18 % and the C \
+extension 4 %. With 1,000 connections, the kernel takes 57 % and Python 26 %. |
+| large batches | The kernel takes 63 % for batches of 16 KB and 71 % for \
 1 MB, above all to allocate pages and copy data. Python and the validation of records share the rest. |
-| real clients | For aiokafka, the kernel takes the most time, with one file write for each partition. When \
-librdkafka produces, fetches and commits a record, klamm's Python code takes the most time: about 4,500 bytecodes, \
+| real clients | For a send, the kernel takes 43 to 51 %, with one file write for each partition, and Python 26 to \
+33 %. When librdkafka produces, fetches and commits a record, Python takes 60 %: about 4,500 bytecodes, \
 with no hot spot. |
-| fetch | The kernel uses most of the CPU time, mostly to copy from the mapped file to the socket. Kafka uses \
+| fetch | The kernel takes 82 %, including 28 % to copy from the mapped file to the socket and 17 % to allocate \
+pages. Kafka uses \
 `sendfile`. A prototype with it was no faster in klamm. |
-| rebalance | Sockets and connection handling take the most time, followed by dispatch, the coordinator and codecs. |
+| rebalance | With 1,000 members, Python takes 68 % and the kernel 24 %. Sockets and connection handling \
+take the most time, followed by dispatch, the coordinator and codecs. |
 | startup and `Cluster()` | Importing klamm's modules takes the most time, followed by the standard library and \
 uvloop. No single module dominates. |
 | memory | Python's heap is the largest part, followed by Python's library and OpenSSL, which asyncio imports. |
