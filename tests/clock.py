@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from unittest.mock import patch
+
+from klamm.runtime.clock import Clock
 
 START_MS = 1_700_000_000_000
 
@@ -62,3 +66,11 @@ class ManualClock(FakeClock):
 
     def call_soon(self, callback: Callable[[], None]) -> asyncio.Handle:  # type: ignore[override]
         return asyncio.get_running_loop().call_soon(callback)
+
+
+@contextmanager
+def frozen(real: Clock) -> Iterator[ManualClock]:
+    """Stop the monotonic time of a running node's clock. It moves only when the test advances the yielded clock."""
+    manual = ManualClock(START_MS + real.monotonic_ms())
+    with patch.object(real, "monotonic_ms", manual.monotonic_ms):
+        yield manual

@@ -26,10 +26,11 @@ from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHands
 from klamm.kproto.schema import Message
 from klamm.launch.spec import ClusterSpec
 from klamm.metadata.scram_keys import salted_password
-from klamm.runtime.clock import SystemClock
+from klamm.runtime.clock import Clock, SystemClock
 from klamm.runtime.network import TcpNetwork
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node
+from tests.clock import frozen
 from tests.served_node import started_node
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -44,9 +45,9 @@ SETTINGS = {
 
 
 class Client:
-    def __init__(self, node: Node, login: Login | None) -> None:
+    def __init__(self, node: Node, login: Login | None, clock: Clock | None = None) -> None:
         host, _, port = node.bootstrap_servers.rpartition(":")
-        channels = Channels(TcpNetwork(), SystemClock(asyncio.get_running_loop()), login)
+        channels = Channels(TcpNetwork(), clock or SystemClock(asyncio.get_running_loop()), login)
         self._channel = Channel(channels, host, int(port), client_id="test", request_timeout_ms=5000)
 
     async def ask(self, request: Message) -> Any:
@@ -114,29 +115,20 @@ async def test_rules_know_the_user() -> None:
 
 
 @pytest.mark.settings("connections.max.reauth.ms")
-async def test_a_client_logs_in_again_before_its_session_ends() -> None:
-    async with broker(**{"connections.max.reauth.ms": "1500"}) as node:
-        client = Client(node, SaslLogin("PLAIN", "admin", "secret"))
-        await client.ask(MetadataRequest(topics=[]))
-        (listener,) = (each for each in node.broker.listeners.all if each.name == "SASL_PLAINTEXT")
-        accepted = listener.accepted_count
-        await asyncio.sleep(1.6)
-        await client.ask(MetadataRequest(topics=[]))
-        assert listener.accepted_count == accepted
-
-
-async def test_a_short_session() -> None:
-    """Clients re-authenticate after about 90 % of the session, here within a second of the first login."""
-    async with broker(**{"connections.max.reauth.ms": "900"}) as node:
-        client = Client(node, SaslLogin("PLAIN", "admin", "secret"))
-        await client.ask(MetadataRequest(topics=[]))
-        (listener,) = (each for each in node.broker.listeners.all if each.name == "SASL_PLAINTEXT")
-        accepted = listener.accepted_count
-        await asyncio.sleep(0.85)
-        await client.ask(MetadataRequest(topics=[]))
-        await asyncio.sleep(0.2)
-        await client.ask(MetadataRequest(topics=[]))
-        assert listener.accepted_count == accepted
+@pytest.mark.parametrize("session_ms", [60_000, 900])
+async def test_a_client_logs_in_again_before_its_session_ends(session_ms: int) -> None:
+    """With the short session, the client re-authenticates within a second of its first login."""
+    async with broker(**{"connections.max.reauth.ms": str(session_ms)}) as node:
+        with frozen(node.clock) as clock:
+            client = Client(node, SaslLogin("PLAIN", "admin", "secret"), clock)
+            await client.ask(MetadataRequest(topics=[]))
+            (listener,) = (each for each in node.broker.listeners.all if each.name == "SASL_PLAINTEXT")
+            accepted = listener.accepted_count
+            clock.advance(0.9 * session_ms)
+            await client.ask(MetadataRequest(topics=[]))
+            clock.advance(0.2 * session_ms)
+            await client.ask(MetadataRequest(topics=[]))
+            assert listener.accepted_count == accepted
 
 
 @pytest.mark.settings("connection.failed.authentication.delay.ms", "sasl.server.max.receive.size")

@@ -29,6 +29,7 @@ from klamm.server.security.tls.context import client_context
 from klamm.server.security.tls.jks import JksEntry, read_jks
 from klamm.server.security.tls.principals import parse_rules, subject_text
 from klamm.server.security.tls.stores import settings_of_client
+from tests.clock import frozen
 from tests.server.security.test_sasl_listener import broker
 
 JKS = Path(__file__).parent / "data" / "broker.jks"
@@ -221,13 +222,9 @@ async def test_a_new_certificate_is_used_without_a_restart(files: CertificateFil
     async with broker(**settings(keystore_type="PEM", keystore_location=str(place))) as node:
         assert await user_of(node, trusting(files.authority)) == ""
         again.server.replace(place)
-        for _ in range(100):  # the files are checked once a second
-            try:
-                assert await user_of(node, trusting(again.authority)) == ""
-                return
-            except KafkaError:
-                await asyncio.sleep(0.05)
-        raise AssertionError("the old certificate is still in use")
+        with frozen(node.clock) as clock:
+            clock.advance(1100)  # the files are checked once a second
+            assert await user_of(node, trusting(again.authority)) == ""
 
 
 async def test_connections_to_other_nodes_use_new_certificates(files: CertificateFiles, tmp_path: Path) -> None:
@@ -245,8 +242,9 @@ async def test_connections_to_other_nodes_use_new_certificates(files: Certificat
         with pytest.raises(KafkaError):
             await connect()
         shutil.copy(files.authority, place)
-        await asyncio.sleep(1.1)  # the files are checked once a second
-        await connect()
+        with frozen(node.clock) as clock:
+            clock.advance(1100)  # the files are checked once a second
+            await connect()
 
 
 async def test_strict_clients_accept_the_certificates(files: CertificateFiles) -> None:
