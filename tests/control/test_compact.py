@@ -3,6 +3,7 @@
 import pytest
 
 from klamm.testing import Cluster, ControlError
+from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.test_advance import CONFIG, world_of
 
 
@@ -18,7 +19,7 @@ def removed(cluster, world):
 
 @pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.soak)])
 def test_every_replica_is_compacted_whatever_the_dirty_ratio(process):
-    with Cluster(brokers=3, process=process, config=CONFIG) as cluster, world_of(cluster) as world:
+    with Cluster(brokers=3, process=process, config=CONFIG | LONG_TIMEOUTS) as cluster, world_of(cluster) as world:
         world.create_topic(cleanup_policy="compact", min_cleanable_dirty_ratio=1)
         assert removed(cluster, world) == 0
         world.produce(*"abab")

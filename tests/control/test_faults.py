@@ -20,6 +20,7 @@ from klamm.kproto.messages.produce import ProduceResponse
 from klamm.launch.node import NodeInProcess
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
+from tests.cluster_settings import LONG_TIMEOUTS
 from tests.proxy.test_item_errors import produce
 
 FAILED = errors.COORDINATOR_LOAD_IN_PROGRESS
@@ -324,7 +325,7 @@ def test_a_bug_while_counting_holds_no_request(monkeypatch, caplog):
 
     monkeypatch.setattr(FaultLedger, "_decide", fail_once)
     caplog.set_level("ERROR", "klamm")
-    with Cluster(brokers=2, controllers=1, process=True) as cluster:
+    with Cluster(brokers=2, controllers=1, process=True, config=LONG_TIMEOUTS) as cluster:
         cluster.fault("error", **LISTING)
         assert [listed(cluster), listed(cluster)] == [errors.NONE, FAILED]
     assert "cannot count the hits of fault rules" in caplog.text

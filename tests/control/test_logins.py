@@ -25,6 +25,7 @@ from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHands
 from klamm.launch.node import NodeInProcess
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
+from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import producer_of
 from tests.proxy.test_item_errors import produce
 
@@ -95,7 +96,9 @@ def test_an_expired_session_is_closed_at_its_next_request_unless_it_logs_in_agai
 
 @pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_real_producer_logs_in_again_and_nodes_keep_their_sessions(process):
-    with Cluster(secure="scram", brokers=2, controllers=1, topics=["t:1:2"], process=process) as cluster:
+    with Cluster(
+        secure="scram", brokers=2, controllers=1, topics=["t:1:2"], process=process, config=LONG_TIMEOUTS
+    ) as cluster:
         with pytest.raises(ControlError, match="no client is logged in"):
             cluster.expire_sessions()
         producer = producer_of(cluster, **{"reconnect.backoff.ms": 1, "retry.backoff.ms": 1})

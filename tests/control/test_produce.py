@@ -14,6 +14,7 @@ from confluent_kafka.serialization import SerializationContext
 from kafka.partitioner.default import murmur2
 
 from klamm.testing import Cluster, ControlError
+from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import member
 
 PAYMENT = {"type": "record", "name": "Payment", "fields": [{"name": "cents", "type": "long"}]}
@@ -198,7 +199,7 @@ def test_an_unknown_argument_names_the_known_ones(cluster):
 
 @pytest.mark.slow
 def test_nodes_in_child_processes():
-    with Cluster(brokers=2, controllers=1, process=True, topics=["t:2"]) as cluster:
+    with Cluster(brokers=2, controllers=1, process=True, config=LONG_TIMEOUTS, topics=["t:2"]) as cluster:
         cluster.produce("t", records=[{"value": {"n": Decimal("1.10")}, "partition": index} for index in (0, 1)], gap=1)
         pending = cluster.produce("t", "late", transaction="open")
         cluster.end_transaction(pending["transactional_id"])

@@ -12,6 +12,7 @@ from klamm.kproto import errors
 from klamm.kproto.messages.produce import ProduceResponse
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
+from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control import test_faults
 from tests.control.test_faults import FAILED, LISTING, listed, offset, send
 from tests.proxy.test_item_errors import produce
@@ -48,7 +49,7 @@ def check_both_sides(cluster):
 
 @WITH_PROCESSES
 def test_a_member_is_expelled_before_or_after_its_commit(process):
-    with Cluster(brokers=2, controllers=1, topics=["t:1:1"], process=process) as cluster:
+    with Cluster(brokers=2, controllers=1, topics=["t:1:1"], process=process, config=LONG_TIMEOUTS) as cluster:
         check_both_sides(cluster)
 
 

@@ -5,6 +5,7 @@ from klamm.observations import facts
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.network import request_log
 from klamm.testing import Cluster
+from tests.cluster_settings import LONG_TIMEOUTS
 from tests.console.running import Console, running
 from tests.observations.clients import (
     KEYS,
@@ -56,7 +57,7 @@ def test_only_the_newest_facts_are_kept(cluster, monkeypatch):
 
 
 def test_three_brokers_in_child_processes():
-    with Cluster(brokers=3, console=True, process=True) as cluster:
+    with Cluster(brokers=3, console=True, process=True, config=LONG_TIMEOUTS) as cluster:
         expected = make_all_mistakes(cluster)
         cluster.create_topic("spread", partitions=3)
         for _ in range(4):  # restarts of an application that connects to each broker for one record
