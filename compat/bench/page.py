@@ -112,26 +112,26 @@ relative to the run's median. An empty cell was not measured. A result is omitte
 second run's ratio differs by more than 25 %.
 """
 _PROFILES: Final = """\
-Separate profiles show where the time goes in the benchmarks that miss their goal. The percentages are shares of
-the broker's CPU time with native code, as sampled by `perf`.
+Separate profiles show where the time goes in the benchmarks that miss their goal. Unless a row names
+another source, the percentages are shares of the broker's CPU time with native code, as sampled by `perf`.
 
 | Benchmark | Where the time goes |
 | --- | --- |
-| small requests | The kernel takes 66 %, for the same system calls as the floor's. Python takes 18 % and the C \
-extension 4 %. With 1,000 connections, the kernel takes 57 % and Python 26 %. |
-| large batches | The kernel takes 63 % for batches of 16 KB and 71 % for \
-1 MB, above all to allocate pages and copy data. Python and the validation of records share the rest. |
-| real clients | For a send, the kernel takes 43 to 51 %, with one file write for each partition, and Python 26 to \
-33 %. When librdkafka produces, fetches and commits a record, Python takes 60 %: about 4,500 bytecodes, \
+| small requests | The kernel takes 68 %, for the same system calls as the floor's. Python takes 17 % and the C \
+extension 5 %. With 1,000 connections, the kernel takes 58 % and Python 26 %. |
+| large batches | The kernel takes 60 % for batches of 16 KB, Python 19 % and the C extension 13 %. For 1 MB, the \
+kernel takes 74 %, above all to allocate pages and copy data. |
+| real clients | For a send, the kernel takes 47 to 55 %, with one file write for each partition, and Python 25 to \
+29 %. When librdkafka produces, fetches and commits a record, Python takes 60 %: about 4,500 bytecodes, \
 with no hot spot. |
-| fetch | The kernel takes 82 %, including 28 % to copy from the mapped file to the socket and 17 % to allocate \
-pages. Kafka uses \
-`sendfile`. A prototype with it was no faster in klamm. |
-| rebalance | With 1,000 members, Python takes 68 % and the kernel 24 %. Sockets and connection handling \
+| fetch | The kernel takes 83 %, including 26 % to copy from the mapped file to the socket and 23 % to allocate \
+pages. Kafka uses `sendfile`. A prototype with it was no faster in klamm. |
+| rebalance | With 1,000 members, Python takes 69 % and the kernel 23 %. Sockets and connection handling \
 take the most time, followed by dispatch, the coordinator and codecs. |
-| startup and `Cluster()` | Importing klamm's modules takes the most time, followed by the standard library and \
-uvloop. No single module dominates. |
-| memory | Python's heap is the largest part, followed by Python's library and OpenSSL, which asyncio imports. |
+| startup and `Cluster()` | Of the time to a group's first record, importing about 320 of klamm's modules takes \
+35 % and other imports 26 %, according to `python -X importtime`. No module takes as much as 2 %. |
+| memory | Of an idle broker's resident memory in `/proc/PID/smaps`, 57 % is anonymous memory such as Python's heap. \
+The interpreter takes 17 %, and OpenSSL, which asyncio imports, takes 10 %. |
 | pure Python | Python validates every record, and needs 1,600 to 2,100 bytecodes for a small Produce request. |
 """
 _CLIENTS: Final = """\
