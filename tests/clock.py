@@ -6,7 +6,6 @@ import asyncio
 import heapq
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from unittest.mock import patch
 
 from klamm.runtime.clock import Clock
 
@@ -70,7 +69,15 @@ class ManualClock(FakeClock):
 
 @contextmanager
 def frozen(real: Clock) -> Iterator[ManualClock]:
-    """Stop the monotonic time of a running node's clock. It moves only when the test advances the yielded clock."""
-    manual = ManualClock(START_MS + real.monotonic_ms())
-    with patch.object(real, "monotonic_ms", manual.monotonic_ms):
+    """Stop the monotonic time of a running node's clock. It moves only when the test advances the yielded clock.
+
+    The node's timers still run in real time. After the block, the time continues from where the test left it.
+    """
+    monotonic_ms = real.monotonic_ms
+    manual = ManualClock(START_MS + monotonic_ms())
+    real.monotonic_ms = manual.monotonic_ms
+    try:
         yield manual
+    finally:
+        ahead_ms = manual.monotonic_ms() - monotonic_ms()
+        real.monotonic_ms = lambda: monotonic_ms() + ahead_ms

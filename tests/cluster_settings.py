@@ -5,4 +5,4 @@ LONG_TIMEOUTS = {
     "controller.quorum.fetch.timeout.ms": 60_000,
     "replica.lag.time.max.ms": 60_000,
 }
-"""For nodes in child processes. With the defaults, a node counts as failed if a busy machine pauses it for a second."""
+"""They keep a slow or killed node from counting as failed. By default, a test cluster fences it after one second."""

@@ -176,7 +176,7 @@ def test_after_a_move_a_member_gets_time_to_find_its_coordinator(monkeypatch):
             assert running.losses == 0
         world.create_topic()
         join(world, "consumer", 1)[0].wire.close()
-        monkeypatch.setattr("klamm.control.group_timers.SILENCE_MS", 120_000)
+        monkeypatch.setattr("klamm.control.group_timers.SILENCE_MS", 120_000)  # the member must not count as dead yet
         cluster.move(group=world.name)
         timeouts = (0.05 * 2**attempt for attempt in range(10))
 

@@ -86,8 +86,7 @@ def test_what_is_held_keeps_its_order(cluster, client, keys, side, appended):
 
 
 def test_a_hit_waits_for_its_response():
-    settings = {"replica.lag.time.max.ms": 60_000, "broker.session.timeout.ms": 60_000}
-    with Cluster(brokers=2, controllers=1, topics=["t:1:2"], config=settings) as cluster:
+    with Cluster(brokers=2, controllers=1, topics=["t:1:2"], config=LONG_TIMEOUTS) as cluster:
         leader = cluster.leader("t")
         cluster.nodes[3 - leader].kill()
         fault = cluster.fault("hold", api="Produce")

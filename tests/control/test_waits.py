@@ -9,6 +9,7 @@ from confluent_kafka import Consumer, TopicPartition
 
 from compat.harness.waiting import wait_until
 from klamm.testing import Cluster, ClusterError, ControlError
+from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import PROTOCOLS, member, produce, producer_of
 
 
@@ -191,9 +192,8 @@ def test_a_stopped_application_has_a_lag_in_a_topic_without_offsets(cluster, pro
 
 def test_an_acknowledged_record_above_the_high_watermark_is_lag():
     """A killed follower stays in the ISR, so the high watermark does not move."""
-    slow = {"broker.session.timeout.ms": 60_000, "replica.lag.time.max.ms": 60_000}
     alone = {"offsets.topic.num.partitions": 1, "offsets.topic.replication.factor": 1}
-    with Cluster(brokers=2, controllers=1, topics=["t"], config=slow | alone) as cluster:
+    with Cluster(brokers=2, controllers=1, topics=["t"], config=LONG_TIMEOUTS | alone) as cluster:
         commit(cluster, ("t", 0, 0))
         cluster.move(group="g", to=1)
         cluster.move("t", 0, to=1)

@@ -16,7 +16,10 @@ SOON = {"timeout": 0.1}
 
 @pytest.fixture(autouse=True)
 def complete_reports(monkeypatch):
-    """Raise the report's time limits, so that a slow machine still gets a complete report."""
+    """Raise the report's time limits, so that a slow machine still gets a complete report.
+
+    The factor also applies to the controls' default timeout of 10 s, so a larger one would make failures slow.
+    """
     monkeypatch.setattr(ControlledCluster, "slowness", 5)
 
 

@@ -19,6 +19,7 @@ from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.records import Record, build_batch
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.network import listener
+from tests.clock import frozen
 from tests.counting import Meter
 from tests.server.read_events import Peer, plain_node
 from tests.server.security.test_revoked_rights import RULES, topic_for_alice
@@ -87,17 +88,18 @@ async def test_acls_and_the_quota_of_another_client_cost_little() -> None:
             assert (await bytecodes(served, 13) > plain + 250) is is_slower
 
 
-async def test_a_sasl_session_ends_for_a_producer_too(monkeypatch) -> None:
+@pytest.mark.settings("connections.max.reauth.ms")
+async def test_a_sasl_session_ends_for_a_producer_too() -> None:
     async with broker(**RULES, **{"connections.max.reauth.ms": "60000"}) as node:
         client = Client(node, SaslLogin("PLAIN", "admin", "secret"))
         await topic_for_alice(client)
         produce = request(SimpleNamespace(node=node))
         for offset in range(3):
             assert (await client.ask(produce)).responses[0].partition_responses[0].base_offset == offset
-        monotonic_ms = node.clock.monotonic_ms
-        monkeypatch.setattr(node.clock, "monotonic_ms", lambda: monotonic_ms() + 61_000)
-        with pytest.raises(KafkaError):
-            await client.ask(produce)
+        with frozen(node.clock) as clock:
+            clock.advance(61_000)
+            with pytest.raises(KafkaError):
+                await client.ask(produce)
 
 
 async def test_a_long_pipeline_leaves_time_for_others(monkeypatch) -> None:

@@ -82,11 +82,13 @@ async def test_replication_times_out(harness: ReplicationHarness) -> None:
 async def test_a_follower_outside_the_isr_delays_commits_only_until_it_lags(harness: ReplicationHarness) -> None:
     """The high watermark also waits for a follower that could still rejoin the ISR."""
     await harness.start(2, replica_lag_time_max_ms="200")
+    began_ms = harness.clock.monotonic_ms()
     harness.create([1, 2])
     await harness[1].produced()
     await harness[2].stop()
     harness.change(isr=[1])
     assert (await harness[1].produced(timeout_ms=30_000)).error_code == errors.NONE
+    assert harness.clock.monotonic_ms() - began_ms >= 200
 
 
 async def test_a_lagging_follower_leaves_and_rejoins_the_isr(harness: ReplicationHarness) -> None:
@@ -556,7 +558,7 @@ async def test_throttled_replicas_catch_up_slowly(harness: ReplicationHarness) -
     await harness.start(2)
     harness.create([1, 2])
     await harness[2].stop()
-    harness.fence(2)
+    harness.fence(2)  # otherwise commits wait for it until it lags
     harness.change(isr=[1])
     for _ in range(5):
         await harness[1].produced(batch(1, 10_000))
@@ -586,7 +588,7 @@ async def test_a_throttled_follower_catches_up_slowly(
     await harness.start(2, replica_fetch_max_bytes="12000")
     harness.create([1, 2])
     await harness[2].stop()
-    harness.fence(2)
+    harness.fence(2)  # otherwise commits wait for it until it lags
     harness.change(isr=[1])
     for _ in range(5):
         await harness[1].produced(batch(1, 10_000))

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import jwt
 import pytest
@@ -119,8 +120,9 @@ async def test_rules_know_the_user() -> None:
 async def test_a_client_logs_in_again_before_its_session_ends(session_ms: int) -> None:
     """With the short session, the client re-authenticates within a second of its first login."""
     async with broker(**{"connections.max.reauth.ms": str(session_ms)}) as node:
+        login = Mock(wraps=SaslLogin("PLAIN", "admin", "secret"))
         with frozen(node.clock) as clock:
-            client = Client(node, SaslLogin("PLAIN", "admin", "secret"), clock)
+            client = Client(node, login, clock)
             await client.ask(MetadataRequest(topics=[]))
             (listener,) = (each for each in node.broker.listeners.all if each.name == "SASL_PLAINTEXT")
             accepted = listener.accepted_count
@@ -129,6 +131,7 @@ async def test_a_client_logs_in_again_before_its_session_ends(session_ms: int) -
             clock.advance(0.2 * session_ms)
             await client.ask(MetadataRequest(topics=[]))
             assert listener.accepted_count == accepted
+            assert login.authenticate.call_count == 2
 
 
 @pytest.mark.settings("connection.failed.authentication.delay.ms", "sasl.server.max.receive.size")
