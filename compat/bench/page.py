@@ -112,26 +112,28 @@ relative to the run's median. An empty cell was not measured. A result is omitte
 second run's ratio differs by more than 25 %.
 """
 _PROFILES: Final = """\
-Separate profiles show where the time goes in the benchmarks that miss their goal. Unless a row names
-another source, the percentages are shares of the broker's CPU time with native code, as sampled by `perf`.
+Separate profiles of commit aa7f61ce show where the time goes in the benchmarks that miss their goal. Unless a row
+names another source, the percentages are shares of the broker's CPU time with native code. To get them, run
+`perf record -e cpu-clock -p PID` on the broker during a benchmark, and then `perf report --sort dso`.
 
 | Benchmark | Where the time goes |
 | --- | --- |
 | small requests | The kernel takes 68 %, for the same system calls as the floor's. Python takes 17 % and the C \
 extension 5 %. With 1,000 connections, the kernel takes 58 % and Python 26 %. |
-| large batches | The kernel takes 60 % for batches of 16 KB, Python 19 % and the C extension 13 %. For 1 MB, the \
-kernel takes 74 %, above all to allocate pages and copy data. |
-| real clients | For a send, the kernel takes 47 to 55 %, with one file write for each partition, and Python 25 to \
-29 %. When librdkafka produces, fetches and commits a record, Python takes 60 %: about 4,500 bytecodes, \
-with no hot spot. |
+| large batches | For batches of 16 KB, the kernel takes 60 %, Python 19 % and the C extension 13 %. For 1 MB, \
+the kernel takes 74 %, above all to allocate pages and copy data. |
+| real clients | When a client only produces, the kernel takes 47 to 55 % and Python 25 to 29 %, depending on the \
+client. A request needs one file write for each partition. When librdkafka produces, fetches and commits a record, \
+Python takes 60 %: about 4,500 bytecodes, with no hot spot. |
 | fetch | The kernel takes 83 %, including 26 % to copy from the mapped file to the socket and 23 % to allocate \
 pages. Kafka uses `sendfile`. A prototype with it was no faster in klamm. |
-| rebalance | With 1,000 members, Python takes 69 % and the kernel 23 %. Sockets and connection handling \
-take the most time, followed by dispatch, the coordinator and codecs. |
-| startup and `Cluster()` | Of the time to a group's first record, importing about 320 of klamm's modules takes \
-35 % and other imports 26 %, according to `python -X importtime`. No module takes as much as 2 %. |
+| rebalance | With 1,000 members, Python takes 69 % and the kernel 23 %. Python's share is spread over \
+connection handling, dispatch, the coordinator and codecs. |
+| startup and `Cluster()` | According to `python -X importtime`, imports take 61 % of the time from `klamm start` \
+to a group's first record: 35 % for about 320 klamm modules and 26 % for the rest. Each module takes less than 2 %. \
+The first `Cluster()` has to import the server too. |
 | memory | Of an idle broker's resident memory in `/proc/PID/smaps`, 57 % is anonymous memory such as Python's heap. \
-The interpreter takes 17 %, and OpenSSL, which asyncio imports, takes 10 %. |
+The interpreter's binary takes 17 %, and OpenSSL, which asyncio imports, takes 10 %. |
 | pure Python | Python validates every record, and needs 1,600 to 2,100 bytecodes for a small Produce request. |
 """
 _CLIENTS: Final = """\
@@ -152,7 +154,7 @@ quotient of two results can differ a little from their ratio. On two cores, diff
 
 [benchmarks.json](benchmarks.json) has every round of the published run, and only the ratios of a second run. The
 `ratio` field of its `rows` is klamm's median divided by Kafka's. If a server's result is not reliable enough for this
-page, the row names that server in an `omitted` field. Its `ratio` still uses that result.
+page, the row names that server in an `omitted` field. The row's `ratio` still uses that result.
 
 Before each load benchmark that includes Kafka, every server runs a warm-up round. Kafka repeats that round for at
 least 10 s, until its speed has stopped rising and its JIT compiler is nearly idle. If the compiler is active in the

@@ -140,7 +140,7 @@ class Run:
     def measure_together(self, subjects: Mapping[Subject, Sequence[Side]]) -> None:
         """Measure subjects in the same rounds, so that their results can be compared with each other."""
         all_series = [_Series(subject, side) for subject, sides in subjects.items() for side in sides]
-        rounds = min(self._rounds, *(subject.usual_rounds or self._rounds for subject in subjects))
+        rounds = min(self._rounds, *(subject.rounds_min or self._rounds for subject in subjects))
         self._each(all_series, lambda series: series.subject.prepare(series.side, self._length))
         for _ in range(_TRIES_MAX if self._is_thorough else 1):
             all_series = [_Series(series.subject, series.side) for series in all_series]

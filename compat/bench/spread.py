@@ -11,7 +11,7 @@ from typing import Final
 NOISE_MAX: Final = 0.25
 """The limit for the `noise` of a baseline with up to 12 rounds, and for the difference between two runs."""
 ROUNDS_FACTOR_MAX: Final = 2.5
-"""A benchmark with uncertain results gets at most this many times its usual rounds."""
+"""A benchmark with uncertain results gets at most this many times its minimum number of rounds."""
 _NOISE_ROUNDS: Final = 12
 
 

@@ -40,7 +40,7 @@ class Subject:
     """Whether it starts the brokers that it measures. The broker of its side need not run then."""
     protection: str | None = None
     """What the brokers of its sides need (protection.py)."""
-    usual_rounds: int | None = None
+    rounds_min: int | None = None
     """Fewer rounds for figures that hardly vary. A thorough run may still add some."""
     warms_itself = False
     """Whether its first round does not count, although it starts its own brokers."""

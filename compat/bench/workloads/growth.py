@@ -113,7 +113,7 @@ def _heartbeats(client: WireClient, members: list[Any], owned: dict[str, int]) -
 
 class Growth(Subject):
     has_own_brokers = True
-    usual_rounds = 8
+    rounds_min = 8
 
     def __init__(self, cpu_s: Callable[[Side, int], float], sides: tuple[str, ...] = ON_DISK) -> None:
         self._cpu_s, self.sides = cpu_s, sides

@@ -9,7 +9,7 @@ from compat.bench.subject import Figures, Length, Subject
 
 class LoadedMemory(Subject):
     name = "memory"
-    usual_rounds = 1
+    rounds_min = 1
     needs_warming = False
 
     def measure(self, side: Side, length: Length) -> Figures:

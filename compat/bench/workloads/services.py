@@ -42,7 +42,7 @@ class ServicesStart(Subject):
     name = "services"
     sides = ("klamm",)
     has_own_brokers = warms_itself = True
-    usual_rounds = 3
+    rounds_min = 3
 
     def measure(self, side: Side, length: Length) -> Figures:
         figures: Figures = {}

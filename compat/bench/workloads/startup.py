@@ -36,7 +36,7 @@ class Startup(Subject):
     name = "startup"
     sides = (*Subject.sides, "asyncio")
     has_own_brokers = True
-    usual_rounds = 5  # each takes Kafka about ten seconds
+    rounds_min = 5  # each takes Kafka about ten seconds
 
     def prepare(self, side: Side, length: Length) -> None:
         # This process compiles its codecs, and the files of klamm come into the page cache.
@@ -68,7 +68,7 @@ class IdleMemory(Subject):
     name = "rest"
     sides = Startup.sides
     has_own_brokers = True
-    usual_rounds = 3
+    rounds_min = 3
 
     def measure(self, side: Side, length: Length) -> Figures:
         with started(side.make()) as target:
