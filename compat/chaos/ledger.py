@@ -49,6 +49,7 @@ class Ledger:
         self._lock = threading.Lock()
         self._sent: dict[str, int] = {}
         self._acknowledged: dict[tuple[int, int], tuple[str, int]] = {}
+        self._acknowledged_without_offset = 0
         self._ends = dict.fromkeys(range(partitions), 0)
         self._committed: dict[tuple[str, int], int] = {}
         self._attempted: dict[tuple[str, int], int] = {}
@@ -72,8 +73,16 @@ class Ledger:
             self._sent[producer] = number + 1
             return number
 
-    def acknowledge(self, producer: str, number: int, partition: int, offset: int) -> None:
+    def acknowledge(self, producer: str, number: int, partition: int, offset: int | None) -> None:
+        """Record a successful delivery.
+
+        librdkafka reports no offset if a batch has failed, but a later batch's success shows that it was stored.
+        `check_all_there` verifies such a record.
+        """
         with self._lock:
+            if offset is None:
+                self._acknowledged_without_offset += 1
+                return
             before = self._acknowledged.setdefault((partition, offset), (producer, number))
             if before != (producer, number):
                 self._violate(f"{partition}@{offset} was acknowledged for {before} and for {(producer, number)}")
@@ -104,7 +113,7 @@ class Ledger:
     @property
     def acknowledged(self) -> int:
         with self._lock:
-            return len(self._acknowledged)
+            return len(self._acknowledged) + self._acknowledged_without_offset
 
     def commits(self, group: str) -> int:
         """How many commit requests of the group were acknowledged."""

@@ -9,10 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from compat.chaos.checker import Checker
 from compat.chaos.kill_loop.__main__ import run
 from compat.chaos.ledger import Ledger, Reading, make_value, parse_value
 from compat.chaos.load import TOPIC, BrokerLoad
+from compat.chaos.workers import LibrdkafkaProducer
 from compat.harness.targets import Target
+from klamm.testing import Cluster
 
 Entry = tuple[int, int, bytes | None]
 
@@ -77,6 +80,28 @@ def test_an_offset_acknowledged_twice_and_a_group_sent_back_are_found() -> None:
     ledger.acknowledge("p", 3, 0, 0)
     ledger.attempt_commit("g", {0: 2})
     assert len(ledger.violations) == 2
+
+
+def test_librdkafka_can_acknowledge_a_record_without_its_offset() -> None:
+    """The first batch is stored but gets an error. The second one succeeds, so librdkafka reports both as delivered."""
+    ledger = Ledger(1)
+    with Cluster(topics=["t:1"]) as cluster:
+        with cluster.fault("error", api="Produce", error="NOT_LEADER_OR_FOLLOWER", forward=True):
+            with cluster.fault("hold", api="InitProducerId") as held:  # so that both batches are sent together
+                producer = LibrdkafkaProducer(ledger, cluster.bootstrap_servers, "t", 1, {"batch.num.messages": 3})
+                for _ in range(6):
+                    producer.send(0, ledger.send(producer.name))
+                cluster.wait(fault=held)
+            producer.finish()
+        assert len(cluster.requests("Produce")) == 2, "the first batch was not retried"
+        Checker(cluster.bootstrap_servers, "t", ledger).read_all()
+    assert (ledger.acknowledged, ledger.violations) == (6, [])
+
+
+def test_the_loss_of_a_record_without_an_offset_is_found() -> None:
+    ledger, log = _ledger()
+    ledger.acknowledge("p", ledger.send("p"), 0, None)
+    assert _read(ledger, log) == ["1 records of 21 are not in the log"]
 
 
 def test_values_name_their_record() -> None:

@@ -33,7 +33,7 @@ class TimedLedger(Ledger):
         super().__init__(partitions)
         self.experience = experience
 
-    def acknowledge(self, producer: str, number: int, partition: int, offset: int) -> None:
+    def acknowledge(self, producer: str, number: int, partition: int, offset: int | None) -> None:
         super().acknowledge(producer, number, partition, offset)
         self.experience.succeeded(PRODUCER, partition)
 
