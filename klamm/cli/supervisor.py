@@ -55,6 +55,8 @@ class Supervisor:
 
         The future's result is whether the node started again.
         """
+        self._left_down: set[NodeProcess] = set()
+        """The nodes that were handed over, or that died without --restart. The command ends when all are in here."""
         self._on_change, self._is_json = on_change, log_format == "json"
         self._output_lock = threading.Lock()
         self._stopping = asyncio.Event()
@@ -126,7 +128,7 @@ class Supervisor:
         await asyncio.gather(*map(self._keep_running, self.nodes))
 
     async def _keep_running(self, node: NodeProcess) -> None:
-        """Wait for a running node to exit, and restart it if requested. Returns when the node stays down."""
+        """Wait for a running node to exit, and restart it if requested. Returns at a hand-over or shutdown."""
         short_runs, started = 0, time.monotonic()
         while True:
             failure = await asyncio.shield(node.ended)
@@ -135,6 +137,7 @@ class Supervisor:
                 break
             if node.is_handed_over:
                 self._notify()
+                self._leave_down(node)
                 break
             if self.runner.controlled is not None and node.plan.node_id in self.runner.controlled.down:
                 self._notify()
@@ -151,7 +154,8 @@ class Supervisor:
                 break
             started = time.monotonic()
             with contextlib.suppress(NodeExited):
-                await self.runner.start_node(node)
+                if not node.is_ready:
+                    await self.runner.start_node(node)
                 self._log(f"{node.name} is ready again")
                 self._notify()
             if is_back is not None and not is_back.cancelled():
@@ -166,18 +170,27 @@ class Supervisor:
         return await is_back
 
     async def _await_restart(self, node: NodeProcess, delay_s: float) -> bool:
-        """Report that a node died, and return whether to restart it.
+        """Report that a node died, and wait until a control has started it. Return False if the cluster stops first.
 
-        If --restart was given, wait `delay_s` before returning.
+        If --restart was given, wait at most `delay_s`.
         """
         is_restarted = self.runner.plan.spec.restart
         then = f"; restarting in {delay_s:g} s" if is_restarted else ""
         self._log(f"{node.name} ended with {processes.status_text(node.status)}{then}")
         self._notify()
-        if is_restarted:
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._stopping.wait(), delay_s)
-        return is_restarted and not self._stopping.is_set()
+        if not is_restarted:
+            self._leave_down(node)
+        waits = [spawn(event.wait(), "wait for a dead node") for event in (self._stopping, node.ready_event)]
+        await asyncio.wait(waits, timeout=delay_s if is_restarted else None, return_when=asyncio.FIRST_COMPLETED)
+        for wait in waits:
+            wait.cancel()
+        self._left_down.discard(node)
+        return not self._stopping.is_set()
+
+    def _leave_down(self, node: NodeProcess) -> None:
+        self._left_down.add(node)
+        if len(self._left_down) == len(self.nodes):
+            self._on_all_ended()
 
     async def _check_health(self) -> Health:
         brokers = [node for node in self.runner.nodes if node.plan.is_broker]

@@ -109,6 +109,7 @@ class ControlledCluster:
         """Whether a restarted broker pauses client requests until the `repeated` functions have run."""
         self.down: dict[int, asyncio.Future[None]] = {}
         """The nodes that a control has stopped or killed. Each future resolves when its node is running again."""
+        self._start_locks = {node_id: asyncio.Lock() for node_id in self.nodes}
         self._singletons: dict[Callable[[], Any], Any] = {}
 
     @property
@@ -183,12 +184,18 @@ class ControlledCluster:
                     await save(node)
 
     async def start_node(self, node: ControlledNode) -> None:
-        """Start a stopped node, and run the `repeated` functions in it. Startup errors propagate."""
-        await node.start()
-        if (back := self.down.pop(node.serving.node_id, None)) is not None:
-            back.set_result(None)
-        if node in self.brokers:  # shielded, or a cancellation would leave its clients held
-            await asyncio.shield(self._prepare_restarted(node))
+        """Start a stopped node, and run the `repeated` functions in it. Startup errors propagate.
+
+        If a control and `--restart` both start a node, the later one only waits for it.
+        """
+        async with self._start_locks[node.serving.node_id]:
+            if node.is_ready:
+                return
+            await node.start()
+            if (back := self.down.pop(node.serving.node_id, None)) is not None:
+                back.set_result(None)
+            if node in self.brokers:  # shielded, or a cancellation would leave its clients held
+                await asyncio.shield(self._prepare_restarted(node))
 
     async def _prepare_restarted(self, node: ControlledNode) -> None:
         with contextlib.suppress(KafkaError):  # the node has stopped again

@@ -65,6 +65,8 @@ class NodeProcess:
         self._logs = log_format, log_level
         self._loop = asyncio.get_running_loop()
         self.is_ready = self.is_handed_over = False
+        self.ready_event = asyncio.Event()
+        """Set while `is_ready` is true."""
         self.ended: asyncio.Future[str] = self._loop.create_future()
         self.process: processes.ChildProcess | None = None
         """The child process, or None while it is not running."""
@@ -79,6 +81,7 @@ class NodeProcess:
 
         After a cancellation, call `stop` or `kill`.
         """
+        await self.kill()  # a cancelled start can have left a child
         if self.ended.done():
             self.ended = self._loop.create_future()
         self._output.clear()
@@ -141,6 +144,7 @@ class NodeProcess:
         self.is_handed_over |= message["event"] == "handed-over"
         if message["event"] == "serving":
             self.serving, self.is_ready = NodeInfo(**message["serving"]), True
+            self.ready_event.set()
         if not self._response.done():
             self._response.set_result(None)
 
@@ -151,6 +155,7 @@ class NodeProcess:
 
     def _on_exit(self, status: int) -> None:
         self.process, self.is_ready, self.status = None, False, status
+        self.ready_event.clear()
         is_clean = status in (0, processes.STOPPED_BEFORE_ITS_HANDLER)
         self.ended.set_result("" if is_clean else f"{self.name} ended with {processes.status_text(status)}")
 
