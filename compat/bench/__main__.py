@@ -21,16 +21,20 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from compat.bench import brokers, cluster, goals, plot, protection, publishing, report
-from compat.bench.measure import busy_cores, load_average
-from compat.bench.metrics import SENDERS
-from compat.bench.run import Run, Servers, note
-from compat.bench.sets import PUBLISHED, PUBLISHED_IN_CLUSTERS, SETS, SHORT_TURNS, SUBJECTS, in_groups
-from compat.bench.side import Side, loadgen
-from compat.bench.subject import FULL, PUBLISHED_TURN, SHORT, TURN, Subject
-from compat.bench.workloads.clients import ClientSends, sent_by
-from compat.harness.kafka_jars import ROOT
-from klamm.kproto.release import KAFKA_VERSION
+try:
+    from compat.bench import brokers, cluster, goals, plot, protection, publishing, report
+    from compat.bench.measure import busy_cores, load_average
+    from compat.bench.metrics import SENDERS
+    from compat.bench.run import Run, Servers, note
+    from compat.bench.sets import PUBLISHED, PUBLISHED_IN_CLUSTERS, SETS, SHORT_TURNS, SUBJECTS, in_groups
+    from compat.bench.side import Side, loadgen
+    from compat.bench.subject import FULL, PUBLISHED_TURN, SHORT, TURN, Subject
+    from compat.bench.workloads.clients import ClientSends, sent_by
+    from compat.harness.kafka_jars import ROOT
+    from klamm.control.names import similar_name
+    from klamm.kproto.release import KAFKA_VERSION
+except ModuleNotFoundError as missing:
+    sys.exit(f"The benchmarks need the module {missing.name}. Run `make .venv/.dev-installed`, and activate .venv.")
 
 _WARM_S, _SHORT_WARM_S = (180.0, 180.0), (20.0, 1.5)
 """The time limits for warming up a new Kafka, and for warming it up with each subject."""
@@ -44,13 +48,26 @@ def _parser() -> argparse.ArgumentParser:
     add("--before", metavar="DIR", type=Path, help="another checkout of klamm, for the sides named before*")
     add("--busy", action="store_true", help="measure beside two busy processes")
     add("--rounds", type=int, help="rounds of a subject (default: 5; with --short: 3; with --published: 12 to 30)")
-    add("--short", action="store_true", help="a look, not a measurement: shorter rounds, less warming")
+    add("--short", action="store_true", help="rough results from shorter rounds and a shorter warm-up")
     add("--cluster", action="store_true", help=f"clusters of three nodes, with the subjects {', '.join(cluster.NAMES)}")
     add("--published", action="store_true", help="all subjects of the benchmarks page; takes up to an hour")
     add("--log", dest="only", action="store_const", const="log", help="the same as --only log")
     add("--protection", choices=protection.KINDS, help="over TLS, or with 1,000 ACLs")
-    add("--json", metavar="FILE", type=Path, help="write the figures there, too, and a plot of them beside it (.svg)")
+    add("--json", metavar="FILE", type=Path, help="also write the results to FILE, and a plot next to it (.svg)")
     return parser
+
+
+def _why_unavailable(name: str, known: Sequence[str], what: str, options: argparse.Namespace) -> str:
+    """Explain why a name is not among the `known` ones. `what` is "side" or "subject"."""
+    if what == "side" and name in options.makers:
+        return f"the side {name} cannot be combined with {'--cluster' if options.cluster else '--protection'}"
+    if what == "side" and name in brokers.NAMES:
+        return f"the side {name} needs --before DIR"
+    if what == "subject" and name in (*cluster.NAMES, *SETS, *SUBJECTS):
+        return f"the subject {name} {'cannot be combined with' if options.cluster else 'needs'} --cluster"
+    similar = similar_name(name, known)
+    hint = f"did you mean {similar!r}?" if similar else f"choose from {', '.join(known)}"
+    return f"no {what} is called {name!r}; {hint}"
 
 
 def parse(arguments: Sequence[str]) -> argparse.Namespace:
@@ -58,8 +75,9 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     options = parser.parse_args(arguments)
 
     def chosen(text: str, known: Sequence[str], what: str) -> list[str]:
-        if unknown := [name for name in text.split(",") if name not in known]:
-            parser.error(f"no {what} is called {', '.join(map(repr, unknown))}; choose from {', '.join(known)}")
+        for name in text.split(","):
+            if name not in known:
+                parser.error(_why_unavailable(name, known, what, options))
         return text.split(",")
 
     if options.rounds is not None and options.rounds < 1:
@@ -93,7 +111,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     wanted = {subject.name for name in names for subject in SETS.get(name) or [SUBJECTS[name]]}
     options.subjects = [one for one in SUBJECTS.values() if one.name in wanted and set(one.sides) & set(options.sides)]
     if not options.subjects:
-        parser.error(f"{options.only or 'table'} measures none of the sides {', '.join(options.sides)}")
+        parser.error(f"{options.only or 'table'} cannot be measured with --sides {','.join(options.sides)}")
     if all(subject in SHORT_TURNS for subject in options.subjects):
         options.length = TURN
     return options
@@ -108,6 +126,17 @@ def commit(tree: Path) -> str:
     return (git("rev-parse", "--short=8", "HEAD") or "unknown") + (
         "+" if git("status", "-s", "klamm", "compat") else ""
     )
+
+
+def native_warnings(options: argparse.Namespace) -> Iterator[str]:
+    """Yield a warning for each checkout that would be measured without its C extension by mistake."""
+    sides = [name for name in options.sides if name in brokers.ON_DISK + brokers.IN_MEMORY]
+    for tree in {options.before if brokers.is_before(name) else ROOT for name in sides if not brokers.is_pure(name)}:
+        if not brokers.has_native_code(tree):
+            yield (
+                f"warning: {tree} will be measured as pure Python, because its C extension is missing or outdated. "
+                "Run `make .venv/.dev-installed` there to build it."
+            )
 
 
 def _one_node(options: argparse.Namespace, run: Run, warm_s: float) -> dict[str, Any]:
@@ -195,10 +224,10 @@ def lines(result: Mapping[str, Any]) -> Iterator[str]:
     for title, some in (("klamm to Kafka", goals.GOALS), ("CPU for ten times as many", goals.GROWTH_GOALS)):
         if table := "\n".join(goals.table(title, some, result["samples"], columns)):
             yield "\n" + table
-    if result["is_short"]:
-        yield "\nA short run does not warm up Kafka, so its ratios favour klamm."
-    else:
+    if not result["is_short"]:
         yield from (f"doubtful: {key}: {side} {why}" for (key, side), why in publishing.doubts(result).items())
+    elif any("kafka" in sides for sides in result["samples"].values()):
+        yield "\nA short run does not warm up Kafka, so its ratios favour klamm."
     for what, error in result["failed"].items():
         yield f"failed: {what}: {error.splitlines()[0]}"
     if result["is_published_set"] and (reason := publishing.refusal(result)):
@@ -208,6 +237,8 @@ def lines(result: Mapping[str, Any]) -> Iterator[str]:
 def main(arguments: Sequence[str] | None = None) -> int:
     options = parse(sys.argv[1:] if arguments is None else arguments)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # the brokers end with us
+    for warning in native_warnings(options):
+        print(warning, file=sys.stderr)
     result = bench(options)
     print("\n".join(lines(result)))
     if options.json:

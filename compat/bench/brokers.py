@@ -54,6 +54,14 @@ def environment_of(name: str) -> dict[str, str]:
     return others | ({"KLAMM_PURE_PYTHON": "1"} if is_pure(name) else {})
 
 
+def has_native_code(tree: Path) -> bool:
+    """Return whether a broker from this checkout can load its C extension."""
+    command = [PYTHON, "-c", "import sys, klamm.native; sys.exit(not klamm.native.IS_ON)"]
+    return not subprocess.run(
+        command, cwd=tree, env=environment_of("klamm"), capture_output=True, timeout=60, check=False
+    ).returncode
+
+
 class Klamm(KlammTarget):
     """klamm from the checkout `tree`. Like the other servers, it is ready with its first response."""
 

@@ -74,14 +74,16 @@ This page compares klamm's speed and memory use with Apache Kafka {kafka}. All r
 Python {machine[python]}.
 The machine's own speed varied by a factor of {speed_factor:.1f} during the run.
 On another machine, a ratio can be much higher or lower. [Method](#method) describes the workloads.
+To see whether klamm is fast enough for your load, read
+[When to switch to Kafka](decisions/0007-how-far-one-node-goes.md#when-to-switch-to-kafka).
 
 ## Ratios and goals
 
 Each number is klamm's result divided by that of a baseline, which is Kafka unless the row names another one.
 The servers are measured in turn, usually for {rounds} to {rounds_max} rounds. The number is the mean of the rounds'
 ratios without the highest and the lowest quarter. The parentheses have the lowest and the highest ratio.
-A **bold** number misses its goal. A speed or CPU ratio can differ by 25 % between runs, so a ratio within 25 % of its
-goal may meet it in one run and miss it in the next.
+A **bold** number misses its goal, although it may still be better than Kafka. A speed or CPU ratio can differ by 25 %
+between runs, so a ratio within 25 % of its goal may meet it in one run and miss it in the next.
 
 - "Native" is klamm with its C extension, and "pure" is klamm with `KLAMM_PURE_PYTHON=1`.
 - A small request writes one record of 100 bytes. Unless the row says otherwise, 32 connections send one request at a
@@ -89,6 +91,7 @@ goal may meet it in one run and miss it in the next.
 - kfake is franz-go's fake cluster. It keeps its data in memory, so it is compared with `klamm start --memory`.
 - The floor is a minimal C server, `compat/bench/floor.c`, that shows the lowest possible cost. It appends each batch
   to a file and responds, without any validation.
+- A "doubtful second run" repeated the measurement, but had a noisy baseline or a cold JVM.
 """
 _SECOND_RUN: Final = """
 A second run of the same commit agrees in {agreeing} of the {total} ratios in this table and under [Scaling](#scaling):
@@ -109,7 +112,7 @@ _ABSOLUTE: Final = """\
 These are the results behind the ratios. A virtual machine's speed changes during a run, so compare two rows only if
 their machine speed is similar. That column is the speed of a fixed computation between the row's measurements,
 relative to the run's median. An empty cell was not measured. A result is omitted if it is listed above, or if the
-second run's ratio differs by more than 25 %.
+second run's ratio differs by more than 25 %. "asyncio alone" is a minimal Python server that answers one request.
 """
 _PROFILES: Final = """\
 Separate profiles of commit aa7f61ce show where the time goes in the benchmarks that miss their goal. Unless a row
@@ -194,17 +197,39 @@ partition. |
 one for memory after the load. Scaling has three rounds for 10,000, and at least eight for the other sizes. |
 """
 _COMMANDS: Final = """\
-To run the benchmarks, you need Linux, Java 17, Maven, Go and a C compiler:
+## Running the benchmarks
+
+You need a checkout, Linux, Java 17, Maven, Go and a C compiler. The benchmarks measure the checkout, not an installed
+klamm.
 
 ```bash
+make .venv/.dev-installed && . .venv/bin/activate         # installs the dependencies and builds the C extension
 make bench                                                # a short run; writes .cache/bench.json and a plot
 python -m compat.bench --only java --sides klamm,pure     # some benchmarks and servers; --help lists them
+python -m compat.bench --only tiny --short                # rough results in less time
 python -m compat.bench --only tiny --before ../klamm-old  # compares with another checkout
 python -m compat.bench --only log                         # recovery, and startup with many partitions
 python -m compat.bench --cluster                          # three nodes, with failovers
 python -m compat.bench --published --json run.json        # all benchmarks of this page; takes up to an hour
 python -m compat.bench.page --compare run.json            # fails if the run does not confirm a ratio of this page
 ```
+
+To repeat a row, pass its name from this table to `--only`. For three replicas, use `--cluster --only replicated-tiny`.
+In `--sides`, the "native" column is called `klamm`.
+
+| Rows | `--only` |
+| --- | --- |
+| transactions: rate, CPU for librdkafka, exactly-once loop | `transactions`, `librdkafka-txn`, `exactly-once` |
+| real clients: without and with ACLs | `clients`, `acls` |
+| small requests: 32 connections, 1,000 connections, pipelined | `tiny`, `many-connections`, `tiny-pipelined` |
+| TLS | `tls` |
+| MB/s | `produce-16k`, `produce-1m`, `fetch` |
+| latency | `e2e` |
+| rebalance | `rebalance`, `rebalance-1000` |
+| startup: a broker, `Cluster()`, with HTTP services | `startup`, `cluster`, `services` |
+| memory: idle, after the load | `rest`, `memory` |
+| another client's quota and fault rule | `other-rules` |
+| scaling | `growth` |
 
 To update this page and the README, make two such runs of one commit. Without `--confirm`, no ratio is checked.
 Afterwards, check the hand-written sentence below the README's table.

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import json
+import re
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from compat.bench import goals, page, publishing
-from compat.bench.__main__ import lines, parse
+from compat.bench.__main__ import lines, native_warnings, parse
 from compat.bench.metrics import METRICS
-from compat.bench.sets import SETS
+from compat.bench.sets import PUBLISHED, SETS
 from compat.bench.spread import trimmed_mean
+from compat.harness.kafka_jars import ROOT
 
 SAMPLES = {
     "tiny_per_s": {
@@ -340,6 +344,30 @@ def test_another_checkout_is_measured_with_and_without_native_code(tmp_path: Pat
     assert found == {"klamm": (False, None), "pure": (False, "1"), "before": (True, None), "before-pure": (True, "1")}
 
 
+@pytest.mark.parametrize(
+    ("side", "is_built", "warns"), [("before", False, True), ("before", True, False), ("before-pure", False, False)]
+)
+def test_a_checkout_without_its_c_extension_gets_a_warning(tmp_path, side, is_built, warns):
+    (tmp_path / "klamm").mkdir()
+    for name, text in {"__init__": "", "__main__": "", "native": f"IS_ON = {is_built}"}.items():
+        (tmp_path / f"klamm/{name}.py").write_text(text)
+    warnings = "".join(native_warnings(parse(["--before", str(tmp_path), "--sides", side])))
+    assert (f"{tmp_path} will be measured as pure Python" in warnings) is warns
+
+
+def test_a_missing_dependency_is_named():
+    without_site_packages = [sys.executable, "-S", "-m", "compat.bench", "--help"]
+    done = subprocess.run(without_site_packages, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 1
+    assert done.stderr.startswith("The benchmarks need the module ")
+
+
+def test_the_page_names_the_subjects_of_all_its_rows():
+    table = (page.DOCS / "benchmarks.md").read_text().partition("| Rows | `--only` |")[2].partition("\n\n")[0]
+    subjects = parse(["--only", ",".join(re.findall(r"`([\w-]+)`", table))]).subjects
+    assert {each.name for each in subjects} == {each.name for each in PUBLISHED}
+
+
 def test_the_default_is_the_whole_table() -> None:
     assert parse([]).subjects == list(SETS["table"])
 
@@ -347,9 +375,13 @@ def test_the_default_is_the_whole_table() -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ("--only tiny,tinny", "no subject is called 'tinny'"),
-        ("--sides before", "no side is called 'before'"),
-        ("--only fetch --sides floor", "fetch measures none of the sides floor"),
+        ("--only tiny,tinny", "no subject is called 'tinny'; did you mean 'tiny'?"),
+        ("--sides before", "the side before needs --before DIR"),
+        ("--sides native", "no side is called 'native'; choose from klamm, pure"),
+        ("--cluster --sides floor", "the side floor cannot be combined with --cluster"),
+        ("--only replicated-tiny", "the subject replicated-tiny needs --cluster"),
+        ("--cluster --only tiny", "the subject tiny cannot be combined with --cluster"),
+        ("--only fetch --sides floor", "fetch cannot be measured with --sides floor"),
         ("--before docs", "docs is not a checkout of klamm"),
         ("--json missing/run.json", "the directory missing does not exist"),
         ("--published --short", "can only be combined with"),
