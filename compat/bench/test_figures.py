@@ -347,7 +347,9 @@ def test_another_checkout_is_measured_with_and_without_native_code(tmp_path: Pat
 @pytest.mark.parametrize(
     ("side", "is_built", "warns"), [("before", False, True), ("before", True, False), ("before-pure", False, False)]
 )
-def test_a_checkout_without_its_c_extension_gets_a_warning(tmp_path, side, is_built, warns):
+def test_a_checkout_without_its_c_extension_gets_a_warning(
+    tmp_path: Path, side: str, is_built: bool, warns: bool
+) -> None:
     (tmp_path / "klamm").mkdir()
     for name, text in {"__init__": "", "__main__": "", "native": f"IS_ON = {is_built}"}.items():
         (tmp_path / f"klamm/{name}.py").write_text(text)
@@ -355,14 +357,14 @@ def test_a_checkout_without_its_c_extension_gets_a_warning(tmp_path, side, is_bu
     assert (f"{tmp_path} will be measured as pure Python" in warnings) is warns
 
 
-def test_a_missing_dependency_is_named():
+def test_a_missing_dependency_is_named() -> None:
     without_site_packages = [sys.executable, "-S", "-m", "compat.bench", "--help"]
     done = subprocess.run(without_site_packages, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 1
     assert done.stderr.startswith("The benchmarks need the module ")
 
 
-def test_the_page_names_the_subjects_of_all_its_rows():
+def test_the_page_names_the_subjects_of_all_its_rows() -> None:
     table = (page.DOCS / "benchmarks.md").read_text().partition("| Rows | `--only` |")[2].partition("\n\n")[0]
     subjects = parse(["--only", ",".join(re.findall(r"`([\w-]+)`", table))]).subjects
     assert {each.name for each in subjects} == {each.name for each in PUBLISHED}
