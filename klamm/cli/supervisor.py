@@ -56,7 +56,7 @@ class Supervisor:
         The future's result is whether the node started again.
         """
         self._left_down: set[NodeProcess] = set()
-        """The nodes that were handed over, or that died without --restart. The command ends when all are in here."""
+        """The nodes that were handed over, or that died without --restart."""
         self._on_change, self._is_json = on_change, log_format == "json"
         self._output_lock = threading.Lock()
         self._stopping = asyncio.Event()
@@ -137,7 +137,7 @@ class Supervisor:
                 break
             if node.is_handed_over:
                 self._notify()
-                self._leave_down(node)
+                await self._leave_down(node)
                 break
             if self.runner.controlled is not None and node.plan.node_id in self.runner.controlled.down:
                 self._notify()
@@ -154,7 +154,7 @@ class Supervisor:
                 break
             started = time.monotonic()
             with contextlib.suppress(NodeExited):
-                if not node.is_ready:
+                if not node.is_ready and (self.runner.plan.spec.restart or is_back is not None):
                     await self.runner.start_node(node)
                 self._log(f"{node.name} is ready again")
                 self._notify()
@@ -172,25 +172,33 @@ class Supervisor:
     async def _await_restart(self, node: NodeProcess, delay_s: float) -> bool:
         """Report that a node died, and wait until a control has started it. Return False if the cluster stops first.
 
-        If --restart was given, wait at most `delay_s`.
+        If --restart was given, wait only for `delay_s`, and then for a start that a control has already begun.
         """
         is_restarted = self.runner.plan.spec.restart
         then = f"; restarting in {delay_s:g} s" if is_restarted else ""
         self._log(f"{node.name} ended with {processes.status_text(node.status)}{then}")
         self._notify()
         if not is_restarted:
-            self._leave_down(node)
+            await self._leave_down(node)
         waits = [spawn(event.wait(), "wait for a dead node") for event in (self._stopping, node.ready_event)]
         await asyncio.wait(waits, timeout=delay_s if is_restarted else None, return_when=asyncio.FIRST_COMPLETED)
         for wait in waits:
             wait.cancel()
         self._left_down.discard(node)
+        await self._wait_while_starting(node)
         return not self._stopping.is_set()
 
-    def _leave_down(self, node: NodeProcess) -> None:
+    async def _leave_down(self, node: NodeProcess) -> None:
+        """Record that a node is not restarted. If it was the last one, exit unless a control is starting another."""
         self._left_down.add(node)
-        if len(self._left_down) == len(self.nodes):
+        if self._left_down.issuperset(self.nodes):
+            await asyncio.gather(*map(self._wait_while_starting, self.nodes))
+        if all(each in self._left_down and not each.is_ready for each in self.nodes):
             self._on_all_ended()
+
+    async def _wait_while_starting(self, node: NodeProcess) -> None:
+        if self.runner.controlled is not None:
+            await self.runner.controlled.wait_while_starting(node)
 
     async def _check_health(self) -> Health:
         brokers = [node for node in self.runner.nodes if node.plan.is_broker]

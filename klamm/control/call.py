@@ -191,11 +191,26 @@ class ControlledCluster:
         async with self._start_locks[node.serving.node_id]:
             if node.is_ready:
                 return
-            await node.start()
-            if (back := self.down.pop(node.serving.node_id, None)) is not None:
-                back.set_result(None)
-            if node in self.brokers:  # shielded, or a cancellation would leave its clients held
-                await asyncio.shield(self._prepare_restarted(node))
+            try:
+                await node.start()
+            finally:  # a cancellation can arrive just after the node has become ready
+                await self._finish_start(node)
+
+    def is_starting(self, node: ControlledNode) -> bool:
+        return self._start_locks[node.serving.node_id].locked()
+
+    async def wait_while_starting(self, node: ControlledNode) -> None:
+        """Wait until the current calls of `start_node` for this node have succeeded or failed."""
+        async with self._start_locks[node.serving.node_id]:
+            pass
+
+    async def _finish_start(self, node: ControlledNode) -> None:
+        if not node.is_ready:
+            return
+        if (back := self.down.pop(node.serving.node_id, None)) is not None:
+            back.set_result(None)
+        if node in self.brokers:  # shielded, or a cancellation would leave its clients held
+            await asyncio.shield(self._prepare_restarted(node))
 
     async def _prepare_restarted(self, node: ControlledNode) -> None:
         with contextlib.suppress(KafkaError):  # the node has stopped again

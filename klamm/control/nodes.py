@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import Final
 
 from klamm.client import offsets, topics
@@ -16,6 +16,8 @@ from klamm.runtime.steps import Work
 
 _OTHERS_S: Final = 0.5
 """How long a start without a quorum waits for other threads to start further controllers."""
+_NO_QUORUM: Final = "a majority of the controllers must be running, so use end_outage to start several nodes at once"
+_SLOW_START: Final = "it may be recovering its logs or waiting for its old session to expire, so use a longer timeout"
 
 
 async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeState:
@@ -25,8 +27,8 @@ async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeSta
     if do != "start":
         await call.cluster.end_node(chosen, is_clean=do != "kill")
     if do in ("start", "restart"):
-        way_out = "a majority of the controllers must be running, so use end_outage to start several nodes at once"
-        call.waits_for(f"node {id} does not serve yet: {way_out}")
+        cause = _SLOW_START if _has_quorum(call.cluster, [chosen]) else _NO_QUORUM
+        call.waits_for(f"node {id} does not serve yet: {cause}")
         await _start(call, [chosen], f"node {id}")
     return {"id": id, "is_running": chosen.is_ready}
 
@@ -34,7 +36,7 @@ async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeSta
 async def outage(call: ControlCall) -> results.ChangedNodes:
     if not (running := call.running):
         raise ControlError(CONFLICT, "no node is running: end_outage starts them again")
-    await call.cluster.singleton(NodeStarts).cancel()
+    await call.cluster.singleton(NodeStarts).cancel(call.cluster)
     await call.cluster.kill_nodes(running)
     return {"nodes": [each.serving.node_id for each in running]}
 
@@ -54,9 +56,14 @@ async def _start(call: ControlCall, nodes: Sequence[ControlledNode], subject: st
     for each in nodes:
         starts.begin(call.cluster, each)
     try:
-        await starts.finish()
+        await starts.finish(call.cluster)
     except Exception as error:
         raise ControlError(CONFLICT, f"{subject} did not start: {error}") from None
+
+
+def _has_quorum(cluster: ControlledCluster, starting: Container[ControlledNode]) -> bool:
+    voters = [each for each in cluster.nodes.values() if each.serving.is_controller]
+    return not voters or 2 * sum(each.is_ready or each in starting for each in voters) > len(voters)
 
 
 def _check_leaders(context: NodeContext) -> Work[None]:
@@ -78,35 +85,31 @@ class NodeStarts:
         if node not in self._tasks or self._tasks[node].done():
             self._tasks[node] = asyncio.ensure_future(cluster.start_node(node))
 
-    async def finish(self) -> None:
+    async def finish(self, cluster: ControlledCluster) -> None:
         """Wait until all starting nodes serve. If that fails or is cancelled, kill those that do not."""
         tasks = list(self._tasks.values())
         try:
             await asyncio.gather(*tasks)
         except BaseException:
-            await self.cancel()
+            await self.cancel(cluster)
             raise
         self._tasks = {each: task for each, task in self._tasks.items() if task not in tasks}
 
     async def finish_with_quorum(self, cluster: ControlledCluster) -> None:
         """Like `finish`, but leave the nodes starting if too few controllers are running for any of them to serve."""
         try:
-            if not self._has_quorum(cluster):
+            if not _has_quorum(cluster, self._tasks):
                 await asyncio.wait(self._tasks.values(), timeout=_OTHERS_S, return_when=asyncio.FIRST_EXCEPTION)
         except BaseException:
-            await self.cancel()
+            await self.cancel(cluster)
             raise
-        if self._has_quorum(cluster) or any(task.done() for task in self._tasks.values()):
-            await self.finish()
+        if _has_quorum(cluster, self._tasks) or any(task.done() for task in self._tasks.values()):
+            await self.finish(cluster)
 
-    def _has_quorum(self, cluster: ControlledCluster) -> bool:
-        voters = [each for each in cluster.nodes.values() if each.serving.is_controller]
-        return not voters or 2 * sum(each.is_ready or each in self._tasks for each in voters) > len(voters)
-
-    async def cancel(self) -> None:
-        """Kill the nodes that do not serve yet."""
+    async def cancel(self, cluster: ControlledCluster) -> None:
+        """Kill the nodes that do not serve yet, except those that `--restart` is starting."""
         tasks, self._tasks = self._tasks, {}
         for task in tasks.values():
             task.cancel()
         await asyncio.gather(*tasks.values(), return_exceptions=True)
-        await asyncio.gather(*(each.kill() for each in tasks if not each.is_ready))
+        await asyncio.gather(*(each.kill() for each in tasks if not each.is_ready and not cluster.is_starting(each)))

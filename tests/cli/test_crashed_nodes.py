@@ -1,17 +1,19 @@
 """A control can start a node of `klamm start --brokers` that has crashed, and the command then supervises it again."""
 
+import contextlib
 import json
 import os
 import signal
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 from compat.harness.waiting import wait_until, wait_until_ready
-from klamm.cli.main import main
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("sends signals")]
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 START = """-m klamm start --brokers 1 --controllers 1 --port 0 --control 0 --stop-on-stdin-close --ready-file ready
 --override broker.heartbeat.interval.ms=200 --override broker.session.timeout.ms=3000"""
 BROKER, CONTROLLER = 1, 101
@@ -29,8 +31,31 @@ class Command:
         os.kill(self.pid(node_id), signal.SIGKILL)
         wait_until(lambda: self.pid(node_id) is None, "the ready file shows the crash")
 
+    def children(self):
+        pid = self.process.pid
+        return set(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))
+
+    def wait_for_process(self, node_id):
+        """Return the pid of a node as soon as it is launched. The ready file shows it only when it serves."""
+
+        def pids():
+            return [pid for pid in self.children() if f"node-{node_id}\0" in Path(f"/proc/{pid}/cmdline").read_text()]
+
+        return wait_until(pids, "the command launches the node")[0]
+
+    def crash_broker_and_block_its_startup(self):
+        """Also pause the controller, and return its pid. The broker cannot start until the controller continues."""
+        os.kill(self.pid(CONTROLLER), signal.SIGSTOP)
+        self.crash(BROKER)
+        return self.pid(CONTROLLER)
+
+    def try_start(self, node_id, timeout):
+        """Return the control's error message, which is empty after a success."""
+        arguments = f"-m klamm control --url {self._url} node id={node_id} do=start timeout={timeout}".split()
+        return subprocess.run([sys.executable, *arguments], capture_output=True, text=True, check=False).stderr
+
     def start(self, node_id):
-        assert main(["control", "--url", self._url, "node", f"id={node_id}", "do=start", "timeout=60"]) == 0
+        assert self.try_start(node_id, timeout=60) == ""
         wait_until(lambda: self.pid(node_id), "the ready file shows the new process")
 
 
@@ -41,7 +66,13 @@ def command(tmp_path, options):
         (tmp_path / "log").open("w") as log,
         subprocess.Popen(arguments, cwd=tmp_path, stdin=subprocess.PIPE, stderr=log) as process,
     ):
-        yield Command(process, tmp_path / "ready")
+        command = Command(process, tmp_path / "ready")
+        yield command
+        children = command.children() if process.poll() is None else ()
+        process.kill()
+        for child in children:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(child, signal.SIGKILL)
 
 
 @pytest.mark.parametrize("options", [[]])
@@ -55,11 +86,36 @@ def test_the_command_runs_until_the_started_node_has_crashed_too(command):
     assert command.process.wait(30) == 1
 
 
+@pytest.mark.parametrize("options", [[]])
+def test_the_command_waits_for_a_starting_node_when_the_last_running_one_crashes(command):
+    command.crash(CONTROLLER)
+    with ThreadPoolExecutor() as pool:
+        control = pool.submit(command.start, CONTROLLER)
+        controller = command.wait_for_process(CONTROLLER)
+        os.kill(controller, signal.SIGSTOP)
+        command.crash(BROKER)
+        os.kill(controller, signal.SIGCONT)
+        control.result()
+    assert command.pid(CONTROLLER) == controller
+
+
 @pytest.mark.parametrize("options", [["--restart"]])
-def test_a_control_and_restart_start_only_one_process(command, tmp_path):
-    """The broker's startup waits for its old session to expire. That takes longer than the delay of `--restart`."""
-    command.crash(BROKER)
-    command.start(BROKER)
+def test_restart_takes_over_from_a_control_that_times_out(command, tmp_path):
+    controller = command.crash_broker_and_block_its_startup()
+    assert "use a longer timeout" in command.try_start(BROKER, timeout=2)  # --restart waits for 1 s
+    os.kill(controller, signal.SIGCONT)
+    wait_until(lambda: command.pid(BROKER), "the broker is ready")
+    assert command.children() == {controller, command.pid(BROKER)}
     command.process.stdin.close()
     assert command.process.wait(30) == 0
     assert (tmp_path / "log").read_text().count("node-1 ended with") == 1
+
+
+@pytest.mark.parametrize("options", [["--restart"]])
+def test_a_control_that_times_out_does_not_kill_the_process_that_restart_launched(command):
+    controller = command.crash_broker_and_block_its_startup()
+    broker = command.wait_for_process(BROKER)
+    assert "does not serve yet" in command.try_start(BROKER, timeout=0.2)
+    os.kill(controller, signal.SIGCONT)
+    wait_until(lambda: command.pid(BROKER), "the broker is ready")
+    assert command.pid(BROKER) == broker
