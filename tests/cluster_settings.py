@@ -5,4 +5,4 @@ LONG_TIMEOUTS = {
     "controller.quorum.fetch.timeout.ms": 60_000,
     "replica.lag.time.max.ms": 60_000,
 }
-"""They keep a slow or killed node from counting as failed. By default, a test cluster fences it after one second."""
+"""Timeouts that keep a slow or killed node from being fenced. A test cluster's default is one second."""

@@ -41,7 +41,7 @@ class Subject:
     protection: str | None = None
     """What the brokers of its sides need (protection.py)."""
     rounds_min: int | None = None
-    """Fewer rounds for figures that hardly vary. A thorough run may still add some."""
+    """Lowers the minimum number of rounds, for figures that hardly vary. A thorough run may still add rounds."""
     warms_itself = False
     """Whether its first round does not count, although it starts its own brokers."""
     warm_least_s = 10.0
