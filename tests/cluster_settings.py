@@ -5,4 +5,4 @@ LONG_TIMEOUTS = {
     "controller.quorum.fetch.timeout.ms": 60_000,
     "replica.lag.time.max.ms": 60_000,
 }
-"""Timeouts that keep a slow or killed node from being fenced. A test cluster's default is one second."""
+"""Timeouts that keep a slow or killed node from being fenced. By default, that happens after one second."""

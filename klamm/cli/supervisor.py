@@ -57,6 +57,7 @@ class Supervisor:
         """
         self._left_down: set[NodeProcess] = set()
         """The nodes that were handed over, or that died without --restart."""
+        self._exit_check: asyncio.Task[None] | None = None
         self._on_change, self._is_json = on_change, log_format == "json"
         self._output_lock = threading.Lock()
         self._stopping = asyncio.Event()
@@ -83,6 +84,8 @@ class Supervisor:
             self._stopping.set()
             if self._rolling is not None:
                 self._rolling.close()
+            if self._exit_check is not None:
+                self._exit_check.cancel()
             await self.runner.stop()
         if watching is not None:
             await watching
@@ -137,7 +140,7 @@ class Supervisor:
                 break
             if node.is_handed_over:
                 self._notify()
-                await self._leave_down(node)
+                self._leave_down(node)
                 break
             if self.runner.controlled is not None and node.plan.node_id in self.runner.controlled.down:
                 self._notify()
@@ -156,6 +159,7 @@ class Supervisor:
             with contextlib.suppress(NodeExited):
                 if not node.is_ready and (self.runner.plan.spec.restart or is_back is not None):
                     await self.runner.start_node(node)
+            if node.is_ready:
                 self._log(f"{node.name} is ready again")
                 self._notify()
             if is_back is not None and not is_back.cancelled():
@@ -172,14 +176,14 @@ class Supervisor:
     async def _await_restart(self, node: NodeProcess, delay_s: float) -> bool:
         """Report that a node died, and wait until a control has started it. Return False if the cluster stops first.
 
-        If --restart was given, wait only for `delay_s`, and then for a start that a control has already begun.
+        With --restart, stop waiting after `delay_s`, unless a control is starting the node.
         """
         is_restarted = self.runner.plan.spec.restart
         then = f"; restarting in {delay_s:g} s" if is_restarted else ""
         self._log(f"{node.name} ended with {processes.status_text(node.status)}{then}")
         self._notify()
         if not is_restarted:
-            await self._leave_down(node)
+            self._leave_down(node)
         waits = [spawn(event.wait(), "wait for a dead node") for event in (self._stopping, node.ready_event)]
         await asyncio.wait(waits, timeout=delay_s if is_restarted else None, return_when=asyncio.FIRST_COMPLETED)
         for wait in waits:
@@ -188,11 +192,13 @@ class Supervisor:
         await self._wait_while_starting(node)
         return not self._stopping.is_set()
 
-    async def _leave_down(self, node: NodeProcess) -> None:
-        """Record that a node is not restarted. If it was the last one, exit unless a control is starting another."""
+    def _leave_down(self, node: NodeProcess) -> None:
         self._left_down.add(node)
         if self._left_down.issuperset(self.nodes):
-            await asyncio.gather(*map(self._wait_while_starting, self.nodes))
+            self._exit_check = spawn(self._exit_unless_a_node_starts(), "exit when all nodes have ended")
+
+    async def _exit_unless_a_node_starts(self) -> None:
+        await asyncio.gather(*map(self._wait_while_starting, self.nodes))
         if all(each in self._left_down and not each.is_ready for each in self.nodes):
             self._on_all_ended()
 

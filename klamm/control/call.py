@@ -186,6 +186,7 @@ class ControlledCluster:
     async def start_node(self, node: ControlledNode) -> None:
         """Start a stopped node, and run the `repeated` functions in it. Startup errors propagate.
 
+        If the startup fails or is cancelled, the node is killed.
         If a control and `--restart` both start a node, the later one only waits for it.
         """
         async with self._start_locks[node.serving.node_id]:
@@ -193,24 +194,18 @@ class ControlledCluster:
                 return
             try:
                 await node.start()
-            finally:  # a cancellation can arrive just after the node has become ready
-                await self._finish_start(node)
-
-    def is_starting(self, node: ControlledNode) -> bool:
-        return self._start_locks[node.serving.node_id].locked()
+            except (Exception, asyncio.CancelledError):
+                await node.kill()
+                raise
+            if (back := self.down.pop(node.serving.node_id, None)) is not None:
+                back.set_result(None)
+            if node in self.brokers:  # shielded, or a cancellation would leave its clients held
+                await asyncio.shield(self._prepare_restarted(node))
 
     async def wait_while_starting(self, node: ControlledNode) -> None:
         """Wait until the current calls of `start_node` for this node have succeeded or failed."""
         async with self._start_locks[node.serving.node_id]:
             pass
-
-    async def _finish_start(self, node: ControlledNode) -> None:
-        if not node.is_ready:
-            return
-        if (back := self.down.pop(node.serving.node_id, None)) is not None:
-            back.set_result(None)
-        if node in self.brokers:  # shielded, or a cancellation would leave its clients held
-            await asyncio.shield(self._prepare_restarted(node))
 
     async def _prepare_restarted(self, node: ControlledNode) -> None:
         with contextlib.suppress(KafkaError):  # the node has stopped again

@@ -17,7 +17,7 @@ from klamm.runtime.steps import Work
 _OTHERS_S: Final = 0.5
 """How long a start without a quorum waits for other threads to start further controllers."""
 _NO_QUORUM: Final = "a majority of the controllers must be running, so use end_outage to start several nodes at once"
-_SLOW_START: Final = "it may be recovering its logs or waiting for its old session to expire, so use a longer timeout"
+_SLOW_START: Final = "it must recover its logs and wait for its old session to expire, so retry with a longer timeout"
 
 
 async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeState:
@@ -36,7 +36,7 @@ async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeSta
 async def outage(call: ControlCall) -> results.ChangedNodes:
     if not (running := call.running):
         raise ControlError(CONFLICT, "no node is running: end_outage starts them again")
-    await call.cluster.singleton(NodeStarts).cancel(call.cluster)
+    await call.cluster.singleton(NodeStarts).cancel()
     await call.cluster.kill_nodes(running)
     return {"nodes": [each.serving.node_id for each in running]}
 
@@ -56,7 +56,7 @@ async def _start(call: ControlCall, nodes: Sequence[ControlledNode], subject: st
     for each in nodes:
         starts.begin(call.cluster, each)
     try:
-        await starts.finish(call.cluster)
+        await starts.finish()
     except Exception as error:
         raise ControlError(CONFLICT, f"{subject} did not start: {error}") from None
 
@@ -85,13 +85,18 @@ class NodeStarts:
         if node not in self._tasks or self._tasks[node].done():
             self._tasks[node] = asyncio.ensure_future(cluster.start_node(node))
 
-    async def finish(self, cluster: ControlledCluster) -> None:
+    async def finish(self) -> None:
         """Wait until all starting nodes serve. If that fails or is cancelled, kill those that do not."""
-        tasks = list(self._tasks.values())
+        if not (tasks := list(self._tasks.values())):
+            return
         try:
-            await asyncio.gather(*tasks)
+            # Unlike `gather`, `wait` cancels no task. A second cancellation would interrupt the killing of a node.
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
+            for task in tasks:
+                if task.done():
+                    task.result()
         except BaseException:
-            await self.cancel(cluster)
+            await self.cancel()
             raise
         self._tasks = {each: task for each, task in self._tasks.items() if task not in tasks}
 
@@ -101,15 +106,14 @@ class NodeStarts:
             if not _has_quorum(cluster, self._tasks):
                 await asyncio.wait(self._tasks.values(), timeout=_OTHERS_S, return_when=asyncio.FIRST_EXCEPTION)
         except BaseException:
-            await self.cancel(cluster)
+            await self.cancel()
             raise
         if _has_quorum(cluster, self._tasks) or any(task.done() for task in self._tasks.values()):
-            await self.finish(cluster)
+            await self.finish()
 
-    async def cancel(self, cluster: ControlledCluster) -> None:
-        """Kill the nodes that do not serve yet, except those that `--restart` is starting."""
+    async def cancel(self) -> None:
+        """Cancel the starts. Each one kills the node that it has launched, if that does not serve yet."""
         tasks, self._tasks = self._tasks, {}
         for task in tasks.values():
             task.cancel()
         await asyncio.gather(*tasks.values(), return_exceptions=True)
-        await asyncio.gather(*(each.kill() for each in tasks if not each.is_ready and not cluster.is_starting(each)))

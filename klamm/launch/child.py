@@ -81,7 +81,6 @@ class NodeProcess:
 
         After a cancellation, call `stop` or `kill`.
         """
-        await self.kill()  # a cancelled start can have left a child
         if self.ended.done():
             self.ended = self._loop.create_future()
         self._output.clear()

@@ -271,8 +271,8 @@ class ClusterThread:
                 ports.nodes_listen()
                 self._is_settled.set()
                 await self._stopping.wait()
-                if self._starts is not None and runner.controlled is not None:
-                    await self._starts.cancel(runner.controlled)
+                if self._starts is not None:
+                    await self._starts.cancel()
                 # An in-memory cluster with several nodes is simply killed: its data is lost anyway, so it needs no new
                 # leaders.
                 is_clean = not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None)

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from compat.harness.waiting import wait_until, wait_until_ready
+from klamm.cli.main import main
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 START = """-m klamm start --brokers 1 --controllers 1 --port 0 --control 0 --stop-on-stdin-close --ready-file ready
@@ -49,13 +50,11 @@ class Command:
         self.crash(BROKER)
         return self.pid(CONTROLLER)
 
-    def try_start(self, node_id, timeout):
-        """Return the control's error message, which is empty after a success."""
-        arguments = f"-m klamm control --url {self._url} node id={node_id} do=start timeout={timeout}".split()
-        return subprocess.run([sys.executable, *arguments], capture_output=True, text=True, check=False).stderr
+    def control(self, node_id, action, timeout=60):
+        return main(["control", "--url", self._url, "node", f"id={node_id}", f"do={action}", f"timeout={timeout}"])
 
     def start(self, node_id):
-        assert self.try_start(node_id, timeout=60) == ""
+        assert self.control(node_id, "start") == 0
         wait_until(lambda: self.pid(node_id), "the ready file shows the new process")
 
 
@@ -100,9 +99,10 @@ def test_the_command_waits_for_a_starting_node_when_the_last_running_one_crashes
 
 
 @pytest.mark.parametrize("options", [["--restart"]])
-def test_restart_takes_over_from_a_control_that_times_out(command, tmp_path):
+def test_restart_takes_over_from_a_control_that_times_out(command, tmp_path, capsys):
     controller = command.crash_broker_and_block_its_startup()
-    assert "use a longer timeout" in command.try_start(BROKER, timeout=2)  # --restart waits for 1 s
+    assert command.control(BROKER, "start", timeout=2) != 0  # --restart waits for 1 s
+    assert "a longer timeout" in capsys.readouterr().err
     os.kill(controller, signal.SIGCONT)
     wait_until(lambda: command.pid(BROKER), "the broker is ready")
     assert command.children() == {controller, command.pid(BROKER)}
@@ -115,7 +115,31 @@ def test_restart_takes_over_from_a_control_that_times_out(command, tmp_path):
 def test_a_control_that_times_out_does_not_kill_the_process_that_restart_launched(command):
     controller = command.crash_broker_and_block_its_startup()
     broker = command.wait_for_process(BROKER)
-    assert "does not serve yet" in command.try_start(BROKER, timeout=0.2)
+    assert command.control(BROKER, "start", timeout=0.2) != 0
     os.kill(controller, signal.SIGCONT)
     wait_until(lambda: command.pid(BROKER), "the broker is ready")
     assert command.pid(BROKER) == broker
+
+
+@pytest.mark.parametrize("options", [[]])
+def test_the_last_node_that_crashed_is_supervised_while_another_one_starts(command):
+    command.crash_broker_and_block_its_startup()
+    with ThreadPoolExecutor() as pool:
+        broker_start = pool.submit(command.start, BROKER)
+        broker = command.wait_for_process(BROKER)
+        os.kill(broker, signal.SIGSTOP)
+        command.crash(CONTROLLER)
+        controller_start = pool.submit(command.start, CONTROLLER)
+        wait_until(lambda: command.pid(CONTROLLER), "the ready file shows the new controller")
+        os.kill(broker, signal.SIGCONT)
+        broker_start.result()
+        controller_start.result()
+
+
+@pytest.mark.parametrize("options", [[]])
+def test_a_start_without_a_quorum_names_that_cause_and_leaves_no_process(command, capsys):
+    assert command.control(BROKER, "kill") == 0
+    command.crash(CONTROLLER)
+    assert command.control(BROKER, "start", timeout=0.2) != 0
+    assert "a majority of the controllers must be running" in capsys.readouterr().err
+    assert not command.children()

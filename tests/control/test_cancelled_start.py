@@ -1,29 +1,44 @@
-"""A control's timeout can cancel the start of a node just as the node becomes ready."""
+"""A control's timeout leaves no node half started, even if the node becomes ready at that moment."""
 
 import asyncio
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
 
 import pytest
 
-from klamm.control.call import ControlledCluster, admit_clients
+from klamm.control.call import ControlledCluster
+from klamm.control.nodes import NodeStarts
 
 
-def test_a_broker_that_is_ready_at_the_cancellation_admits_its_clients():
-    node = AsyncMock(serving=SimpleNamespace(node_id=1, is_broker=True), is_ready=False)
+class LateNode:
+    """A node that becomes ready at the timeout. Killing it takes more loop iterations the higher its id is."""
 
-    async def start():
-        node.is_ready = True
-        raise asyncio.CancelledError
+    def __init__(self, node_id):
+        self.serving, self.is_ready = SimpleNamespace(node_id=node_id), False
+        self.launched = asyncio.Event()
 
-    async def restart():
-        await cluster.end_node(node, is_clean=False)
-        await cluster.start_node(node)
+    async def start(self):
+        self.launched.set()
+        try:
+            await asyncio.Future()
+        finally:
+            self.is_ready = True
 
-    node.start = start
-    cluster = ControlledCluster([node], clock=None)
-    cluster.holds_restarted = True
-    with pytest.raises(asyncio.CancelledError):
-        asyncio.run(restart())
-    node.call.assert_awaited_once_with(admit_clients, ())
-    assert not cluster.down
+    async def kill(self):
+        for _ in range(10 * self.serving.node_id):
+            await asyncio.sleep(0)
+        self.is_ready = False
+
+
+def test_cancelled_starts_kill_all_their_nodes():
+    async def scenario():
+        nodes = [LateNode(1), LateNode(2)]
+        cluster, starts = ControlledCluster(nodes, clock=None), NodeStarts()
+        for node in nodes:
+            starts.begin(cluster, node)
+            await node.launched.wait()
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0):
+                await starts.finish()
+        return [node.is_ready for node in nodes]
+
+    assert asyncio.run(scenario()) == [False, False]
