@@ -53,7 +53,8 @@ def test_acks_1_loses_a_record_that_acks_all_never_acknowledges(process):
             cluster.nodes[old_leader].kill()
         assert [record.value for record in cluster.records("t")] == [b"v"]
         cluster.nodes[old_leader].start()
-        cluster.move("t", to=old_leader)
+        # A fenced follower cannot join the ISR, so the restarted one may have to wait 10 s for its next fetch.
+        cluster.move("t", to=old_leader, timeout=60)
         assert append(cluster, "t", -1) == errors.NONE
         assert [(record.offset, record.value) for record in cluster.records("t")] == [(0, b"v"), (1, b"v")]
 
