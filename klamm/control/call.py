@@ -200,14 +200,15 @@ class ControlledCluster:
             if (back := self.down.pop(node.serving.node_id, None)) is not None:
                 back.set_result(None)
             if node in self.brokers:  # shielded, or a cancellation would leave its clients held
-                await asyncio.shield(self._prepare_restarted(node))
+                await asyncio.shield(self.prepare_restarted(node))
 
     async def wait_while_starting(self, node: ControlledNode) -> None:
         """Wait until the current calls of `start_node` for this node have succeeded or failed."""
         async with self._start_locks[node.serving.node_id]:
             pass
 
-    async def _prepare_restarted(self, node: ControlledNode) -> None:
+    async def prepare_restarted(self, node: ControlledNode) -> None:
+        """Run the `repeated` functions in a broker that has just started, and then let it serve clients."""
         with contextlib.suppress(KafkaError):  # the node has stopped again
             for key in list(self.repeated):
                 if key in self.repeated:  # a control can replace or remove it during the previous call

@@ -79,7 +79,8 @@ def take_control(cluster: SimCluster) -> ControlledCluster:
     harness = cluster.loop.harness
 
     def started(node: SimNode) -> None:
-        harness.spawn(controlled.start_node(node))
+        if node.serving.is_broker:
+            harness.spawn(controlled.prepare_restarted(node))
 
     for machine in cluster.machines.values():
         machine.clock = SimClock(cluster.loop)
