@@ -231,7 +231,7 @@ In `--sides`, the "native" column is called `klamm`.
 | another client's quota and fault rule | `other-rules` |
 | scaling | `growth` |
 
-To update this page and the README, make two such runs of one commit. Without `--confirm`, no ratio is checked.
+To update this page and the README, make two `--published` runs of one commit. Without `--confirm`, no ratio is checked.
 Afterwards, check the hand-written sentence below the README's table.
 
 ```bash
