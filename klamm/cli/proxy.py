@@ -305,7 +305,8 @@ class _Output:
             self._write(text)
         except OSError as error:
             self._write = None
-            print(f"klamm: {self._on_failure}: {error.strerror or error}", file=sys.stderr)
+            with contextlib.suppress(OSError):  # stderr can be the same pipe
+                print(f"klamm: {self._on_failure}: {error.strerror or error}", file=sys.stderr)
 
 
 async def _run_until_stopped(args: argparse.Namespace, proxy: Proxy, clock: Clock, record: IO[str] | None) -> None:
@@ -322,7 +323,9 @@ async def _run_until_stopped(args: argparse.Namespace, proxy: Proxy, clock: Cloc
     if args.ready_file:
         write_ready(args.ready_file, {"bootstrap_servers": proxy.address})
     listening = {"event": "listening", "address": proxy.address, "to": args.to}
-    print(json.dumps(listening) if args.json else f"listening on {proxy.address}, forwarding to {args.to}", flush=True)
+    line = json.dumps(listening) if args.json else f"listening on {proxy.address}, forwarding to {args.to}"
+    with contextlib.suppress(OSError):  # the printer reports a closed pipe at the first request
+        print(line, flush=True)
     # Everything allocated so far is long-lived, so exclude it from garbage collection.
     gc.collect()
     gc.freeze()

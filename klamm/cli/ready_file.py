@@ -12,7 +12,7 @@ import logging
 import os
 import sys
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, TextIO
 
 from klamm.log.disk.disk import RealDisk
 from klamm.server.config.values import ConfigError
@@ -44,12 +44,8 @@ def write_ready(path: str, ready: Mapping[str, Any]) -> None:
     """Write `ready` to the ready file. Raises OSError."""
     text = json.dumps(ready) + "\n"
     if path == STANDARD_OUTPUT:
-        try:
-            sys.stdout.write(text)
-            sys.stdout.flush()
-        except BrokenPipeError:
+        if not announce(text, sys.stdout):
             log.warning("--ready-file - was not written: no process reads the standard output")
-            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # or the flush at exit would fail
         return
     if (output := _output_to(path)) is not None:
         os.write(output, text.encode())
@@ -94,3 +90,13 @@ def _output_to(path: str) -> int | None:
 def _is_special(path: str) -> bool:
     """Return whether the path is a device or a pipe, or a symlink to one, such as /dev/stdout."""
     return os.path.exists(path) and not os.path.isfile(path) and not os.path.isdir(path)
+
+
+def announce(text: str, stream: TextIO) -> bool:
+    """Write and flush `text`. If the stream is a pipe without a reader, discard all its output and return False."""
+    try:
+        print(text, end="", file=stream, flush=True)
+    except BrokenPipeError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())  # or the flush at exit would fail
+        return False
+    return True

@@ -305,8 +305,10 @@ async def _run_cluster(args: argparse.Namespace, spec: ClusterSpec) -> int:
 def _announce(args: argparse.Namespace, runner: Runner, ready: Mapping[str, Any], *, is_first: bool) -> None:
     """Write the ready file. If `is_first` is set, also print how clients connect to a secured cluster."""
     if runner.preset is not None and is_first:
+        from klamm.cli.ready_file import announce
+
         text = describe_clients(runner.preset, ready["bootstrap_servers"], runner.plan.spec)
-        print(text, file=sys.stderr if args.ready_file == "-" else sys.stdout, flush=True)
+        announce(f"{text}\n", sys.stderr if args.ready_file == "-" else sys.stdout)
     if args.ready_file:
         from klamm.cli.ready_file import write_ready
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -192,6 +193,18 @@ def test_a_reader_that_has_gone_does_not_stop_the_traffic(cluster: Cluster, tmp_
     proxy.process.wait(START_TIMEOUT_S)
     assert "printing stopped" in output
     assert "recording to /dev/full stopped" in output
+
+
+def test_the_proxy_serves_if_stdout_and_stderr_have_no_reader_from_the_start(cluster, tmp_path):
+    reader, writer = os.pipe()
+    os.close(reader)
+    arguments = f"-m klamm proxy --listen :0 --to {cluster.bootstrap_servers} --ready-file ready".split()
+    with subprocess.Popen([sys.executable, *arguments], cwd=tmp_path, stdout=writer, stderr=writer) as process:
+        os.close(writer)
+        try:
+            assert ask(wait_until_ready(process, tmp_path / "ready")["bootstrap_servers"]).error_code == 0
+        finally:
+            process.kill()
 
 
 @pytest.mark.parametrize(

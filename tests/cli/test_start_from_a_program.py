@@ -148,3 +148,17 @@ def test_a_closed_standard_output_does_not_end_the_broker(tmp_path: Path) -> Non
         assert any("no process reads the standard output" in line for line in process.stderr)
         process.stdin.close()
         assert process.wait(60) == 0
+
+
+@pytest.mark.slow
+@pytest.mark.posix("Windows reports a closed pipe with another error")
+@pytest.mark.parametrize("option", ["--secure=scram", "--as-kafka-server-start"])
+def test_other_announcements_need_no_reader_either(option, tmp_path):
+    reader, writer = os.pipe()
+    os.close(reader)
+    command = [*START, "--memory", option, "--ready-file", "ready"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=writer, cwd=tmp_path) as process:
+        os.close(writer)
+        wait_until_ready(process, tmp_path / "ready")
+        process.stdin.close()
+        assert process.wait(60) == 0

@@ -5,6 +5,8 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
+from klamm.cli.ready_file import announce
+
 _USAGE = "USAGE: {} server.properties [--override property=value]*"
 
 
@@ -26,10 +28,9 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
 def print_started(node_id: int) -> None:
     """Print the Kafka log lines that startup scripts and Testcontainers wait for."""
-    print(
-        f"[BrokerLifecycleManager id={node_id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.",
-        f"[KafkaServer id={node_id}] started (kafka.server.KafkaServer)",
-        f"[KafkaRaftServer nodeId={node_id}] Kafka Server started (kafka.server.KafkaRaftServer)",
-        sep="\n",
-        flush=True,
+    announce(
+        f"[BrokerLifecycleManager id={node_id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.\n"
+        f"[KafkaServer id={node_id}] started (kafka.server.KafkaServer)\n"
+        f"[KafkaRaftServer nodeId={node_id}] Kafka Server started (kafka.server.KafkaRaftServer)\n",
+        sys.stdout,
     )
