@@ -198,13 +198,13 @@ class Supervisor:
             self._exit_check = spawn(self._exit_unless_a_node_starts(), "exit when all nodes have ended")
 
     async def _exit_unless_a_node_starts(self) -> None:
-        await asyncio.gather(*map(self._wait_while_starting, self.nodes))
+        await self._wait_while_starting(*self.nodes)
         if all(each in self._left_down and not each.is_ready for each in self.nodes):
             self._on_all_ended()
 
-    async def _wait_while_starting(self, node: NodeProcess) -> None:
+    async def _wait_while_starting(self, *nodes: NodeProcess) -> None:
         if self.runner.controlled is not None:
-            await self.runner.controlled.wait_while_starting(node)
+            await self.runner.controlled.wait_while_starting(*nodes)
 
     async def _check_health(self) -> Health:
         brokers = [node for node in self.runner.nodes if node.plan.is_broker]

@@ -202,10 +202,12 @@ class ControlledCluster:
             if node in self.brokers:  # shielded, or a cancellation would leave its clients held
                 await asyncio.shield(self.prepare_restarted(node))
 
-    async def wait_while_starting(self, node: ControlledNode) -> None:
-        """Wait until the current calls of `start_node` for this node have succeeded or failed."""
-        async with self._start_locks[node.serving.node_id]:
-            pass
+    async def wait_while_starting(self, *nodes: ControlledNode) -> None:
+        """Wait until `start_node` is running for none of these nodes."""
+        locks = [self._start_locks[node.serving.node_id] for node in nodes]
+        while held := [lock for lock in locks if lock.locked()]:
+            async with held[0]:
+                pass
 
     async def prepare_restarted(self, node: ControlledNode) -> None:
         """Run the `repeated` functions in a broker that has just started, and then let it serve clients."""

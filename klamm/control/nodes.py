@@ -17,7 +17,7 @@ from klamm.runtime.steps import Work
 _OTHERS_S: Final = 0.5
 """How long a start without a quorum waits for other threads to start further controllers."""
 _NO_QUORUM: Final = "a majority of the controllers must be running, so use end_outage to start several nodes at once"
-_SLOW_START: Final = "it must recover its logs and wait for its old session to expire, so retry with a longer timeout"
+_SLOW_START: Final = "log recovery or the expiry of its old session can delay startup, so retry with a longer timeout"
 
 
 async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeState:
@@ -56,7 +56,7 @@ async def _start(call: ControlCall, nodes: Sequence[ControlledNode], subject: st
     for each in nodes:
         starts.begin(call.cluster, each)
     try:
-        await starts.finish()
+        await starts.finish(nodes)
     except Exception as error:
         raise ControlError(CONFLICT, f"{subject} did not start: {error}") from None
 
@@ -82,26 +82,24 @@ class NodeStarts:
 
     def begin(self, cluster: ControlledCluster, node: ControlledNode) -> None:
         """Begin to start a node, unless it is starting already."""
+        # A failed start stays until `finish` has reported it.
+        self._forget(
+            [task for task in self._tasks.values() if task.done() and (task.cancelled() or not task.exception())]
+        )
         if node not in self._tasks or self._tasks[node].done():
             self._tasks[node] = asyncio.ensure_future(cluster.start_node(node))
 
-    async def finish(self) -> None:
-        """Wait until all starting nodes serve. If that fails or is cancelled, kill those that do not."""
-        if not (tasks := list(self._tasks.values())):
-            return
+    async def finish(self, nodes: Sequence[ControlledNode]) -> None:
+        """Wait until these starting nodes serve. If that fails or is cancelled, kill those that do not."""
+        tasks = [self._tasks[each] for each in nodes]
         try:
-            # Unlike `gather`, `wait` cancels no task. A second cancellation would interrupt the killing of a node.
-            await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
-            for task in tasks:
-                if task.done():
-                    task.result()
+            await asyncio.gather(*map(_outcome, tasks))
         except BaseException:
-            await self.cancel()
+            await self._cancel(tasks)
             raise
-        self._tasks = {each: task for each, task in self._tasks.items() if task not in tasks}
 
     async def finish_with_quorum(self, cluster: ControlledCluster) -> None:
-        """Like `finish`, but leave the nodes starting if too few controllers are running for any of them to serve."""
+        """Finish all starts, but leave the nodes starting if too few controllers are running for any to serve."""
         try:
             if not _has_quorum(cluster, self._tasks):
                 await asyncio.wait(self._tasks.values(), timeout=_OTHERS_S, return_when=asyncio.FIRST_EXCEPTION)
@@ -109,11 +107,26 @@ class NodeStarts:
             await self.cancel()
             raise
         if _has_quorum(cluster, self._tasks) or any(task.done() for task in self._tasks.values()):
-            await self.finish()
+            await self.finish(list(self._tasks))
 
     async def cancel(self) -> None:
-        """Cancel the starts. Each one kills the node that it has launched, if that does not serve yet."""
-        tasks, self._tasks = self._tasks, {}
-        for task in tasks.values():
-            task.cancel()
-        await asyncio.gather(*tasks.values(), return_exceptions=True)
+        """Cancel the pending starts, and wait until their nodes have been killed."""
+        await self._cancel(list(self._tasks.values()))
+
+    async def _cancel(self, tasks: Sequence[asyncio.Task[None]]) -> None:
+        self._forget(tasks)
+        for task in tasks:
+            if not task.cancelling():  # a second cancellation would interrupt `node.kill()`
+                task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _forget(self, tasks: Sequence[asyncio.Task[None]]) -> None:
+        self._tasks = {each: task for each, task in self._tasks.items() if task not in tasks}
+
+
+async def _outcome(start: asyncio.Task[None]) -> None:
+    """Wait for a start that other calls may share, and raise its error."""
+    await asyncio.wait([start])
+    if start.cancelled():
+        raise ControlError(CONFLICT, "another call has cancelled the start, such as outage or one that timed out")
+    start.result()

@@ -13,6 +13,7 @@ import pytest
 
 from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.cli.main import main
+from tests.web import fetch
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 START = """-m klamm start --brokers 1 --controllers 1 --port 0 --control 0 --stop-on-stdin-close --ready-file ready
@@ -42,7 +43,9 @@ class Command:
         def pids():
             return [pid for pid in self.children() if f"node-{node_id}\0" in Path(f"/proc/{pid}/cmdline").read_text()]
 
-        return wait_until(pids, "the command launches the node")[0]
+        (pid,) = wait_until(pids, "the command launches the node")
+        fetch(self._url, None)  # after this response, the command has sent the SIGCONT that is part of a launch
+        return pid
 
     def crash_broker_and_block_its_startup(self):
         """Also pause the controller, and return its pid. The broker cannot start until the controller continues."""
@@ -112,10 +115,11 @@ def test_restart_takes_over_from_a_control_that_times_out(command, tmp_path, cap
 
 
 @pytest.mark.parametrize("options", [["--restart"]])
-def test_a_control_that_times_out_does_not_kill_the_process_that_restart_launched(command):
+def test_a_control_that_times_out_does_not_kill_the_process_that_restart_launched(command, capsys):
     controller = command.crash_broker_and_block_its_startup()
     broker = command.wait_for_process(BROKER)
     assert command.control(BROKER, "start", timeout=0.2) != 0
+    assert "does not serve yet" in capsys.readouterr().err
     os.kill(controller, signal.SIGCONT)
     wait_until(lambda: command.pid(BROKER), "the broker is ready")
     assert command.pid(BROKER) == broker
@@ -143,3 +147,26 @@ def test_a_start_without_a_quorum_names_that_cause_and_leaves_no_process(command
     assert command.control(BROKER, "start", timeout=0.2) != 0
     assert "a majority of the controllers must be running" in capsys.readouterr().err
     assert not command.children()
+
+
+@pytest.mark.parametrize("options", [[]])
+def test_the_timeout_of_one_start_does_not_affect_another_node(command):
+    assert command.control(BROKER, "kill") == command.control(CONTROLLER, "kill") == 0
+    with ThreadPoolExecutor() as pool:
+        control = pool.submit(command.start, CONTROLLER)
+        controller = command.wait_for_process(CONTROLLER)
+        os.kill(controller, signal.SIGSTOP)
+        assert command.control(BROKER, "start", timeout=0.2) != 0
+        os.kill(controller, signal.SIGCONT)
+        control.result()
+
+
+@pytest.mark.parametrize("options", [[]])
+def test_a_start_that_another_control_cancels_says_so(command, capsys):
+    command.crash_broker_and_block_its_startup()
+    with ThreadPoolExecutor() as pool:
+        control = pool.submit(command.control, BROKER, "start")
+        command.wait_for_process(BROKER)
+        assert command.control(BROKER, "start", timeout=0.2) != 0
+        assert control.result() != 0
+    assert "node 1 did not start: another call" in capsys.readouterr().err

@@ -38,7 +38,7 @@ def test_cancelled_starts_kill_all_their_nodes():
             await node.launched.wait()
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0):
-                await starts.finish()
+                await starts.finish(nodes)
         return [node.is_ready for node in nodes]
 
     assert asyncio.run(scenario()) == [False, False]
