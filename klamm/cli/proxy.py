@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Coroutine
 from typing import IO, TYPE_CHECKING
 
-from klamm.cli.ready_file import prepare_ready_file, write_ready
+from klamm.cli.ready_file import announce, prepare_ready_file, write_ready
 from klamm.launch.own_files import has_other_data, is_trace
 from klamm.system.calls import SYSTEM
 from klamm.system.processes import on_stop, on_user_signal
@@ -252,6 +252,8 @@ async def _run_proxy(
         await proxy.start()
         await _run_until_stopped(args, proxy, clock, record)
         await proxy.stop()
+        for stream in sys.stdout, sys.stderr:
+            announce("", stream)  # output that is buffered for a closed pipe would make the exit fail
         for line in faults.rules.report() if faults is not None else ():
             print(f"klamm: {line}", file=sys.stderr)
     return 0
@@ -324,7 +326,7 @@ async def _run_until_stopped(args: argparse.Namespace, proxy: Proxy, clock: Cloc
         write_ready(args.ready_file, {"bootstrap_servers": proxy.address})
     listening = {"event": "listening", "address": proxy.address, "to": args.to}
     line = json.dumps(listening) if args.json else f"listening on {proxy.address}, forwarding to {args.to}"
-    with contextlib.suppress(OSError):  # the printer reports a closed pipe at the first request
+    with contextlib.suppress(OSError):  # a closed pipe must not stop the proxy
         print(line, flush=True)
     # Everything allocated so far is long-lived, so exclude it from garbage collection.
     gc.collect()

@@ -43,12 +43,9 @@ def prepare_ready_file(path: str | None) -> None:
 def write_ready(path: str, ready: Mapping[str, Any]) -> None:
     """Write `ready` to the ready file. Raises OSError."""
     text = json.dumps(ready) + "\n"
-    if path == STANDARD_OUTPUT:
-        if not announce(text, sys.stdout):
-            log.warning("--ready-file - was not written: no process reads the standard output")
-        return
-    if (output := _output_to(path)) is not None:
-        os.write(output, text.encode())
+    if (output := 1 if path == STANDARD_OUTPUT else _output_to(path)) is not None:
+        if not announce(text, sys.stdout if output == 1 else sys.stderr):
+            log.warning("--ready-file %s was not written: no process reads the standard output", path)
         return
     if _is_special(path):
         try:
@@ -93,7 +90,7 @@ def _is_special(path: str) -> bool:
 
 
 def announce(text: str, stream: TextIO) -> bool:
-    """Write and flush `text`. If the stream is a pipe without a reader, discard all its output and return False."""
+    """Write and flush `text`. If the stream is a closed pipe, redirect it to the null device and return False."""
     try:
         print(text, end="", file=stream, flush=True)
     except BrokenPipeError:

@@ -204,7 +204,7 @@ async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], 
                 break
     finally:
         await runner.stop()
-    if failure := node.ended.result():
+    if node.ended.done() and (failure := node.ended.result()):  # it is pending if a control failed to start the node
         raise NodeExited(failure)
     return 0
 

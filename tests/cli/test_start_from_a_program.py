@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from compat.harness.waiting import wait_until, wait_until_ready
+from klamm.cli.main import main
 from klamm.system.calls import SYSTEM
 from klamm.testing.wire import WireClient
 from tests.cli.test_start_command import QUICK, clean_environment
@@ -137,11 +138,13 @@ def test_a_standard_input_that_cannot_close_is_refused() -> None:
     assert done.stderr.startswith("klamm: --stop-on-stdin-close: the standard input must be a pipe")
 
 
-def test_a_closed_standard_output_does_not_end_the_broker(tmp_path: Path) -> None:
+@pytest.mark.parametrize("ready_file", ["-", pytest.param("/dev/stdout", marks=pytest.mark.posix("uses /dev"))])
+def test_a_closed_standard_output_does_not_end_the_broker(ready_file: str) -> None:
     reader, writer = os.pipe()
     os.close(reader)
+    command = [*START, "--memory", "--ready-file", ready_file]
     with subprocess.Popen(
-        [*START, "--memory"], stdin=subprocess.PIPE, stdout=writer, stderr=subprocess.PIPE, text=True, cwd=ROOT
+        command, stdin=subprocess.PIPE, stdout=writer, stderr=subprocess.PIPE, text=True, cwd=ROOT
     ) as process:
         os.close(writer)
         assert process.stderr is not None and process.stdin is not None
@@ -151,9 +154,8 @@ def test_a_closed_standard_output_does_not_end_the_broker(tmp_path: Path) -> Non
 
 
 @pytest.mark.slow
-@pytest.mark.posix("Windows reports a closed pipe with another error")
 @pytest.mark.parametrize("option", ["--secure=scram", "--as-kafka-server-start"])
-def test_other_announcements_need_no_reader_either(option, tmp_path):
+def test_startup_messages_need_no_stdout_reader(option, tmp_path):
     reader, writer = os.pipe()
     os.close(reader)
     command = [*START, "--memory", option, "--ready-file", "ready"]
@@ -162,3 +164,13 @@ def test_other_announcements_need_no_reader_either(option, tmp_path):
         wait_until_ready(process, tmp_path / "ready")
         process.stdin.close()
         assert process.wait(60) == 0
+
+
+@pytest.mark.slow
+def test_it_stops_cleanly_after_a_control_has_failed_to_start_its_node(tmp_path):
+    with started("--data-dir", str(tmp_path), "--control", "0") as node:
+        control = ["control", "--url", node.ready["control"], "node", "id=1"]
+        assert main([*control, "do=stop"]) == 0
+        (tmp_path / "meta.properties").write_text("version=unknown")
+        assert main([*control, "do=start"]) != 0
+    assert "Traceback" not in node.err
