@@ -252,10 +252,9 @@ async def _run_proxy(
         await proxy.start()
         await _run_until_stopped(args, proxy, clock, record)
         await proxy.stop()
-        for stream in sys.stdout, sys.stderr:
-            announce("", stream)  # output that is buffered for a closed pipe would make the exit fail
-        for line in faults.rules.report() if faults is not None else ():
-            print(f"klamm: {line}", file=sys.stderr)
+        report = faults.rules.report() if faults is not None else ()
+        announce("".join(f"klamm: {line}\n" for line in report), sys.stderr)
+        announce("", sys.stdout)  # output that is buffered for a closed pipe would make the exit fail
     return 0
 
 

@@ -195,7 +195,6 @@ def test_a_reader_that_has_gone_does_not_stop_the_traffic(cluster: Cluster, tmp_
     assert "recording to /dev/full stopped" in output
 
 
-@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_the_proxy_serves_if_stdout_and_stderr_have_no_reader_from_the_start(cluster, tmp_path, monkeypatch):
     monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     reader, writer = os.pipe()
@@ -205,8 +204,9 @@ def test_the_proxy_serves_if_stdout_and_stderr_have_no_reader_from_the_start(clu
         os.close(writer)
         try:
             assert ask(wait_until_ready(process, tmp_path / "ready")["bootstrap_servers"]).error_code == 0
-            process.terminate()
-            assert process.wait(START_TIMEOUT_S) == 0
+            if sys.platform != "win32":  # on Windows, `terminate` kills the process
+                process.terminate()
+                assert process.wait(START_TIMEOUT_S) == 0
         finally:
             process.kill()
 
