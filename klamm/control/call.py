@@ -203,11 +203,13 @@ class ControlledCluster:
                 await asyncio.shield(self.prepare_restarted(node))
 
     async def wait_while_starting(self, *nodes: ControlledNode) -> None:
-        """Wait until `start_node` is running for none of these nodes."""
-        locks = [self._start_locks[node.serving.node_id] for node in nodes]
-        while held := [lock for lock in locks if lock.locked()]:
-            async with held[0]:
-                pass
+        """Wait for the pending calls of `start_node` for these nodes, and for those that launch a node meanwhile."""
+        awaited = locks = [self._start_locks[node.serving.node_id] for node in nodes]
+        while awaited:
+            for lock in awaited:
+                async with lock:
+                    pass
+            awaited = [lock for lock in locks if lock.locked()]
 
     async def prepare_restarted(self, node: ControlledNode) -> None:
         """Run the `repeated` functions in a broker that has just started, and then let it serve clients."""

@@ -82,7 +82,7 @@ class NodeStarts:
 
     def begin(self, cluster: ControlledCluster, node: ControlledNode) -> None:
         """Begin to start a node, unless it is starting already."""
-        # A failed start stays until `finish` has reported it.
+        # Keep other nodes' failed starts for `finish_with_quorum` to report.
         self._forget(
             [task for task in self._tasks.values() if task.done() and (task.cancelled() or not task.exception())]
         )
@@ -128,5 +128,5 @@ async def _outcome(start: asyncio.Task[None]) -> None:
     """Wait for a start that other calls may share, and raise its error."""
     await asyncio.wait([start])
     if start.cancelled():
-        raise ControlError(CONFLICT, "another call has cancelled the start, such as outage or one that timed out")
+        raise ControlError(CONFLICT, "another call's timeout, an outage or a shutdown has cancelled its startup")
     start.result()
