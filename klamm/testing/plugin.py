@@ -347,7 +347,10 @@ class _Watcher:
         if self._running:
             from klamm.system import real_time
 
-            self._running = dict.fromkeys(self._running, real_time.time_ns() // 1_000_000)
+            now_ms, elapsed_ns = divmod(real_time.time_ns(), 1_000_000)
+            self._running = dict.fromkeys(self._running, now_ms)
+            # The report omits this millisecond, in which the previous test may have run. So begin in the next one.
+            real_time.sleep((1_000_000 - elapsed_ns) / 1e9)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:

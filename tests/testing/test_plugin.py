@@ -9,7 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.testing import Cluster
+from klamm.testing.plugin import _Watcher
+from klamm.testing.wire import WireClient
 
 TESTS = """
 import sys
@@ -317,3 +320,20 @@ def test_async_with_needs_no_loop_of_asyncio() -> None:
     with pytest.raises(StopIteration) as ended:
         topics().send(None)
     assert ended.value.value == ["orders"]
+
+
+def test_a_report_has_the_first_request_of_a_test_and_none_of_the_previous_test():
+    """Tests on a shared cluster can follow each other within one millisecond."""
+    watcher = _Watcher(pytest.PytestPluginManager())
+    with Cluster() as cluster:
+        watcher.started(cluster)
+        with (
+            WireClient(cluster.bootstrap_servers, client_id="previous") as previous,
+            WireClient(cluster.bootstrap_servers, client_id="current") as current,
+        ):
+            for _ in range(20):
+                previous.ask(HeartbeatRequest(group_id="g"), 4, HeartbeatResponse)
+                watcher.pytest_runtest_logstart()
+                current.ask(HeartbeatRequest(group_id="g"), 4, HeartbeatResponse)
+                report = watcher.reports()
+                assert "from current" in report and "from previous" not in report
