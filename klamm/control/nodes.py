@@ -79,6 +79,8 @@ class NodeStarts:
 
     def __init__(self) -> None:
         self._tasks: dict[ControlledNode, asyncio.Task[None]] = {}
+        self._left_starting: Sequence[asyncio.Task[None]] = ()
+        """The starts whose callers have returned early, because there was no quorum."""
 
     def begin(self, cluster: ControlledCluster, node: ControlledNode) -> None:
         """Begin to start a node, unless it is starting already."""
@@ -91,23 +93,32 @@ class NodeStarts:
 
     async def finish(self, nodes: Sequence[ControlledNode]) -> None:
         """Wait until these starting nodes serve. If that fails or is cancelled, kill those that do not."""
-        tasks = [self._tasks[each] for each in nodes]
+        await self._finish([self._tasks[each] for each in nodes])
+
+    async def _finish(self, tasks: Sequence[asyncio.Task[None]]) -> None:
         try:
             await asyncio.gather(*map(_outcome, tasks))
         except BaseException:
             await self._cancel(tasks)
             raise
 
-    async def finish_with_quorum(self, cluster: ControlledCluster) -> None:
-        """Finish all starts, but leave the nodes starting if too few controllers are running for any to serve."""
+    async def finish_with_quorum(self, cluster: ControlledCluster, node: ControlledNode) -> None:
+        """Like `finish`, for this node and those that earlier calls have left starting.
+
+        If too few controllers are running for the node to serve, leave it starting too.
+        """
+        own = self._tasks[node]
         try:
             if not _has_quorum(cluster, self._tasks):
-                await asyncio.wait(self._tasks.values(), timeout=_OTHERS_S, return_when=asyncio.FIRST_EXCEPTION)
+                await asyncio.wait([own], timeout=_OTHERS_S)
         except BaseException:
-            await self.cancel()
+            await self._cancel([own])
             raise
-        if _has_quorum(cluster, self._tasks) or any(task.done() for task in self._tasks.values()):
-            await self.finish(list(self._tasks))
+        tasks = [own, *(task for task in self._tasks.values() if task in self._left_starting)]
+        if _has_quorum(cluster, self._tasks) or any(task.done() for task in tasks):
+            await self._finish(tasks)
+        else:
+            self._left_starting = tasks
 
     async def cancel(self) -> None:
         """Cancel the pending starts, and wait until their nodes have been killed."""

@@ -178,7 +178,7 @@ class ClusterThread:
         self._list_in_timeline(node, "start")
         self._starts = cluster.singleton(NodeStarts)
         self._starts.begin(cluster, node)
-        await self._starts.finish_with_quorum(cluster)
+        await self._starts.finish_with_quorum(cluster, node)
 
     def stop_node(self, node_id: int) -> None:
         try:

@@ -1,8 +1,13 @@
 """An outage of the whole cluster, and its end."""
 
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
-from klamm.testing import Cluster, ControlError
+from klamm.launch.node import NodeInProcess
+from klamm.testing import Cluster, ClusterError, ControlError
 from tests.control.members import member, producer_of
 
 
@@ -47,3 +52,26 @@ def test_a_node_that_waits_for_the_quorum_blocks_neither_end_outage_nor_stop():
         assert cluster.end_outage()["nodes"] == [1, 2, 3]
         cluster.outage()
         cluster.nodes[2].start()
+
+
+def test_a_start_does_not_depend_on_a_concurrent_start_of_another_node(monkeypatch):
+    start, has_begun, may_fail = NodeInProcess.start, threading.Event(), threading.Event()
+
+    async def start_or_fail(node):
+        if node.plan.node_id == 1:
+            has_begun.set()
+            await asyncio.to_thread(may_fail.wait, 15)
+            raise OSError("the disk has failed")
+        await start(node)
+
+    with Cluster(brokers=2, controllers=1) as cluster, ThreadPoolExecutor() as pool:
+        cluster.nodes[1].stop()
+        cluster.nodes[2].stop()
+        monkeypatch.setattr(NodeInProcess, "start", start_or_fail)
+        failing = pool.submit(cluster.nodes[1].start)
+        assert has_begun.wait(30)
+        cluster.nodes[2].start()
+        may_fail.set()
+        with pytest.raises(ClusterError, match="node 1 did not start: the disk has failed"):
+            failing.result()
+        assert cluster.nodes[2].is_running
