@@ -91,7 +91,6 @@ between runs, so a ratio within 25 % of its goal may meet it in one run and miss
 - kfake is franz-go's fake cluster. It keeps its data in memory, so it is compared with `klamm start --memory`.
 - The floor is a minimal C server, `compat/bench/floor.c`, that shows the lowest possible cost. It appends each batch
   to a file and responds, without any validation.
-- A "doubtful second run" repeated the measurement, but had a noisy baseline or a cold JVM.
 """
 _SECOND_RUN: Final = """
 A second run of the same commit agrees in {agreeing} of the {total} ratios in this table and under [Scaling](#scaling):
@@ -99,7 +98,7 @@ the larger value is at most 25 % above the smaller one.
 During that run, the machine's speed varied by a factor of {speed_factor:.1f}."""
 _DOUBTFUL_SECOND_RUN: Final = """\
 For {count} of the ratios that agree, the second run's baseline varied too much, or Kafka's JVM had not warmed up.
-Those cells also show the second run's ratio, and `--compare` does not count them as confirmed."""
+Those cells show its ratio after "doubtful second run", and `--compare` does not count them as confirmed."""
 _DIFFERING: Final = """\
 A ratio that does not agree is marked as unconfirmed, with the values of both runs. The chart and the absolute results
 omit it."""
