@@ -98,7 +98,7 @@ the larger value is at most 25 % above the smaller one.
 During that run, the machine's speed varied by a factor of {speed_factor:.1f}."""
 _DOUBTFUL_SECOND_RUN: Final = """\
 For {count} of the ratios that agree, the second run's baseline varied too much, or Kafka's JVM had not warmed up.
-Those cells show its ratio after "doubtful second run", and `--compare` does not count them as confirmed."""
+Those cells show the second ratio after "doubtful second run", and `--compare` does not count them as confirmed."""
 _DIFFERING: Final = """\
 A ratio that does not agree is marked as unconfirmed, with the values of both runs. The chart and the absolute results
 omit it."""
@@ -213,7 +213,7 @@ python -m compat.bench --published --json run.json        # all benchmarks of th
 python -m compat.bench.page --compare run.json            # fails if the run does not confirm a ratio of this page
 ```
 
-To repeat a row, pass its name from this table to `--only`. For three replicas, use `--cluster --only replicated-tiny`.
+To repeat a row, use the `--only` value from this table. For three replicas, use `--cluster --only replicated-tiny`.
 In `--sides`, the "native" column is called `klamm`.
 
 | Rows | `--only` |

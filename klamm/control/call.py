@@ -203,7 +203,7 @@ class ControlledCluster:
                 await asyncio.shield(self.prepare_restarted(node))
 
     async def wait_while_starting(self, *nodes: ControlledNode) -> None:
-        """Wait for the pending calls of `start_node` for these nodes, and for those that launch a node meanwhile."""
+        """Wait until no call of `start_node` is starting one of these nodes, including calls that are queued now."""
         awaited = locks = [self._start_locks[node.serving.node_id] for node in nodes]
         while awaited:
             for lock in awaited:

@@ -103,7 +103,7 @@ class NodeStarts:
             raise
 
     async def finish_with_quorum(self, cluster: ControlledCluster, node: ControlledNode) -> None:
-        """Like `finish`, for this node and those that earlier calls have left starting.
+        """Wait for this node and for the nodes that earlier calls have left starting, as `finish` does.
 
         If too few controllers are running for the node to serve, leave it starting too.
         """
@@ -139,5 +139,7 @@ async def _outcome(start: asyncio.Task[None]) -> None:
     """Wait for a start that other calls may share, and raise its error."""
     await asyncio.wait([start])
     if start.cancelled():
-        raise ControlError(CONFLICT, "another call's timeout, an outage or a shutdown has cancelled its startup")
+        raise ControlError(
+            CONFLICT, "startup was cancelled by an outage, a shutdown or another call's timeout; start the node again"
+        )
     start.result()

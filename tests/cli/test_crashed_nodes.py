@@ -169,4 +169,4 @@ def test_a_start_that_another_control_cancels_says_so(command, capsys):
         command.wait_for_process(BROKER)
         assert command.control(BROKER, "start", timeout=0.2) != 0
         assert control.result() != 0
-    assert "node 1 did not start: another call" in capsys.readouterr().err
+    assert "node 1 did not start: startup was cancelled" in capsys.readouterr().err

@@ -322,6 +322,7 @@ def test_async_with_needs_no_loop_of_asyncio() -> None:
     assert ended.value.value == ["orders"]
 
 
+@pytest.mark.posix("the wall clock of Windows can have steps of 16 ms")
 def test_a_report_has_the_first_request_of_a_test_and_none_of_the_previous_test():
     """Tests on a shared cluster can follow each other within one millisecond."""
     watcher = _Watcher(pytest.PytestPluginManager())
