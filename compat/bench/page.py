@@ -114,22 +114,23 @@ relative to the run's median. An empty cell was not measured. A result is omitte
 second run's ratio differs by more than 25 %. "asyncio alone" is a minimal Python server that answers one request.
 """
 _PROFILES: Final = """\
-Separate profiles of commit aa7f61ce show where the time goes in the benchmarks that miss their goal. Unless a row
+Separate profiles of commit ae556da8 show where the time goes in the benchmarks that miss their goal. Unless a row
 names another source, the percentages are shares of the broker's CPU time with native code. To get them, run
 `perf record -e cpu-clock -p PID` on the broker during a benchmark, and then `perf report --sort dso`.
+Each workload was sampled for 4 s on an idle machine, after 8 s of warm-up. Startup and memory are from commit aa7f61ce.
 
 | Benchmark | Where the time goes |
 | --- | --- |
-| small requests | The kernel takes 68 %, for the same system calls as the floor's. Python takes 17 % and the C \
-extension 5 %. With 1,000 connections, the kernel takes 58 % and Python 26 %. |
-| large batches | For batches of 16 KB, the kernel takes 60 %, Python 19 % and the C extension 13 %. For 1 MB, \
-the kernel takes 74 %, above all to allocate pages and copy data. |
-| real clients | When a client only produces, the kernel takes 47 to 55 % and Python 25 to 29 %, depending on the \
+| small requests | The kernel takes 63 %, for the same system calls as the floor's. Python takes 20 % and the C \
+extension 5 %. With 1,000 connections, the kernel takes 53 % and Python 30 %. |
+| large batches | For batches of 16 KB, the kernel takes 63 %, Python 17 % and the C extension 12 %. For 1 MB, \
+the kernel takes 75 %, above all to allocate pages and copy data. |
+| real clients | When a client only produces, the kernel takes 35 to 54 % and Python 24 to 39 %, depending on the \
 client. A request needs one file write for each partition. When librdkafka produces, fetches and commits a record, \
 Python takes 60 %: about 4,500 bytecodes, with no hot spot. |
-| fetch | The kernel takes 83 %, including 26 % to copy from the mapped file to the socket and 23 % to allocate \
+| fetch | The kernel takes 84 %, including 27 % to copy from the mapped file to the socket and 17 % to allocate \
 pages. Kafka uses `sendfile`. A prototype with it was no faster in klamm. |
-| rebalance | With 1,000 members, Python takes 69 % and the kernel 23 %. Python's share is spread over \
+| rebalance | With 1,000 members, Python takes 69 % and the kernel 24 %. Python's share is spread over \
 connection handling, dispatch, the coordinator and codecs. |
 | startup and `Cluster()` | According to `python -X importtime`, imports take 61 % of the time from `klamm start` \
 to a group's first record: 35 % for about 320 klamm modules and 26 % for the rest. Each module takes less than 2 %. \
