@@ -117,7 +117,8 @@ _PROFILES: Final = """\
 Separate profiles of commit ae556da8 show where the time goes in the benchmarks that miss their goal. Unless a row
 names another source, the percentages are shares of the broker's CPU time with native code. To get them, run
 `perf record -e cpu-clock -p PID` on the broker during a benchmark, and then `perf report --sort dso`.
-Each workload was sampled for 4 s on an idle machine, after 8 s of warm-up. Startup and memory are from commit aa7f61ce.
+Each `perf` profile covers 4 s on an idle machine, after 8 s of warm-up.
+The startup and memory rows below are from commit aa7f61ce.
 
 | Benchmark | Where the time goes |
 | --- | --- |

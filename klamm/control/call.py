@@ -203,7 +203,10 @@ class ControlledCluster:
                 await asyncio.shield(self.prepare_restarted(node))
 
     async def wait_while_starting(self, *nodes: ControlledNode) -> None:
-        """Wait until no call of `start_node` is starting one of these nodes, including calls that are queued now."""
+        """Wait for the running and queued `start_node` calls for these nodes.
+
+        Also wait for later calls that launch one of them meanwhile.
+        """
         awaited = locks = [self._start_locks[node.serving.node_id] for node in nodes]
         while awaited:
             for lock in awaited:

@@ -140,6 +140,8 @@ async def _outcome(start: asyncio.Task[None]) -> None:
     await asyncio.wait([start])
     if start.cancelled():
         raise ControlError(
-            CONFLICT, "startup was cancelled by an outage, a shutdown or another call's timeout; start the node again"
+            CONFLICT,
+            "startup was cancelled by an outage, a shutdown or another call's timeout; "
+            "if the cluster is still running, start the node again",
         )
     start.result()
