@@ -53,6 +53,18 @@ class Command:
         self.crash(BROKER)
         return self.pid(CONTROLLER)
 
+    def terminate_and_collect_children(self):
+        """Send SIGTERM, and return the pids of all children that are seen until the command has exited."""
+        seen = self.children()
+        self.process.terminate()
+
+        def has_exited():
+            seen.update(self.children())
+            return self.process.poll() is not None
+
+        wait_until(has_exited, "the command exits")
+        return seen
+
     def control(self, node_id, action, timeout=60):
         return main(["control", "--url", self._url, "node", f"id={node_id}", f"do={action}", f"timeout={timeout}"])
 
@@ -123,6 +135,19 @@ def test_a_control_that_times_out_does_not_kill_the_process_that_restart_launche
     os.kill(controller, signal.SIGCONT)
     wait_until(lambda: command.pid(BROKER), "the broker is ready")
     assert command.pid(BROKER) == broker
+
+
+@pytest.mark.parametrize("options", [["--restart"]])
+def test_sigterm_cancels_a_restart_that_waits_for_a_control(command):
+    controller = command.crash_broker_and_block_its_startup()
+    with ThreadPoolExecutor() as pool:
+        control = pool.submit(command.control, BROKER, "start")
+        broker = command.wait_for_process(BROKER)
+        with pytest.raises(TimeoutError):
+            control.result(2)  # --restart waits for 1 s
+        assert command.terminate_and_collect_children() == {controller, broker}
+        assert command.process.returncode == 0
+        assert control.result() != 0
 
 
 @pytest.mark.parametrize("options", [[]])
