@@ -347,10 +347,13 @@ class _Watcher:
         if self._running:
             from klamm.system import real_time
 
-            now_ms, elapsed_ns = divmod(real_time.time_ns(), 1_000_000)
+            now_ms = real_time.time_ns() // 1_000_000
             self._running = dict.fromkeys(self._running, now_ms)
             # The report omits this millisecond, in which the previous test may have run. So begin in the next one.
-            real_time.sleep((1_000_000 - elapsed_ns) / 1e9)
+            # The wall clock has steps of 16 ms on Windows. The deadline is for a frozen clock, as with libfaketime.
+            deadline = real_time.monotonic() + 0.02
+            while real_time.time_ns() // 1_000_000 == now_ms and real_time.monotonic() < deadline:
+                real_time.sleep(0.0005)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
 
 from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
+from klamm.system import real_time
 from klamm.testing import Cluster
 from klamm.testing.plugin import _Watcher
 from klamm.testing.wire import WireClient
@@ -322,12 +324,13 @@ def test_async_with_needs_no_loop_of_asyncio() -> None:
     assert ended.value.value == ["orders"]
 
 
-@pytest.mark.posix("the wall clock of Windows can have steps of 16 ms")
-def test_a_report_has_the_first_request_of_a_test_and_none_of_the_previous_test():
-    """Tests on a shared cluster can follow each other within one millisecond."""
+@pytest.mark.parametrize("step_ns", [1, 15_625_000], ids=["exact clock", "clock of Windows"])
+def test_a_report_has_the_first_request_of_a_test_and_none_of_the_previous_test(monkeypatch, step_ns):
+    """Tests on a shared cluster can follow each other within one millisecond, or one step of the wall clock."""
     watcher = _Watcher(pytest.PytestPluginManager())
     with Cluster() as cluster:
         watcher.started(cluster)
+        monkeypatch.setattr(real_time, "time_ns", lambda: time.time_ns() // step_ns * step_ns)
         with (
             WireClient(cluster.bootstrap_servers, client_id="previous") as previous,
             WireClient(cluster.bootstrap_servers, client_id="current") as current,
