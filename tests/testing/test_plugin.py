@@ -324,7 +324,13 @@ def test_async_with_needs_no_loop_of_asyncio() -> None:
     assert ended.value.value == ["orders"]
 
 
-@pytest.mark.parametrize("step_ns", [1, 15_625_000], ids=["exact clock", "clock of Windows"])
+@pytest.mark.parametrize(
+    "step_ns",
+    [
+        pytest.param(1, id="system clock"),
+        pytest.param(15_625_000, id="16 ms steps", marks=pytest.mark.posix("rounding a coarse clock can skip a step")),
+    ],
+)
 def test_a_report_has_the_first_request_of_a_test_and_none_of_the_previous_test(monkeypatch, step_ns):
     """Tests on a shared cluster can follow each other within one millisecond, or one step of the wall clock."""
     watcher = _Watcher(pytest.PytestPluginManager())
