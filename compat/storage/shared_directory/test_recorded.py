@@ -18,7 +18,11 @@ from compat.storage.shared_directory.recorded import RECORDED, lasting, unpack
 from compat.storage.shared_directory.recorded_state import STATES, read, running
 
 
-@pytest.mark.parametrize("name", sorted(file.name.partition(".tar")[0] for file in RECORDED.glob("*.tar.xz")))
+def _names(folder: Path) -> list[str]:
+    return sorted(file.name.partition(".tar")[0] for file in folder.glob("*.tar.xz"))
+
+
+@pytest.mark.parametrize("name", _names(RECORDED))
 def test_recorded_directory(name: str, tmp_path: Path) -> None:
     place = SharedDirectory(tmp_path)
     recorded = unpack(name, place)
@@ -36,7 +40,7 @@ def test_recorded_directory(name: str, tmp_path: Path) -> None:
         broker.kill()
 
 
-@pytest.mark.parametrize("name", sorted(file.name.partition(".tar")[0] for file in STATES.glob("*.tar.xz")))
+@pytest.mark.parametrize("name", _names(STATES))
 def test_recorded_state(name: str, tmp_path: Path) -> None:
     place = SharedDirectory(tmp_path)
     recorded = unpack(f"state/{name}", place)
@@ -49,7 +53,7 @@ def test_recorded_state(name: str, tmp_path: Path) -> None:
             )
 
 
-@pytest.mark.parametrize("name", ["klamm-74bb4128"])
+@pytest.mark.parametrize("name", _names(recorded_cluster.CLUSTERS))
 def test_recorded_cluster(name: str, tmp_path: Path) -> None:
     with tarfile.open(recorded_cluster.CLUSTERS / f"{name}.tar.xz") as archive:
         archive.extractall(tmp_path, filter="data")
