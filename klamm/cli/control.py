@@ -17,7 +17,7 @@ from klamm.control.arguments import duration_ms
 from klamm.control.command_line import parse_arguments
 from klamm.control.declarations import CONTROLS
 from klamm.control.dispatch import TIMEOUT_S, describe
-from klamm.control.errors import BAD_ARGUMENT, ControlError
+from klamm.control.errors import BAD_ARGUMENT, WARNINGS_HEADER, ControlError
 from klamm.control.node_context import CLIENT_ID
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.launch.spec import CONTROL_PORT
@@ -120,9 +120,9 @@ def _guard_default_port(name: str, settings: Mapping[str, str]) -> dict[str, str
 
 
 def _post(url: str, settings: Mapping[str, str], name: str, arguments: Mapping[str, Any]) -> tuple[int, Any, str]:
-    """Send the control to the control port. Return the HTTP status, the parsed body and the body's text.
+    """Send the control to the control port, and print its warnings.
 
-    Raises ValueError, OSError or ControlError.
+    Return the HTTP status, the parsed body and the body's text. Raises ValueError, OSError or ControlError.
     """
     tls = access_from(settings).tls
     if (address := parse_url(url, is_https=False)) is None:
@@ -135,12 +135,14 @@ def _post(url: str, settings: Mapping[str, str], name: str, arguments: Mapping[s
     timeout_s = duration_ms("timeout", arguments.get("timeout", TIMEOUT_S)) / 1000 + _RESPONSE_S
     target, request = f"/control/{quote(name)}", json_bytes(write_exact(arguments))
     try:
-        status, body = send(address, tls, timeout_s, "POST", target, request, authorization)
+        status, body, headers = send(address, tls, timeout_s, "POST", target, request, authorization)
     except OSError as error:
         raise OSError(f"no control port responds at {url}: {error}; start klamm with --control") from None
     text = body.decode(errors="replace").strip()
     try:
         result = json.loads(text)
+        for warning in json.loads(headers.get(WARNINGS_HEADER, "[]")):
+            report(f"warning: {warning}")
         if status == 200 or isinstance(result["error"], str):
             return status, result, text
     except (ValueError, KeyError, TypeError):

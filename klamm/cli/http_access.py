@@ -45,8 +45,8 @@ def parse_url(text: str, *, is_https: bool) -> Url | None:
 
 def send(
     url: Url, tls: ssl.SSLContext | None, timeout_s: float, method: str, target: str, body: bytes, authorization: str
-) -> tuple[int, bytes]:
-    """Send a JSON request and return the response's status and body. Raises OSError."""
+) -> tuple[int, bytes, http.client.HTTPMessage]:
+    """Send a JSON request and return the response's status, body and headers. Raises OSError."""
     headers = {"Content-Type": "application/json"} | ({"Authorization": authorization} if authorization else {})
     try:
         connection = http.client.HTTPConnection(url.host, url.port, timeout=timeout_s)
@@ -55,7 +55,7 @@ def send(
         with closing(connection):
             connection.request(method, url.path + target, body or None, headers)
             response = connection.getresponse()
-            return response.status, response.read()
+            return response.status, response.read(), response.headers
     except http.client.HTTPException as error:
         raise OSError(f"invalid HTTP: {error}") from None
 

@@ -17,6 +17,8 @@ from klamm.control.errors import BAD_ARGUMENT, ControlError
 from klamm.system.durations import DURATIONS, parse_duration_ms
 
 _INT_MAX: Final = (1 << 63) - 1
+_SECONDS_MAX: Final = 10**11
+"""A time below this is in seconds by mistake: as milliseconds, it would be before 1974."""
 
 
 def duration_ms(name: str, value: object) -> int:
@@ -149,6 +151,15 @@ def _timestamp(name: str, value: object, others: str = "whole milliseconds since
         raise _refused(name, f"{others}, a datetime, or a time such as 2026-12-24T18:00:00Z", value) from None
 
 
+def _instant(name: str, value: object) -> float:
+    number = float(value) if isinstance(value, str) and re.fullmatch(r"[0-9]{1,19}\.[0-9]+", value) else value
+    if not isinstance(number, float):
+        return _timestamp(name, number, "milliseconds since the epoch")
+    if not _SECONDS_MAX < number < _INT_MAX:
+        raise _refused(name, "milliseconds since the epoch, such as 1000 * time.time()", value)
+    return number
+
+
 def _position(name: str, value: object) -> object:
     from klamm.client.offsets import Position
 
@@ -186,6 +197,7 @@ CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "RecordFilter": _record_filter,
     "SchemaChoice": _schema_choice,
     "Timestamp": _timestamp,
+    "Instant": _instant,
     "Position": _position,
     "TransactionState": partial(_one_of, get_args(TransactionState)),
     "ApiNames": _api_names,

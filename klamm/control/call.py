@@ -227,7 +227,8 @@ class ControlledCluster:
 class ControlCall:
     """One running call of a control: its deadline, and methods to run functions inside the nodes.
 
-    `missing` is the reason why the call is still waiting. It becomes the message if the call times out.
+    `missing` is the reason why the call is still waiting. It becomes the message if the call times out. `warnings` are
+    passed on to the caller if the call succeeds.
     """
 
     def __init__(self, cluster: ControlledCluster, timeout_s: float) -> None:
@@ -235,6 +236,7 @@ class ControlCall:
         self.timeout_s = timeout_s
         self._deadline_ms = cluster.clock.monotonic_ms() + 1000 * timeout_s
         self.missing: NotYet | None = None
+        self.warnings: list[str] = []
 
     @property
     def remaining_ms(self) -> float:

@@ -56,6 +56,8 @@ SchemaChoice: TypeAlias = str | int | Mapping[str, str | int]
 """A registered schema: "latest", a subject, an id, or a selector such as `{"subject": "shop", "version": 2}`."""
 Timestamp: TypeAlias = "int | str | datetime"
 """Milliseconds since the epoch, a datetime, or a string such as "2026-12-24T18:00:00Z"."""
+Instant: TypeAlias = "float | str | datetime"
+"""Like a `Timestamp`, but the milliseconds can have a fraction, as the `time` of a logged request does."""
 Position: TypeAlias = "int | str | datetime"
 """A place in a partition: an offset, "earliest", "latest", or a time as a datetime or an ISO 8601 string."""
 ApiNames: TypeAlias = str | Sequence[str]
@@ -161,6 +163,9 @@ class Controls(ABC, Generic[FaultHandle]):
 
     Every control takes a `timeout`, which is 10 seconds if it is None. A control that fails raises `ControlError`. If
     it times out, that error is also a `TimeoutError`, and its message says what the control was waiting for.
+
+    A control that succeeds, but may not have checked what the test means, warns with `KlammWarning`. Over HTTP, the
+    response then has the header `Klamm-Warnings` with a JSON array of strings, which a client should print.
     """
 
     @abstractmethod
@@ -195,7 +200,7 @@ class Controls(ABC, Generic[FaultHandle]):
     ) -> results.CreatedTopic:
         """Create a topic, and wait until it accepts records.
 
-        In Python, this returns None, and raises `KafkaError` if Kafka refuses the topic, for example because it exists.
+        In Python, this raises `KafkaError` if Kafka refuses the topic, for example because it exists.
 
         Args:
             topic: The topic's name.
@@ -352,12 +357,18 @@ class Controls(ABC, Generic[FaultHandle]):
 
     @overload
     def wait(
-        self, *, group: str, lag: int, topic: str | None = None, timeout: Duration | None = None
+        self,
+        *,
+        group: str,
+        lag: int,
+        topic: str | None = None,
+        partition: int | None = None,
+        timeout: Duration | None = None,
     ) -> results.GroupLag: ...
 
     @overload
     def wait(
-        self, *, topic: str, records: int | None = None, timeout: Duration | None = None
+        self, *, topic: str, partition: int | None = None, records: int | None = None, timeout: Duration | None = None
     ) -> results.RecordCount: ...
 
     @overload
@@ -373,6 +384,7 @@ class Controls(ABC, Generic[FaultHandle]):
         members: int | None = None,
         lag: int | None = None,
         topic: str | None = None,
+        partition: int | None = None,
         records: int | None = None,
         fault: FaultHandle | int | None = None,
         hits: int | None = None,
@@ -388,6 +400,7 @@ class Controls(ABC, Generic[FaultHandle]):
             members: The exact number of members. By default, any number above zero is enough.
             lag: The maximum number of records that may follow the group's committed offsets.
             topic: Without `group`, wait for records in this topic. With `group`, consider only this topic.
+            partition: Count the lag or the records only in this partition of `topic`.
             records: The minimum number of committed records in `topic`. The default is 1.
             fault: Wait until this fault rule has been applied.
             hits: The minimum number of times that `fault` has been applied. The default is 1.
@@ -475,7 +488,8 @@ class Controls(ABC, Generic[FaultHandle]):
         group: str | None = None,
         client_id: str | None = None,
         node: int | None = None,
-        since: int | None = None,
+        since: Instant | None = None,
+        complete: bool | None = None,
         timeout: Duration | None = None,
     ) -> results.RequestLog:
         """List what clients have sent since the last reset, and what they got back, oldest first.
@@ -489,7 +503,9 @@ class Controls(ABC, Generic[FaultHandle]):
             group: List only the requests that name a group with this id or pattern.
             client_id: List only the requests with this client id or pattern.
             node: List only the requests to this broker.
-            since: Omit the requests that arrived before this time, in milliseconds since the epoch.
+            since: Omit the requests that arrived before this time, such as the `time` of another request.
+            complete: What to do if requests that may have matched were evicted from the log. True fails, false accepts
+                the shorter list, and the default is to warn.
 
         Example:
             ```python
@@ -511,15 +527,15 @@ class Controls(ABC, Generic[FaultHandle]):
         """
 
     @control("reporting.report")
-    def report(self, since: int | None = None, *, timeout: Duration | None = None) -> results.Report:
+    def report(self, since: Instant | None = None, *, timeout: Duration | None = None) -> results.Report:
         """Explain a failed test: likely causes, a timeline, the topics and groups, and the requests with errors.
 
         With a `timeout` of 0, the report has only what was recorded, and lacks the causes, observations, topics and
         groups.
 
         Args:
-            since: Omit what happened before this time, in milliseconds since the epoch. By default, the timeline
-                begins at startup, and the rest of the report at the last reset.
+            since: Omit what happened before this time. By default, the timeline begins at startup, and the rest of
+                the report at the last reset.
 
         Example:
             ```python

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.arguments import checked_arguments, duration_ms
 from klamm.control.declarations import CONTROLS, RuleKeys
-from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError, ControlTimeoutError
+from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError, ControlTimeoutError, Warned
 from klamm.control.timeline import add_control
 from klamm.kproto.errors import KafkaError
 
@@ -44,7 +44,7 @@ async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[
     """Run a control, and return its result. An argument that is None gets its default. Raises ControlError.
 
     Every control takes `timeout` and `cluster_id`. If `cluster_id` is given and is not this cluster's id, the control
-    is refused.
+    is refused. If the control has warnings, the result is wrapped in `Warned`.
     """
     function = cluster.offered(name, function_of(name))
     given = {key: value for key, value in arguments.items() if value is not None}
@@ -57,8 +57,9 @@ async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[
     began_ms = cluster.clock.time_ms() + 1  # rounded up, because a test may begin and wait within one millisecond
     if name != "wait":  # a control is listed before its effects, and a wait after what it has waited for
         add_control(cluster, name, given)
+    call = cluster.new_call(timeout_s)
     try:
-        result = await _run(cluster.new_call(timeout_s), name, partial(function, **checked))
+        result = await _run(call, name, partial(function, **checked))
     except ControlError as error:
         add_control(cluster, name, given, error, began_ms)
         if error.status == TIMED_OUT and name in ("wait", "records") and timeout_s:
@@ -68,7 +69,7 @@ async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[
         add_control(cluster, name, given)
     elif name == "note" and "topic" in given:
         await _remember_failure(cluster, began_ms)
-    return result
+    return Warned(result, call.warnings) if call.warnings else result
 
 
 async def _remember_failure(cluster: ControlledCluster, began_ms: int) -> None:

@@ -1,8 +1,10 @@
-"""The exceptions of test clusters and controls, and their HTTP statuses."""
+"""The exceptions and warnings of test clusters and controls, and their HTTP statuses."""
 
 from __future__ import annotations
 
 from typing import Any, Final
+
+from klamm.tuples import NamedTuple
 
 BAD_ARGUMENT: Final = 400
 NOT_FOUND: Final = 404
@@ -11,6 +13,27 @@ CONFLICT: Final = 409
 """The HTTP status for a control that the cluster's current state or configuration does not allow."""
 NOT_OFFERED: Final = 501
 """The HTTP status for a control that the cluster's engine, Apache Kafka, does not support."""
+WARNINGS_HEADER: Final = "Klamm-Warnings"
+"""The HTTP response header that has a control's warnings, as a JSON array of strings."""
+
+
+class KlammWarning(UserWarning):
+    """A test may be passing without having checked what it means to, and klamm cannot tell.
+
+    The warning becomes an error only with a filter that names this class, not with a general one such as `-W error`.
+
+    Example:
+        ```python
+        warnings.simplefilter("error", KlammWarning)
+        ```
+    """
+
+
+class Warned(NamedTuple):
+    """A control's result with the warnings for its caller. `Cluster` and the control port pass them on separately."""
+
+    result: Any
+    warnings: list[str]
 
 
 class ClusterError(RuntimeError):

@@ -352,7 +352,7 @@ class FaultLedger:
             text += f"never applied; the brokers saw {'instead: ' + '; '.join(saw) if saw else nothing}"
         if failure := self._failure(rule):
             text += f"; its control failed: {failure}"
-        return {
+        state: results.RuleState = {
             "id": rule.id,
             "rule": rule.name,
             "hits": rule.applied,
@@ -362,6 +362,9 @@ class FaultLedger:
             "saw": saw,
             "text": text,
         }
+        if rule.id in self.runs.added_by:
+            state["added_by"] = self.runs.added_by[rule.id]
+        return state
 
     def _failure(self, rule: Rule) -> str:
         error = self.runs.errors.get(rule)

@@ -11,6 +11,7 @@ from klamm.client.operation import FindCoordinator
 from klamm.control.call import ControlCall
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.member_tracker import MemberTracker
+from klamm.control.names import misspelling_of
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.kproto import errors
@@ -44,6 +45,10 @@ async def rebalance(call: ControlCall, *, group: str) -> results.Rebalanced:
 
 async def events(call: ControlCall, *, group: str | None) -> list[results.GroupEvent]:
     rows = [row for of_broker in await call.run_on_brokers(_events, group) for row in of_broker]
+    if group is not None and not rows:
+        known = {row["group"] for of_broker in await call.run_on_brokers(_events, None) for row in of_broker}
+        if meant := misspelling_of(group, known):
+            call.warnings.append(f"events: group {group} has no events; did you mean {meant}?")
     return sorted(rows, key=lambda row: row["time"])
 
 

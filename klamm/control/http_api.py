@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.declarations import CONTROLS
 from klamm.control.dispatch import describe, run_control
-from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, WARNINGS_HEADER, ControlError, Warned
 from klamm.control.node_context import per_engine
 from klamm.control.results import Record
 from klamm.http.cors import OriginPolicy
@@ -133,14 +133,20 @@ class ControlPort:
             if request.method != "POST" and name in CONTROLS:
                 return _not_allowed("controls take POST", "POST")
             result = await run_control(self._cluster, name, _arguments(request))
-            if name == "records":
-                return await self._array(map(_record_json, result))
-            if name == "requests":
-                around = b'{"dropped": %d, "requests": ' % result.dropped, b"}"
-                return await self._array((json.dumps(each).encode() for each in result), *around)
-            return _json(200, result)
+            if isinstance(result, Warned):
+                response = await self._response(name, result.result)
+                return response._replace(headers=[(WARNINGS_HEADER, json.dumps(result.warnings))])
+            return await self._response(name, result)
         except ControlError as error:
             return _error(error)
+
+    async def _response(self, name: str, result: Any) -> Response:
+        if name == "records":
+            return await self._array(map(_record_json, result))
+        if name == "requests":
+            around = b'{"dropped": %d, "requests": ' % result.dropped, b"}"
+            return await self._array((json.dumps(each).encode() for each in result), *around)
+        return _json(200, result)
 
     def _addresses(self) -> dict[str, Any]:
         """Describe the cluster to a program that attaches. By default the client settings name only the brokers."""

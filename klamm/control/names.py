@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from difflib import get_close_matches
+from fnmatch import fnmatchcase
 from typing import Final
 
 from klamm.kproto.request import TopicPartition
@@ -32,6 +33,14 @@ def are_siblings(one: str, other: str) -> bool:
         return True
     words, other_words = (set(re.split("[-_.]", name)) for name in (one, other))
     return words < other_words or other_words < words
+
+
+def misspelling_of(name: str, known: Collection[str]) -> str | None:
+    """Return the known name of which `name` is probably a misspelling, or None. `name` can be a pattern."""
+    if name in known or any(fnmatchcase(each, name) for each in known):
+        return None
+    similar = similar_name(name, known)
+    return None if similar is None or are_siblings(name, similar) else similar
 
 
 def suggestion(name: str, known: Iterable[str]) -> str:

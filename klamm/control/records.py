@@ -9,7 +9,7 @@ from klamm.client.reading import Consumed
 from klamm.client.routing import find_topic
 from klamm.control.call import ControlCall
 from klamm.control.counting import committed_reader, held_back
-from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
 from klamm.control.results import Record
 from klamm.control.topics import existing_partitions
@@ -31,12 +31,16 @@ class _Query(NamedTuple):
 
 
 class _Progress(NamedTuple):
-    """How far a topic has been read. `last` is the last record read, whether or not it matches."""
+    """How far a topic has been read. `last` is the last record read, whether or not it matches.
+
+    `undecoded` counts the records whose value the filter could not look into.
+    """
 
     topic_id: bytes = b""
     positions: Mapping[TopicPartition, int] = {}
     total: int = 0
     last: Record | None = None
+    undecoded: int = 0
 
 
 async def records(
@@ -49,6 +53,10 @@ async def records(
     where: Mapping[str, Any] | None,
 ) -> list[Record] | list[DecodedRecord]:
     wanted = int(where is not None) if count is None else count
+    if where is not None and partition not in (None, where.get("partition", partition)):
+        raise ControlError(BAD_ARGUMENT, f"no record is in both partition {partition} and {where['partition']}")
+    if where is not None and partition is None:
+        partition = where.get("partition")
     query, progress, matching = _Query(topic, partition, decode, where), _Progress(), dict[int, list[Any]]()
 
     async def attempt() -> list[Any]:
@@ -68,7 +76,16 @@ async def records(
             raise NotYet(reason, {"topic": topic, "records": total})
         return [row for _, of_partition in sorted(matching.items()) for row in of_partition]
 
-    return await call.retry(attempt)
+    found = await call.retry(attempt)
+    if where is not None:
+        from klamm.control.record_filter import doubt_about
+
+        if doubt := doubt_about(where):
+            call.warnings.append(f"records: {doubt}")
+        if not found and progress.total == progress.undecoded > 0:
+            reason = f"no value in {topic} is JSON or has a registered schema"
+            call.warnings.append(f"records: where cannot match any record, because {reason}")
+    return found
 
 
 def shortage(topic: str, count: int, wanted: int, filtered: tuple[int, Record | DecodedRecord | None] | None) -> str:
@@ -98,28 +115,35 @@ def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[
     schemas = schemas_of(context) if has_schemas else None
     partitions = yield from existing_partitions(context, query.topic, query.partition)
     topic_id = (yield from context.run(find_topic(query.topic))).topic_id
-    _, positions, count, last = before if topic_id == before.topic_id else _Progress()
+    _, positions, count, last, undecoded = before if topic_id == before.topic_id else _Progress()
     reader = yield from context.run(committed_reader({each: positions.get(each, 0) for each in partitions}))
     rows: dict[int, list[Any]] = {}
     while not reader.is_done:
         for consumed in (yield from context.run(reader.read(1))):
             count, last = count + 1, _record(consumed)
-            if (row := (yield from _selected(schemas, query, last)) if is_decoded else last) is not None:
+            row, is_undecoded = (yield from _selected(schemas, query, last)) if is_decoded else (last, False)
+            undecoded += is_undecoded
+            if row is not None:
                 rows.setdefault(last.partition, []).append(row)
         yield
-    return _Progress(topic_id, reader.positions, count, last), rows
+    return _Progress(topic_id, reader.positions, count, last, undecoded), rows
 
 
-def _selected(schemas: Schemas | None, query: _Query, record: Record) -> Work[Record | DecodedRecord | None]:
-    """Return a record in the form that the query asks for, or None if it does not match the query's filter."""
-    from klamm.control.record_filter import matches
+def _selected(
+    schemas: Schemas | None, query: _Query, record: Record
+) -> Work[tuple[Record | DecodedRecord | None, bool]]:
+    """Return a record in the form that the query asks for, or None if it does not match the query's filter.
+
+    The second result says whether the filter asks for fields of a value that could not be decoded.
+    """
+    from klamm.control.record_filter import matches, wants_fields_of
     from klamm.schemas.record_json import DecodedRecord, with_plain_json
 
     decoded = DecodedRecord(*record, None, None, None) if schemas is None else (yield from _decoded(schemas, record))
     as_json = decoded if query.decode is True and not query.where else with_plain_json(decoded)
     if query.where and not matches(query.where, record, as_json):
-        return None
-    return as_json if query.decode == "json" else decoded if query.decode else record
+        return None, wants_fields_of(query.where, as_json)
+    return (as_json if query.decode == "json" else decoded if query.decode else record), False
 
 
 def _decoded(schemas: Schemas, record: Record) -> Work[DecodedRecord]:

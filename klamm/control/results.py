@@ -177,7 +177,7 @@ class RuleState(TypedDict):
 
     A reset makes the rules that were given at startup apply afresh, and moves their `hits` to `hits_before_reset`.
     `saw` describes requests that the rule did not match. `failure` is the error of the control that the rule has run,
-    or empty if that control has not failed.
+    or empty if that control has not failed. A rule that another rule has added has that rule's id in `added_by`.
     """
 
     id: int
@@ -188,6 +188,7 @@ class RuleState(TypedDict):
     failure: str
     saw: list[str]
     text: str
+    added_by: NotRequired[int]
 
 
 class AddedRule(TypedDict):

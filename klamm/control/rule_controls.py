@@ -89,6 +89,8 @@ class RuleRuns:
         self.finished = Counter[Rule]()
         self.errors: dict[Rule, ControlError] = {}
         """The first error of each rule whose control has failed."""
+        self.added_by: dict[int, int] = {}
+        """Maps the id of each rule that a control has added to the id of the rule that ran the control."""
         self._running: dict[asyncio.Task[None], tuple[Rule, str]] = {}
 
     def start(self, cluster: ControlledCluster, rule: Rule) -> Reply[None]:
@@ -102,7 +104,9 @@ class RuleRuns:
 
     async def _run(self, cluster: ControlledCluster, rule: Rule, name: str, arguments: dict[str, Any]) -> None:
         try:
-            await _dispatch().run_control(cluster, name, arguments)
+            result = await _dispatch().run_control(cluster, name, arguments)
+            if name == "fault":
+                self.added_by[result["id"]] = rule.id
         except ControlError as error:
             self.errors.setdefault(rule, error)
         except Exception as error:
@@ -136,3 +140,4 @@ class RuleRuns:
     def forget(self, rule: Rule) -> None:
         self.finished.pop(rule, None)
         self.errors.pop(rule, None)
+        self.added_by.pop(rule.id, None)

@@ -86,7 +86,7 @@ def add_control(
 ) -> None:
     """Record a control with the arguments that its caller has given, or with `error` its failure."""
     is_poll = name == "wait" and str(arguments.get("hits")) == "0"
-    if name in _NEVER_LISTED or (error is None and (name in _READS or is_poll)):
+    if name in _NEVER_LISTED or is_poll or (error is None and name in _READS):
         return
     if name == "produce" and not arguments.keys() & {"value", "values", "records"}:
         arguments = {**arguments, "value": None}

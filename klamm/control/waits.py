@@ -19,12 +19,12 @@ from klamm.control.call import ControlCall
 from klamm.control.consumers import former_topics
 from klamm.control.counting import committed_reader, count_records, held_back
 from klamm.control.engine_interface import PartitionReader
-from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError, NotYet
+from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ClusterError, ControlError, NotYet
 from klamm.control.fetches import fetched_since, watch_fetches
 from klamm.control.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.lag import Lag, explanations, lags_of
 from klamm.control.member_tracker import MemberTracker
-from klamm.control.names import partition_names
+from klamm.control.names import misspelling_of, partition_names
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -32,7 +32,7 @@ from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
 from klamm.tuples import NamedTuple
 
-_KINDS: Final = "group [members] [topic], group lag [topic], topic [records], fault [hits]"
+_KINDS: Final = "group [members] [topic], group lag [topic [partition]], topic [partition] [records], fault [hits]"
 _COUNTED_MAX: Final = 10_000
 """The number of records beyond the allowed lag after which a wait stops counting in a partition."""
 
@@ -44,6 +44,7 @@ async def wait(
     members: int | None,
     lag: int | None,
     topic: str | None,
+    partition: int | None,
     records: int | None,
     fault: int | None,
     hits: int | None,
@@ -51,10 +52,12 @@ async def wait(
     given = {name for name, value in locals().items() if value is not None} - {"call"}
     if group is not None and given <= {"group", "members", "topic"}:
         return await _wait_until_stable(call, group, members, topic)
-    if group is not None and lag is not None and given <= {"group", "lag", "topic"}:
-        return await call.retry(lambda: _existing(_check_lag(call, group, lag, topic)))
-    if topic is not None and given <= {"topic", "records"}:
-        return await _wait_for_records(call, topic, 1 if records is None else records)
+    if partition is not None and topic is None:
+        raise ControlError(BAD_ARGUMENT, "wait needs a topic if it has a partition")
+    if group is not None and lag is not None and given <= {"group", "lag", "topic", "partition"}:
+        return await _wait_for_lag(call, group, lag, topic, partition)
+    if topic is not None and given <= {"topic", "partition", "records"}:
+        return await _wait_for_records(call, topic, partition, 1 if records is None else records)
     if fault is not None and given <= {"fault", "hits"}:
         from klamm.control.faults import wait_for_hits
 
@@ -134,6 +137,7 @@ async def _wait_until_stable(
             if error.code != errors.GROUP_ID_NOT_FOUND:
                 raise
             if count == 0:
+                await _check_missing_group(call, group_id)
                 return {"group": group_id, "type": None, "state": "Dead", "epoch": 0, "members": []}
             raise NotYet(error.message) from None
         if new := await _partitions_anywhere(call, {name for name, _ in stable.awaited}) - stable.awaited:
@@ -148,6 +152,23 @@ async def _wait_until_stable(
     finally:
         with contextlib.suppress(KafkaError, ClusterError):
             await call.run_on_brokers(watch_fetches, id(call), False)
+
+
+async def _check_missing_group(call: ControlCall, group_id: str) -> None:
+    """Check a wait for no members in a group that does not exist, which a misspelled name would also satisfy.
+
+    Raises ControlError if a group with almost that name has members. The wait can also be correct, for example after a
+    reset, so it otherwise only warns.
+    """
+    if any(await call.run_on_brokers(former_topics, group_id)):  # the group has existed, and has expired
+        return
+    if meant := misspelling_of(group_id, await call.run_on_any_broker(_groups_with_members)):
+        raise ControlError(NOT_FOUND, f"group {group_id} does not exist; did you mean {meant}, which has members?")
+    call.warnings.append(f"wait: group {group_id} has no members only because it does not exist")
+
+
+def _groups_with_members(context: NodeContext) -> Work[list[str]]:
+    return [each.group_id for each in (yield from context.run(groups.list_groups())) if each.state != "Empty"]
 
 
 async def _check_fetched(call: ControlCall, group_id: str, stable: _Stable) -> None:
@@ -226,6 +247,9 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
         raise NotYet(f"group {group_id} has {len(members)} member{'s' * (len(members) != 1)}{expected}", state)
     if not members:
         return _Stable(state, 0, set(), set())
+    if absent := _disconnected(context, described):
+        way_out = "If its process was killed, call expel, or the group waits until its session times out"
+        raise NotYet(f"member {absent[0]} of group {group_id} is not connected. {way_out}", state)
     try:
         _check_assigned(context, described)
     except NotYet as missing:
@@ -249,6 +273,13 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
     }
     unplaced = {key for key in held if key[1] not in placed}
     return _Stable(state, _changed_ms(context, group_id), unplaced, awaited)
+
+
+@per_engine(lambda engine: engine.disconnected)
+def _disconnected(context: NodeContext, group: groups.Group) -> list[str]:
+    """Return the ids of the members that have no open connection to this coordinator, and so may be dead."""
+    tracker = context.singleton(MemberTracker)
+    return [each.member_id for each in group.members if not tracker.is_connected((group.group_id, each.member_id))]
 
 
 @per_engine(lambda engine: engine.epoch)
@@ -303,8 +334,29 @@ async def partitions_read(call: ControlCall, group_id: str, topic: str | None) -
     return await _partitions_anywhere(call, topics)
 
 
-async def _check_lag(call: ControlCall, group_id: str, allowed: int, topic: str | None) -> results.GroupLag:
+async def _wait_for_lag(
+    call: ControlCall, group_id: str, allowed: int, topic: str | None, partition: int | None
+) -> results.GroupLag:
+    async def attempt() -> results.GroupLag:
+        try:
+            return await _existing(_check_lag(call, group_id, allowed, topic, partition))
+        except NotYet as missing:
+            if topic is None and missing.saw and call.remaining_ms <= 0:
+                from klamm.control.assigned_lag import lag_of_assigned
+
+                if (own := await lag_of_assigned(call, missing, allowed)) is not None:
+                    return own
+            raise
+
+    return await call.retry(attempt)
+
+
+async def _check_lag(
+    call: ControlCall, group_id: str, allowed: int, topic: str | None, partition: int | None
+) -> results.GroupLag:
     if partitions := await partitions_read(call, group_id, topic):
+        if partition is not None and not (partitions := {each for each in partitions if each[1] == partition}):
+            raise NotYet(f"topic {topic} has no partition {partition}")
         return await on_coordinator(call, group_id, _lag, allowed, partitions)
     await on_coordinator(call, group_id, _topics_read)  # report a missing group rather than a missing topic
     lack = f"group {group_id} has neither offsets nor a subscription to a topic that exists"
@@ -356,9 +408,9 @@ def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[Topi
     return state
 
 
-def _partitions(context: NodeContext, topic: str) -> Work[list[TopicPartition]]:
+def _partitions(context: NodeContext, topic: str, index: int | None = None) -> Work[list[TopicPartition]]:
     try:
-        return list((yield from context.run(partitions_of([topic]))))
+        return list((yield from context.run(partitions_of([topic], () if index is None else [index]))))
     except NoSuchPartition as error:
         raise NotYet(error.message) from None
 
@@ -374,15 +426,16 @@ class _Counted(NamedTuple):
     records: int = 0
 
 
-async def _wait_for_records(call: ControlCall, topic: str, count: int) -> results.RecordCount:
+async def _wait_for_records(call: ControlCall, topic: str, index: int | None, count: int) -> results.RecordCount:
     counted = _Counted()
 
     async def attempt() -> results.RecordCount:
         nonlocal counted
-        counted = await call.run_on_any_broker(_count, topic, counted)
+        counted = await call.run_on_any_broker(_count, topic, index, counted)
         state: results.RecordCount = {"topic": topic, "records": counted.records}
         if counted.records < count:
-            reason = f"topic {topic} has {counted.records} of {count} committed records"
+            place = f"topic {topic}" if index is None else f"partition {topic}-{index}"
+            reason = f"{place} has {counted.records} of {count} committed records"
             reason += await call.run_on_any_broker(held_back, list(counted.positions))
             raise NotYet(reason, state)
         return state
@@ -390,8 +443,8 @@ async def _wait_for_records(call: ControlCall, topic: str, count: int) -> result
     return await call.retry(attempt)
 
 
-def _count(context: NodeContext, topic: str, before: _Counted) -> Work[_Counted]:
-    partitions = yield from _partitions(context, topic)
+def _count(context: NodeContext, topic: str, index: int | None, before: _Counted) -> Work[_Counted]:
+    partitions = yield from _partitions(context, topic, index)
     topic_id = (yield from context.run(find_topic(topic))).topic_id
     if topic_id != before.topic_id:
         before = _Counted()

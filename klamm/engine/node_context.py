@@ -240,6 +240,11 @@ class KafkaNodeContext(Engine):
         if group.type == groups.SHARE and any(member.epoch != group.epoch for member in group.members):
             raise NotYet(f"a member of group {group.group_id} lacks its latest assignment")
 
+    def disconnected(self, group: groups.Group) -> list[str]:
+        """Return no members if the clients use TLS, because the proxy then cannot tell whose connection has closed."""
+        ids = [] if self._cluster.is_encrypted else [each.member_id for each in group.members]
+        return [each for each in ids if not self._fault_proxy.is_connected((group.group_id, each))]
+
     def changed_ms(self, group_id: str) -> int:
         return max(proxy.assigned_ms.get(group_id, 0) for proxy in self._cluster.fault_proxies)
 

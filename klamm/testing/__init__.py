@@ -19,13 +19,14 @@ from typing import TYPE_CHECKING, Any
 
 __all__ = [
     "Application", "ApplicationError", "Cluster", "ClusterError", "ClusterNode", "ControlError", "ControlTimeoutError",
-    "DecodedRecord", "Fault", "Record",
+    "DecodedRecord", "Fault", "KlammWarning", "Record",
 ]  # fmt: skip
 _ELSEWHERE = {
     "Application": "klamm.testing.applications.application",
     "ApplicationError": "klamm.control.errors",
     "DecodedRecord": "klamm.schemas.record_json",
     "Fault": "klamm.testing.faults",
+    "KlammWarning": "klamm.control.errors",
     "Record": "klamm.control.results",
 }
 """Maps each public name that cannot be imported from `cluster.py` to the module that defines it."""
@@ -46,7 +47,7 @@ trial: Any = None
 """The current repetition of a test under `pytest --klamm-explore`: see `klamm/explore/under_pytest/trial.py`."""
 
 if TYPE_CHECKING:
-    from klamm.control.errors import ApplicationError
+    from klamm.control.errors import ApplicationError, KlammWarning
     from klamm.control.results import Record
     from klamm.schemas.record_json import DecodedRecord
     from klamm.testing.applications.application import Application

@@ -15,11 +15,10 @@ from weakref import WeakKeyDictionary
 
 from klamm import testing
 from klamm.control.declarations import Controls, Duration, Settings
-from klamm.control.errors import NOT_OFFERED, TIMED_OUT
+from klamm.control.errors import NOT_OFFERED, TIMED_OUT, Warned
 from klamm.control.errors import ClusterError as ClusterError
 from klamm.control.errors import ControlError as ControlError
 from klamm.control.errors import ControlTimeoutError as ControlTimeoutError
-from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.launch.spec import ClusterSpec, setting_texts, topic_list
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
@@ -28,12 +27,14 @@ from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files
 from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread, NodeStatus
+from klamm.testing.doubts import warn
 from klamm.testing.imports import when_imported
 from klamm.testing.logs import THREAD_NAME
 from klamm.testing.threads import in_background, is_in_event_loop, on_cancel
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
+    from klamm.control import results
     from klamm.engine.choice import KafkaChoice
     from klamm.presets.preset import Preset
     from klamm.testing.aio import AsyncControls
@@ -513,7 +514,7 @@ class Cluster(Controls["testing.Fault"]):
     ) -> None:
         await in_background(self.stop, is_cleanup=True)
 
-    def create_topic(  # type: ignore[override]  # it has a released signature, result and exception of its own
+    def create_topic(  # it has a released signature and exception of its own
         self,
         topic: str | None = None,
         partitions: int = 1,
@@ -522,7 +523,7 @@ class Cluster(Controls["testing.Fault"]):
         config: Settings | None = None,
         timeout: Duration | None = None,
         name: str | None = None,
-    ) -> None:
+    ) -> results.CreatedTopic:
         """Create a topic, and wait until every broker knows it and every leader accepts records.
 
         Args:
@@ -549,12 +550,14 @@ class Cluster(Controls["testing.Fault"]):
             raise TypeError("create_topic() needs the topic's name, either as `topic` or as `name`")
         timeout_s = None if timeout is None else duration_ms("timeout", timeout) / 1000
         given = {"partitions": partitions, "replication_factor": replication_factor, "timeout": timeout_s}
-        self._create_topic(topic or name or "", {**given, "config": setting_texts(config or {})})
+        topic = topic or name or ""
+        count = self._create_topic(topic, {**given, "config": setting_texts(config or {})})
+        return {"topic": topic, "partitions": count}
 
-    def _create_topic(self, name: str, given: Mapping[str, Any]) -> None:
-        """Create a topic by sending a CreateTopics request.
+    def _create_topic(self, name: str, given: Mapping[str, Any]) -> int:
+        """Create a topic with the control, and return its partition count.
 
-        A request is used instead of the control, because it also works in a forked child, and raises Kafka's errors.
+        A CreateTopics request covers what the control cannot: a forked child, -1 for a default, and Kafka's errors.
         """
         from klamm.client import offsets, topics
 
@@ -575,31 +578,26 @@ class Cluster(Controls["testing.Fault"]):
             config=given["config"].items(),
             timeout_ms=int(min(1000 * max(request_s, TIMEOUT_S), 2**31 - 1)),
         )
-        if self._kafka is not None and os.getpid() == self._owner:
-            # Only the control can tell the test's own topic from one that a client has auto-created.
+        if os.getpid() == self._owner and -1 not in (partitions, replicas):
             try:
-                self.control("create_topic", topic=name, **given)
+                self.control("create_topic", topic=name, **{**given, "timeout": timeout_s})
             except ControlError as refusal:  # the request below raises Kafka's error
                 if refusal.status == TIMED_OUT and given["timeout"] is not None:
                     raise
             else:
                 self._await_topic(name, is_applied, timeout_s)
-                return
+                return int(partitions)
         began = real_time.monotonic()
         try:
             with self._client(request_s) as client:
-                client.run(creation)
+                count, _ = client.run(creation)
         except KafkaError as error:
             if given["timeout"] is not None and real_time.monotonic() - began >= request_s:
                 message = f"create_topic timed out after {timeout_s:g} s: {error}"
                 raise ControlTimeoutError(TIMED_OUT, message) from None
-            if error.code != errors.TOPIC_ALREADY_EXISTS or os.getpid() != self._owner:
-                raise
-            try:  # a client may have auto-created it after a reset
-                self.control("create_topic", topic=name, **given)
-            except ControlError as refusal:
-                raise (refusal if refusal.status == TIMED_OUT else error) from None
+            raise
         self._await_topic(name, is_applied, timeout_s)
+        return count
 
     def run(
         self,
@@ -734,11 +732,16 @@ class Cluster(Controls["testing.Fault"]):
         # Pause pyfakefs only to start a node. During other controls, such as a wait, the application keeps running.
         with _real_files(host) if name in ("node", "end_outage") else contextlib.nullcontext():
             try:
-                return host.control(name, arguments)
+                result = host.control(name, arguments)
             except ControlError as error:
                 if error.status == NOT_OFFERED:
                     _skip(error.message)
                 raise
+        if not isinstance(result, Warned):
+            return result
+        for text in result.warnings:
+            warn(text)
+        return result.result
 
     def _client(self, timeout_s: float = TIMEOUT_S) -> Client:
         for node in self._brokers:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import threading
 from collections.abc import Callable, Mapping
 from typing import Any, Final
@@ -13,6 +14,19 @@ from klamm.system import real_time
 from klamm.testing.threads import on_cancel
 
 _POLL_S: Final = 0.02
+
+
+def _verdict(result: object) -> bool:
+    """Return whether a predicate accepts a record. Raises TypeError for a result that is true for every record."""
+    __tracebackhide__ = True
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError("where cannot be an async function")
+    if inspect.isgenerator(result) or (isinstance(result, tuple) and {type(each) for each in result} == {bool}):
+        raise TypeError("where has returned several conditions, which is always true: combine them with all(...)")
+    if inspect.isroutine(result):
+        raise TypeError(f"where has returned the function {result.__name__}, which is always true: call it")
+    return bool(result)
 
 
 def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], default_timeout_s: float) -> list[Any]:
@@ -35,7 +49,7 @@ def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], 
             missing = error.message
         for record in records:
             if record[1:4] not in verdicts:
-                verdicts[record[1:4]] = bool(predicate(record))
+                verdicts[record[1:4]] = _verdict(predicate(record))
         if len(matching := [record for record in records if verdicts[record[1:4]]]) >= wanted:
             return matching
         if (now := real_time.monotonic()) >= deadline:

@@ -50,6 +50,7 @@ _TYPES: Final = {
     "RecordFilter": "mapping or function",
     "SchemaChoice": "[schema selector](../guides/schemas.md#choosing-a-schema)",
     "Timestamp": "milliseconds, datetime or ISO 8601 string",
+    "Instant": "milliseconds, datetime or ISO 8601 string",
     "Position": 'offset, `"earliest"`, `"latest"`, datetime or ISO 8601 string',
     "TransactionState": _one_of(TransactionState),
     "ApiNames": "string, or list of strings",

@@ -22,6 +22,7 @@ It is also raised if you use a cluster, node or service that is not running. |
 | `klamm.testing.ControlTimeoutError` | A control times out. This is a subclass of `ControlError` and `TimeoutError`. |
 | `klamm.testing.ApplicationError` | The application under test cannot be started or stopped, or a command has \
 exited with an error. |
+| `klamm.testing.KlammWarning` | A test may be passing by accident. This is a warning. |
 | `klamm.kproto.errors.KafkaError` | The cluster rejects a method's request. `code` is Kafka's error code. |"""
 _HANDLES: Final = ("klamm.testing.Application", "klamm.testing.ClusterNode", "klamm.testing.Fault")
 """The classes that users get from a cluster, and do not construct."""
@@ -42,6 +43,7 @@ _TYPES: Final = (
     "RecordFilter",
     "SchemaChoice",
     "Timestamp",
+    "Instant",
     "Position",
     "TransactionState",
     "ApiNames",
@@ -53,7 +55,7 @@ _PROTOCOL: Final = ("klamm.testing.wire.WireClient", "klamm.kproto.catalog.messa
 
 def page() -> str:
     names = [f"klamm.testing.{name}" for name in testing.__all__]
-    errors = [name for name in names if name.endswith("Error")]
+    errors = [name for name in names if name.endswith(("Error", "Warning"))]
     blocks = [
         paragraph(_INTRODUCTION),
         "## Clusters",

@@ -73,7 +73,8 @@ class RegistryClient:
         target, failures = f"{request.path}?{request.query}".removesuffix("?"), []
         for url in list(self._urls):
             try:
-                return send(url, self._tls, self._timeout_s, request.method, target, request.body, self._authorization)
+                method, body = request.method, request.body
+                return send(url, self._tls, self._timeout_s, method, target, body, self._authorization)[:2]
             except OSError as error:
                 failures.append(f"{url}: {error.strerror or error}")
                 self._urls.append(self._urls.pop(0))

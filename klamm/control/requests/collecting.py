@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.errors import KafkaError
@@ -26,12 +27,16 @@ _NAMES_MAX: Final = 100_000
 
 
 class NodeLog(NamedTuple):
-    """A copy of some rings of one broker. Each list of entries is in order of arrival."""
+    """A copy of some rings of one broker. Each list of entries is in order of arrival.
+
+    The requests that arrived after `complete_since_s` are all there. `dropped` counts the evicted ones.
+    """
 
     node_id: int
     rings: list[list[Entry]]
     dropped: int
     topic_names: dict[bytes, str]
+    complete_since_s: float = -math.inf
 
 
 class _Overview(NamedTuple):
@@ -85,6 +90,7 @@ class Collector:
             here = self._recorder(node)
             entries = {ring: [each for block in here.rings[ring].blocks for each in block.entries] for ring in rings}
             dropped, names = sum(here.rings[ring].dropped for ring in rings), dict(here.topic_names())
+            starts_s = [_first_s(entries[ring]) for ring in rings if here.rings[ring].dropped]
             if self._is_in_child(node):
                 with contextlib.suppress(KafkaError):  # it has crashed
                     overview: _Overview = await node.call(_overview, ())
@@ -93,7 +99,8 @@ class Collector:
                         copied, evicted = await _copy_ring(node, ring, overview)
                         entries[ring] += _renumbered(copied, here.connection_count)
                         dropped += evicted
-        return NodeLog(node.serving.node_id, list(entries.values()), dropped, names)
+                        starts_s += [_first_s(copied)] if evicted else []
+        return NodeLog(node.serving.node_id, list(entries.values()), dropped, names, max(starts_s, default=-math.inf))
 
     async def newest_s(self, node: ControlledNode) -> float | None:
         """Return the arrival time of a broker's newest entry, on the recorders' clock."""
@@ -146,6 +153,10 @@ async def _copy_ring(node: ControlledNode, ring: int, overview: _Overview) -> tu
         else:
             entries += block.entries
     return entries, dropped
+
+
+def _first_s(entries: list[Entry]) -> float:
+    return entries[0].time_s if entries else real_time.monotonic()
 
 
 def _renumbered(entries: list[Entry], first_connection: int) -> list[Entry]:

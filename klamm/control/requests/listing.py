@@ -9,12 +9,15 @@ from functools import partial
 from itertools import repeat
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from klamm.control.errors import BAD_ARGUMENT, ControlError
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError
+from klamm.control.names import misspelling_of
 from klamm.control.requests.collecting import Collector, NodeLog
 from klamm.control.requests.decoding import EntryDecoder
+from klamm.control.requests.plain_form import names_topics
 from klamm.control.results import RequestLog
 from klamm.faults.reach import names_group
 from klamm.kproto.apis import APIS
+from klamm.kproto.catalog import message_class
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import MS_PER_TURN
 from klamm.server.network.logged_frames import header_of
@@ -32,6 +35,8 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 _API_KEYS: Final = {api.name.lower(): api.key for api in APIS.values()}
+_FUTURE_MS: Final = 60_000
+"""How far `since` may lie in the future, because the caller's machine has another clock."""
 
 
 class _Filter(NamedTuple):
@@ -41,7 +46,7 @@ class _Filter(NamedTuple):
     topic: str | None
     group: str | None
     client_id: str | None
-    since_ms: int
+    since_ms: float
     until_s: float
 
 
@@ -53,7 +58,8 @@ async def requests(
     group: str | None,
     client_id: str | None,
     node: int | None,
-    since: int | None,
+    since: float | None,
+    complete: bool | None = False,
 ) -> RequestLog:
     """List the logged requests that match all filters. Only the requests whose header matches are decoded."""
     api_keys = APIS.keys() if api is None else _api_keys(api)
@@ -61,16 +67,31 @@ async def requests(
         raise ControlError(
             BAD_ARGUMENT, f"no {api} request names a group; use client_id to select a consumer or producer"
         )
+    if topic is not None and api is not None and not any(map(_names_topics, sorted(api_keys))):
+        raise ControlError(BAD_ARGUMENT, f"no {api} request names a topic; use client_id or group to select a client")
     chosen = None if node is None else call.node(node)
+    if chosen is not None and not chosen.serving.is_broker:
+        raise ControlError(BAD_ARGUMENT, f"node {node} is only a controller, and requests to it are not logged")
+    if since is not None and since > call.cluster.clock.time_ms() + _FUTURE_MS:
+        raise ControlError(BAD_ARGUMENT, f"since={since} is in the future; it must be milliseconds since the epoch")
     collector = _collector(call)
     # The brokers are read one after another. Without a common end, the list could have a request but lack its cause.
     wanted = _Filter(api_keys, topic, group, client_id, since or 0, real_time.monotonic())
     rings = sorted({ring_of(key) for key in api_keys})
     logs = [await collector.read(each, rings) for each in call.cluster.brokers if chosen in (None, each)]
-    log = RequestLog()
-    log.dropped = sum(each.dropped for each in logs)
+    log, epoch_ms = RequestLog(), collector.epoch_ms()
+    log.dropped = sum(each.dropped for each in logs if epoch_ms + 1000 * each.complete_since_s >= wanted.since_ms)
+    if log.dropped and complete is not False:
+        gap = f"requests: the list is incomplete, because {log.dropped} older requests were evicted from the log"
+        gap += ". Pass `api` or `since` to ask for less"
+        if complete:
+            raise ControlError(CONFLICT, gap)
+        call.warnings.append(f"{gap}, or complete=false to accept that")
     call.waits_for("the log is still being decoded: pass `api`, `client_id` or `since` to decode less")
-    await run_in_turns(call.cluster.clock, _list(logs, wanted, collector.epoch_ms(), log))
+    seen = await run_in_turns(call.cluster.clock, _list(logs, wanted, epoch_ms, log))
+    for key, name in ("topic", topic), ("group", group), ("client_id", client_id):
+        if name is not None and (meant := misspelling_of(name, seen[key])):
+            call.warnings.append(f"requests: no request has {key}={name}; did you mean {meant}?")
     return log
 
 
@@ -121,8 +142,13 @@ def _api_keys(patterns: str) -> set[int]:
     return keys
 
 
-def _list(logs: list[NodeLog], wanted: _Filter, epoch_ms: float, result: RequestLog) -> Work[None]:
-    """Append the matching requests to `result`, in short steps."""
+def _names_topics(api_key: int) -> bool:
+    return names_topics(message_class(f"{APIS[api_key].name}Request").__schema__)
+
+
+def _list(logs: list[NodeLog], wanted: _Filter, epoch_ms: float, result: RequestLog) -> Work[dict[str, set[str]]]:
+    """Append the matching requests to `result`, in short steps. Return the names that each filter was applied to."""
+    seen: dict[str, set[str]] = {"topic": set(), "group": set(), "client_id": set()}
     names = {topic_id: name for log in logs for topic_id, name in log.topic_names.items()}
     rings = []
     for log in logs:
@@ -134,11 +160,16 @@ def _list(logs: list[NodeLog], wanted: _Filter, epoch_ms: float, result: Request
             break
         if epoch_ms + 1000 * entry.time_s < wanted.since_ms or entry.request[1] not in wanted.api_keys:
             continue
-        header = header_of(entry)
-        if header is not None and _has_match([header.client_id or ""], wanted.client_id):
+        if (header := header_of(entry)) is None:
+            continue
+        seen["client_id"].add(header.client_id or "")
+        if _has_match([header.client_id or ""], wanted.client_id):
             for logged in (yield from decoder.decode(entry, header)):
+                seen["topic"].update(logged["topics"])
+                seen["group"].update(logged["groups"])
                 if _has_match(logged["topics"], wanted.topic) and _has_match(logged["groups"], wanted.group):
                     result.append(logged)
+    return seen
 
 
 def _has_match(names: Iterable[str], pattern: str | None) -> bool:

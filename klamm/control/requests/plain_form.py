@@ -102,6 +102,17 @@ def _kind(field: Field, siblings: set[str], parent: str) -> _Kind | None:
     return _STRING_KINDS.get(field.name)
 
 
+def names_topics(schema: Schema, parent: str = "") -> bool:
+    """Return whether the plain form of a message, or of a struct in the field `parent`, can name a topic."""
+    siblings = {field.name for field in schema.fields}
+    return any(
+        names_topics(field.struct.__schema__, field.name)
+        if field.struct is not None
+        else field.name in _PAYLOADS or _kind(field, siblings, parent) in (_Kind.TOPIC, _Kind.TOPIC_ID, _Kind.RESOURCE)
+        for field in schema.fields
+    )
+
+
 @cache
 def _public_settings() -> frozenset[str]:
     from klamm.server.config.tables import broker, client_metrics, group, quotas, topic
