@@ -119,6 +119,8 @@ class HttpConnection(asyncio.Protocol):
         self._is_writable = False
         if self._stream is not None:
             self._stream.pause()
+        elif self._transport is not None and not self._transport.is_closing():
+            self._transport.pause_reading()
 
     def resume_writing(self) -> None:
         self._is_writable = True
@@ -136,6 +138,12 @@ class HttpConnection(asyncio.Protocol):
     # --- a request
 
     def _advance(self) -> None:
+        """Process the received data, and read more only if it has no further request."""
+        self._parse()
+        if self._transport and not self._transport.is_closing() and self._is_writable and not self._is_responding:
+            self._transport.resume_reading()
+
+    def _parse(self) -> None:
         """Process the received data until a request is complete or no data is left."""
         while self._transport is not None and not self._is_responding and self._is_writable:
             if not self._has_begun():
@@ -292,10 +300,11 @@ class HttpConnection(asyncio.Protocol):
         """Receive the next request, which may have arrived already."""
         if self._transport is None or self._transport.is_closing() or self._is_discarding:
             return
-        self._transport.resume_reading()
         data, is_closed = self._http.trailing_data
         if data or is_closed:
             self._clock.call_soon(self._advance)  # so that pipelined requests do not starve other clients
+        else:
+            self._transport.resume_reading()
 
     def _refuse(self, status: int, message: str) -> None:
         """Reject an invalid request and close the connection, because it is unknown where the next request starts."""

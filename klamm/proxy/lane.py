@@ -15,6 +15,10 @@ LANE_BYTES_MAX: Final = 4 * 1024 * 1024
 _TICK_MS: Final = 20.0
 
 
+def ignore(*_: object) -> None:
+    """Stand in for the callbacks of a link that has ended."""
+
+
 class QueueSlot:
     """A reserved slot in a lane's queue. `data` may change until `Lane.ready` is called."""
 
@@ -112,6 +116,7 @@ class Lane:
         self.is_closed = True
         self._queue.clear()
         self._out.clear()
+        self._write = self._close = self._drained = ignore  # the link's methods would be reference cycles
 
     def _trickle(self) -> None:
         """Send the next part of a throttled entry, and schedule the following part for `_TICK_MS` later."""

@@ -160,8 +160,8 @@ class Link:
         self.pending.clear()
         self._to_client.drop()
         self._to_server.drop()
-        self._client.close()
-        self._server.close()
+        self._client.release()
+        self._server.release()
         for task in self._tasks:
             if task is not asyncio.current_task():
                 task.cancel()
@@ -214,6 +214,8 @@ class Link:
         self.raw_bytes[direction] += count
         lane.put(bytes(buffer[:count]))
         lane.flush()
+        if not lane.is_idle and lane.held_bytes > LANE_BYTES_MAX:
+            (self._server if direction else self._client).pause(LANE)
 
     def _on_request(self, data: bytes | memoryview, frame: memoryview) -> None:
         host = self._host

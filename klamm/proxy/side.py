@@ -7,15 +7,16 @@ from collections.abc import Callable
 from typing import Final
 
 from klamm.kproto.frame import SCRATCH_BYTES, Chunks, FrameReader, SpareBuffers
+from klamm.proxy.lane import ignore
 from klamm.system.stream import Stream
 
 _FRAME_SIZE_MAX: Final = 0x7FFFFFFF
 _SOCKET: Final = 1
+"""The flag that pauses reading from a connection because the other side's socket buffer is full."""
 LANE: Final = 2
-"""The flag that pauses reading from a connection because the send queue to the other side has too much data.
-
-The other such flag, `_SOCKET`, pauses reading because the other side's socket buffer is full.
-"""
+"""The flag that pauses reading from a connection because the send queue to the other side has too much data."""
+_OWN_SOCKET: Final = 4
+"""The flag that pauses reading from a client because it does not read its responses."""
 
 
 class Side(Stream):
@@ -59,11 +60,20 @@ class Side(Stream):
         self.transport = None
         self._on_close(False)
 
+    def release(self) -> None:
+        """Close the connection, and drop the references to its link, which would be cycles."""
+        self.on_connect = self.peer = None
+        self._on_data = self._on_close = ignore
+        self.close()
+
     def pause_writing(self) -> None:
+        if self.on_connect is not None:  # a client, to which the proxy may respond without asking the server
+            self.pause(_OWN_SOCKET)
         if self.peer is not None:
             self.peer.pause(_SOCKET)
 
     def resume_writing(self) -> None:
+        self.resume(_OWN_SOCKET)
         if self.peer is not None:
             self.peer.resume(_SOCKET)
 

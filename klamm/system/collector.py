@@ -1,14 +1,57 @@
-"""Pauses Python's garbage collector, which affects the whole process."""
+"""Pauses and schedules Python's garbage collector, which affects the whole process, and saves it work."""
 
 from __future__ import annotations
 
 import gc
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
+from typing import TYPE_CHECKING, Final, TypeVar
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+E = TypeVar("E", bound=BaseException)
 
 _MANY_MODULES: Final = 50
+PERIOD_MIN_S = 60.0
+_PERIOD_MAX_S: Final = 3600.0
+_PERIOD_FACTOR: Final = 10_000
+"""A full collection stops the whole process, so one that finds nothing may take only 0.01 % of the time."""
+_FEW_OBJECTS: Final = 1000
+
+
+def without_frames(error: E) -> E:
+    """Drop the tracebacks of an expected error and of its causes, and return the error.
+
+    Call this for an error that is stored in a variable or a `Reply`. Its traceback refers to the frames that hold it,
+    and that reference cycle would keep their requests and buffers alive. Errors other than klamm's own and OSError are
+    bugs, and keep their tracebacks for the log.
+    """
+    if isinstance(error, OSError) or type(error).__module__.startswith("klamm."):
+        each: BaseException | None = error
+        while each is not None and each.__traceback__ is not None:
+            each.__traceback__ = each.__context__ = None
+            each = each.__cause__
+    return error
+
+
+def collect_periodically(call_later: Callable[[float, Callable[[], None]], object]) -> None:
+    """Run full collections on a timer, in a process whose thresholds postpone them. `call_later` takes seconds.
+
+    Steady work creates no reference cycles, but a node that was restarted or restored is one, and so is any that a bug
+    leaves. A small heap is collected every minute. A large one is collected less often, but at least once an hour, and
+    again after a minute if it had garbage.
+    """
+
+    def collect() -> None:
+        began_s = time.thread_time()
+        has_garbage = gc.collect() > _FEW_OBJECTS
+        period_s = 0.0 if has_garbage else min(_PERIOD_FACTOR * (time.thread_time() - began_s), _PERIOD_MAX_S)
+        call_later(max(period_s, PERIOD_MIN_S), collect)
+
+    call_later(PERIOD_MIN_S, collect)
 
 
 @contextmanager

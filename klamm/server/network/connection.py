@@ -10,7 +10,7 @@ I/O: all connections of a listener read into one scratch buffer. The responses t
 iterations.
 
 Backpressure: reading pauses while the peer is not reading responses, too many requests are pending, the client is
-throttled, or the node is short of memory.
+throttled, or the node is short of memory. While the peer is not reading, the requests that were already read wait too.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from klamm.kproto.schema import RecordBytes
 from klamm.runtime.reply import Reply
 from klamm.server.network.api_table import ROWS
 from klamm.server.network.memory import READ_BYTES, RequestMemory
+from klamm.system.collector import without_frames
 from klamm.system.stream import Stream
 
 if TYPE_CHECKING:
@@ -51,6 +52,8 @@ _SHORT_READ_BYTES: Final = 8192
 
 No check is needed, because serving this many bytes takes well under a millisecond.
 """
+_BATCH_BYTES, _BATCH_CHUNKS = 256 * 1024, 256
+"""The limits at which the responses of a read event are written before its remaining requests are served."""
 _PIPELINED: Final = frozenset(key for key, row in ROWS.items() if row.is_pipelined)
 
 
@@ -212,7 +215,7 @@ class Connection(Stream):
                 if (
                     self._postponed
                     or (self._slots and self._must_wait(frame))
-                    or (frame is not received[0] and self._hooks.is_turn_over())
+                    or (frame is not received[0] and self._must_yield())
                 ):
                     self._postpone(frame, size)
                 else:
@@ -273,6 +276,8 @@ class Connection(Stream):
 
     def resume_writing(self) -> None:
         self.resume(_PEER)
+        if self._postponed:
+            self._serve_later()
 
     @property
     def unsent_bytes(self) -> int:
@@ -381,6 +386,15 @@ class Connection(Stream):
         api_key = int.from_bytes(frame[:2], "big")
         return api_key not in _PIPELINED or api_key != self._slots[-1].api_key
 
+    def _must_yield(self) -> bool:
+        """Return whether the rest of a pipeline must wait, for the next event loop iteration or for the peer to read.
+
+        Large responses are written first, because only the transport can tell that the peer is not reading.
+        """
+        if len(self._out) >= _BATCH_CHUNKS or sum(map(len, self._out)) >= _BATCH_BYTES:
+            self._write()
+        return bool(self._reasons & _PEER) or self._hooks.is_turn_over()
+
     def _postpone(self, frame: memoryview, size: int) -> None:
         """Queue a request to be served later, and pause reading until then."""
         if size:
@@ -418,7 +432,7 @@ class Connection(Stream):
         postponed = self._postponed
         error: Exception | None = None
         try:
-            while postponed and self.is_open and not self._must_wait(postponed[0]):
+            while postponed and self.is_open and not self._reasons & _PEER and not self._must_wait(postponed[0]):
                 frame, size = postponed.pop(0), self._postponed_bytes
                 if size:
                     self._postponed_bytes = 0
@@ -426,7 +440,7 @@ class Connection(Stream):
                 if self.long_poll is not None:
                     self.long_poll.is_followed = False
                 self._serve(memoryview(frame if size else bytearray(frame)), size)
-                if postponed and self._hooks.is_turn_over():
+                if postponed and self._must_yield():
                     self._serve_later()
                     break
             self._end_long_poll()
@@ -496,6 +510,7 @@ class Connection(Stream):
     def _fail(self, error: Exception) -> None:
         """Log the error, write the responses that are ready, and close the connection."""
         self._hooks.fault(self, error)
+        without_frames(error)
         self._write()
         self.pause(_CLOSING)
         self.close()

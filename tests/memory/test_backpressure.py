@@ -1,0 +1,128 @@
+"""A client that sends requests ahead and does not read is slowed down, on every kind of connection.
+
+SASL connections are those of the Kafka listener, and the control port is an `HttpServer`.
+"""
+
+import asyncio
+import socket
+import ssl
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import h11
+import pytest
+
+from compat.harness.waiting import eventually
+from klamm.http.message import Response
+from klamm.http.server import HttpServer
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
+from klamm.runtime.reply import Reply
+from klamm.server.network.event_loop import new_event_loop
+from klamm.system.stream import WRITE_BUFFER_BYTES
+from tests.server.network.test_connection import METADATA, FakeServer, frame, listening
+
+TLS = Path(__file__).parent.parent / "data/tls"
+LARGE = bytes(500_000)
+GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"
+LOOPS = pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, new_event_loop], ids=["asyncio", "default"])
+ENCRYPTION = pytest.mark.parametrize("is_tls", [False, True], ids=["plain", "tls"])
+
+
+def _server_tls():
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(TLS / "localhost.pem", TLS / "localhost.key")
+    return context
+
+
+@asynccontextmanager
+async def _client(port, is_tls):
+    """Connect with a small receive buffer. The client reads only what the test asks for."""
+    own = socket.socket()
+    own.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
+    own.setblocking(False)
+    await asyncio.get_running_loop().sock_connect(own, ("127.0.0.1", port))
+    tls = {"ssl": ssl.create_default_context(cafile=TLS / "localhost.pem"), "server_hostname": "localhost"}
+    reader, writer = await asyncio.open_connection(sock=own, **(tls if is_tls else {}))
+    try:
+        yield reader, writer
+    finally:
+        writer.transport.abort()
+
+
+async def _settled(measure):
+    """Return a count once it has not changed for 200 event loop iterations."""
+    await eventually(measure)
+    while True:
+        before = measure()
+        for _ in range(200):
+            await asyncio.sleep(0)
+        if measure() == before:
+            return before
+
+
+def _run(new_loop, main):
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(asyncio.wait_for(main(), 60))
+
+
+@LOOPS
+@ENCRYPTION
+@pytest.mark.parametrize("is_delayed", [False, True], ids=["at once", "delayed"])
+def test_kafka_requests_of_one_read_wait_for_the_client(new_loop, is_tls, is_delayed, monkeypatch):
+    total, listen, response = 120, TcpNetwork.listen, frame(LARGE)
+    if is_tls:
+        monkeypatch.setattr(TcpNetwork, "listen", lambda *args, **more: listen(*args, **more | {"tls": _server_tls}))
+
+    async def main():
+        server = FakeServer(lambda _: asyncio.ensure_future(asyncio.sleep(0, [response])) if is_delayed else [response])
+        async with listening(server) as (_, port), _client(port, is_tls) as (reader, writer):
+            writer.write(frame(METADATA) * total)
+            assert await _settled(lambda: len(server.seen)) * len(LARGE) < 6 * WRITE_BUFFER_BYTES
+            for _ in range(total):
+                assert await reader.readexactly(len(response)) == response
+
+    _run(new_loop, main)
+
+
+@asynccontextmanager
+async def _http(respond, is_tls):
+    server = HttpServer(
+        TcpNetwork(), SystemClock(asyncio.get_running_loop()), respond, tls=_server_tls if is_tls else None
+    )
+    try:
+        async with _client(await server.start("127.0.0.1", 0), is_tls) as streams:
+            yield streams
+    finally:
+        await server.close()
+
+
+@LOOPS
+@ENCRYPTION
+@pytest.mark.parametrize("size", [8000, len(LARGE)])
+@pytest.mark.parametrize("is_delayed", [False, True], ids=["at once", "delayed"])
+def test_http_requests_wait_for_the_client_in_its_socket(new_loop, is_tls, size, is_delayed, monkeypatch):
+    served, received = [], []
+    receive = h11.Connection.receive_data
+    monkeypatch.setattr(
+        h11.Connection, "receive_data", lambda self, data: (received.append(len(data)), receive(self, data))
+    )
+
+    def respond(request):
+        served.append(request)
+        if not is_delayed:
+            return Response(200, LARGE[:size])
+        reply = Reply()
+        asyncio.get_running_loop().call_soon(reply.resolve, Response(200, LARGE[:size]))
+        return reply
+
+    async def main():
+        async with _http(respond, is_tls) as (reader, writer):
+            writer.write(GET * 200_000)
+            count = await _settled(served.__len__)
+            assert count * size < 6 * WRITE_BUFFER_BYTES
+            assert sum(received) - count * len(GET) < 600_000  # two reads
+            while len(served) == count:
+                assert await reader.read(1 << 20)
+
+    _run(new_loop, main)
