@@ -14,6 +14,7 @@ from typing import IO, TYPE_CHECKING
 from klamm.cli.ready_file import announce, prepare_ready_file, write_ready
 from klamm.launch.own_files import has_other_data, is_trace
 from klamm.system.calls import SYSTEM
+from klamm.system.collector import collect_periodically
 from klamm.system.processes import on_stop, on_user_signal
 
 if TYPE_CHECKING:
@@ -331,6 +332,7 @@ async def _run_until_stopped(args: argparse.Namespace, proxy: Proxy, clock: Cloc
     gc.collect()
     gc.freeze()
     gc.set_threshold(50_000, 4, 500)  # keeps a generation 1 collection to a few ms
+    collect_periodically(asyncio.get_running_loop().call_later)
     flushing = _Flushing(clock, record, args.record) if record is not None else None
     await stop.wait()
     if flushing is not None:

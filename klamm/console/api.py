@@ -32,6 +32,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope
 from klamm.schemas.lookup import Schemas
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.console.observations import Observations
@@ -160,7 +161,7 @@ class ConsoleApi:
         try:
             value = yield from _executed(operation, parameters)
         except (ConsoleError, KafkaError) as error:
-            shown = for_page(error)
+            shown = for_page(without_frames(error))
             return error_response(shown.status, shown.message)
         except UnicodeEncodeError:  # JSON can contain a lone surrogate
             return error_response(400, "the request contains a string that is not valid Unicode")

@@ -12,6 +12,7 @@ from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
@@ -301,7 +302,7 @@ class ControlCall:
             try:
                 result = await attempt()
             except NotYet as missing:
-                self.missing = missing
+                self.missing = without_frames(missing)
             except KafkaError as error:
                 if not (errors.info(error.code).retriable or error.code in _ALSO_RETRIED):
                     raise

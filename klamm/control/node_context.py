@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from klamm.control.engine_interface import Engine
     from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
     from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Schemas
     from klamm.server.broker import Broker
     from klamm.server.cluster_client import ClusterClient
     from klamm.server.http_services import HttpService
@@ -50,6 +51,13 @@ class NodeContext:
             self._singletons[kind] = kind(self.broker)
         kept: R = self._singletons[kind]
         return kept
+
+    @cached_property
+    def schemas(self) -> Schemas:
+        """The registry's client. It keeps the compiled schemas, because Protobuf's classes are reference cycles."""
+        from klamm.schemas.lookup import Schemas
+
+        return Schemas(self.services["registry"].respond, self.broker.runtime)
 
     @cached_property
     def _client(self) -> ClusterClient:

@@ -99,13 +99,11 @@ def shortage(topic: str, count: int, wanted: int, filtered: tuple[int, Record | 
 
 def schemas_of(context: NodeContext, subject: str = "decode") -> Schemas:
     """Return the schema lookup that uses this node's Schema Registry. Raises ControlError if the registry is off."""
-    from klamm.schemas.lookup import Schemas
-
     if "registry" not in context.services:
         way_out = "start the cluster with --registry, or registry=True"
         for_json = '; for plain JSON, use decode="json"' * (subject == "decode")
         raise ControlError(CONFLICT, f"{subject} needs the Schema Registry: {way_out}{for_json}")
-    return Schemas(context.services["registry"].respond, context.broker.runtime)
+    return context.schemas.fresh()
 
 
 def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[_Progress, dict[int, list[Any]]]]:

@@ -78,5 +78,8 @@ class StreamedBody:
             return
         self.is_open = False
         self.resume()
-        if self.on_closed is not None:
-            self.on_closed()
+        # The callbacks' owners refer to this body, so keeping them would leave reference cycles.
+        on_closed, self.on_closed = self.on_closed, None
+        del self._send, self._end, self._cut
+        if on_closed is not None:
+            on_closed()

@@ -285,4 +285,5 @@ async def result_unless_ended(result: asyncio.Future[Any], node: NodeRunner) -> 
             return result.result()
     finally:
         result.cancel()
+        del result  # it holds its error, whose traceback holds this frame
     raise not_running(node)

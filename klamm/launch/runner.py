@@ -15,7 +15,7 @@ from klamm.log.dirs.meta_properties import InvalidMetaProperties
 from klamm.log.disk.log_dir import LogDirError
 from klamm.metadata.storage_format import StorageError
 from klamm.server.config.sources.profiles import DEFAULT_HOST
-from klamm.system.collector import collector_paused
+from klamm.system.collector import collect_periodically, collector_paused
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster
@@ -196,6 +196,7 @@ async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], 
         gc.collect()
         gc.freeze()
         gc.set_threshold(15_000, 1, 4000)  # keeps collections short while a large value or schema is converted
+        collect_periodically(asyncio.get_running_loop().call_later)
         on_ready()
         stopped = asyncio.ensure_future(stopping.wait())
         while True:

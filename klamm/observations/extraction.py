@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import heapq
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import apis
 from klamm.kproto.batch_header import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, TRANSACTIONAL
@@ -88,18 +88,6 @@ class _Extraction:
         self._readers: list[_Connection] = []
         """The connection of each `Read`."""
         self._counts: set[tuple[str, str, int]] = set()
-        self._handlers: dict[int, Callable[[_Exchange], Iterator[None]]] = {
-            apis.PRODUCE: self._produce,
-            apis.FETCH: self._fetch,
-            apis.LIST_OFFSETS: self._list_offsets,
-            apis.METADATA: self._metadata,
-            apis.OFFSET_COMMIT: self._commit,
-            apis.TXN_OFFSET_COMMIT: self._commit,
-            apis.OFFSET_FETCH: self._offset_fetch,
-            apis.SYNC_GROUP: self._sync,
-            apis.LEAVE_GROUP: self._leave,
-            apis.CONSUMER_GROUP_HEARTBEAT: self._heartbeat,
-        }
 
     def add(self, entry: Entry) -> Work[None]:
         if entry.connection not in self._connections:
@@ -109,11 +97,11 @@ class _Extraction:
         if entry.request[1] == apis.API_VERSIONS and (header := header_of(entry)) is not None:
             greeting = header.api_version, entry.request[header.body :]
             self._connections[entry.connection].library = client_library(greeting)
-        if entry.request[1] not in self._handlers or (header := header_of(entry)) is None:
+        if entry.request[1] not in _HANDLERS or (header := header_of(entry)) is None:
             return
-        if (handle := self._handlers.get(header.api_key)) is not None:
+        if (handle := _HANDLERS.get(header.api_key)) is not None:
             for exchange in (yield from _exchanges(entry, header)):
-                for _ in handle(exchange):
+                for _ in handle(self, exchange):
                     if self._pace.is_over():
                         yield
 
@@ -242,6 +230,20 @@ class _Extraction:
     def _add_membership(self, exchange: _Exchange, member: str, *, has_left: bool) -> None:
         entry, client, request, _ = exchange
         self._facts.memberships.append(Membership(entry.time_s, client, request.group_id, member, has_left))
+
+
+_HANDLERS: Final[dict[int, Callable[[_Extraction, _Exchange], Iterator[None]]]] = {
+    apis.PRODUCE: _Extraction._produce,
+    apis.FETCH: _Extraction._fetch,
+    apis.LIST_OFFSETS: _Extraction._list_offsets,
+    apis.METADATA: _Extraction._metadata,
+    apis.OFFSET_COMMIT: _Extraction._commit,
+    apis.TXN_OFFSET_COMMIT: _Extraction._commit,
+    apis.OFFSET_FETCH: _Extraction._offset_fetch,
+    apis.SYNC_GROUP: _Extraction._sync,
+    apis.LEAVE_GROUP: _Extraction._leave,
+    apis.CONSUMER_GROUP_HEARTBEAT: _Extraction._heartbeat,
+}
 
 
 def _exchanges(entry: Entry, header: RequestHeader) -> Work[list[_Exchange]]:

@@ -13,6 +13,7 @@ from klamm.registry.errors import FORWARDING_FAILED, NO_PRIMARY
 from klamm.runtime.reply import Reply
 from klamm.server.security.node_secret import VARIABLE
 from klamm.system.addresses import Address
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.http.client import HttpClient
@@ -120,7 +121,7 @@ class Forwarding:
             try:
                 response = following(request)
             except Exception as error:
-                response = error
+                response = without_frames(error)
             if isinstance(response, Reply):
                 response.then(responded)
             else:

@@ -24,6 +24,7 @@ from klamm.registry.state import RegistryState
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope
 from klamm.server.cluster_client import ClusterClient
+from klamm.system.collector import without_frames
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -108,7 +109,7 @@ class RemoteStore:
             try:
                 result = yield from self._execute(queued)
             except Exception as error:
-                result = error
+                result = without_frames(error)
             self._queue.popleft()
             is_last = not self._queue
             queued.reply.resolve(result)

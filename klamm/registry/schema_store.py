@@ -19,6 +19,7 @@ from klamm.registry.schemas_log import SchemasLog
 from klamm.registry.state import RegistryState
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Lane
+from klamm.system.collector import without_frames
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -197,7 +198,7 @@ class SchemaStore:
         try:
             result = led.driver.execute(decide)
         except Exception as error:
-            waiting.reply.resolve(error)
+            waiting.reply.resolve(without_frames(error))
             return
         if isinstance(result, Reply):
             result.then(waiting.reply.resolve)

@@ -10,6 +10,8 @@ import logging
 from collections.abc import Callable, Generator, Sequence
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
+from klamm.system.collector import without_frames
+
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
 
@@ -98,7 +100,7 @@ class Reply(Generic[R]):
                 try:
                     outcome = shape(result)
                 except Exception as error:
-                    outcome = error
+                    outcome = without_frames(error)
             changed.resolve(outcome)
 
         self.then(resolved)
@@ -126,7 +128,7 @@ class Reply(Generic[R]):
             if future.done():
                 return
             if isinstance(result, Exception):
-                future.set_exception(result)
+                future.set_exception(without_frames(result))
             else:
                 future.set_result(result)
 
@@ -166,7 +168,7 @@ def gather(responses: Sequence[R | Reply[R]]) -> list[R] | Reply[list[R]]:
         try:
             outcome = results()
         except Exception as error:
-            outcome = error
+            outcome = without_frames(error)
         gathered.resolve(outcome)
 
     for reply in pending:

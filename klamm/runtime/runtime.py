@@ -11,6 +11,7 @@ from klamm.runtime.io_thread import IoThread, NewIo, ThreadIo, new_thread_io
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scheduler
 from klamm.runtime.timers import Timers
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
@@ -58,7 +59,7 @@ class Runtime:
 
         def done(error: Exception | None) -> None:
             if not self._is_closed:
-                reply.resolve(results[0] if error is None else error)
+                reply.resolve(results[0] if error is None else without_frames(error))
 
         if self._is_closed:
             return reply

@@ -15,6 +15,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from klamm.runtime.reply import Reply
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
@@ -140,15 +141,22 @@ class _RunningWork(Generic[R]):
         if self.steps.is_closed or (self.scope is not None and self.scope.is_closed):
             return
         try:
-            waits_for = self.work.throw(result) if isinstance(result, BaseException) else self.work.send(result)
+            waits_for = self._throw(result) if isinstance(result, BaseException) else self.work.send(result)
         except StopIteration as done:
             self.reply.resolve(done.value)
         except Exception as error:
             if not self.reply.has_callback:
                 _logger.error("background work has failed", exc_info=error)
             self.reply.resolve(error)
+            without_frames(error)  # only now, because a callback may have raised it again
         else:
             self.continue_after(waits_for)
+
+    def _throw(self, error: BaseException) -> Any:
+        try:
+            return self.work.throw(error)
+        finally:
+            without_frames(error)
 
     def continue_after(self, waits_for: Reply[Any] | None) -> None:
         if waits_for is None:
@@ -267,6 +275,8 @@ def resumed(work: Work[R], waits_for: Any, do: Callable[[Callable[[], Any]], Any
             waits_for = do(step)
         except StopIteration as done:
             return done.value  # type: ignore[no-any-return]
+        finally:
+            del step  # it can hold the error that it has raised
 
 
 def waited(response: R | Reply[R]) -> Work[R]:

@@ -71,7 +71,7 @@ class Timers(Generic[K, V]):
         entry.queued_ms = _NOWHERE
         del entry.key, entry.value  # the entry may stay in the queue for long
         if not self._entries:
-            self.close()
+            self._clear()
         elif len(self._queue) > 1.25 * len(self._entries) + _STALE_MIN:
             self._queue = [item for item in self._queue if item[2].queued_ms == item[0]]
             heapify(self._queue)
@@ -116,7 +116,11 @@ class Timers(Generic[K, V]):
         return keys
 
     def close(self) -> None:
-        """Cancel all timers."""
+        """Cancel all timers for good."""
+        self._clear()
+        self._fire = lambda key, value: None  # the owner's method would be a reference cycle
+
+    def _clear(self) -> None:
         self._entries.clear()
         self._queue.clear()
         if self._wake is not None:

@@ -25,6 +25,7 @@ from klamm.server.network.call import RequestCall, counted_header
 from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.request_counts import is_node
 from klamm.server.quotas.connection_quotas import canonical
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
@@ -114,6 +115,8 @@ class ClusterClient:
                 needed = resume()
             except StopIteration as done:
                 return done.value  # type: ignore[no-any-return]
+            finally:
+                del resume  # it can hold the error that it has raised
             try:
                 resume = partial(operation.send, (yield from self._provide(needed)))
             except Exception as error:
@@ -162,7 +165,7 @@ class ClusterClient:
             try:
                 return [(yield from self._send(*send))]
             except KafkaError as error:
-                return [error]  # wrapped in a list, because a reply would raise a bare error
+                return [without_frames(error)]  # in a list, because a reply would raise a bare error
 
         results: list[Message | KafkaError] = []
         for pending in [self._steps.begin(result(send)) for send in requests]:

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final, cast
 
+from klamm.system.collector import without_frames
 from klamm.system.stream import Stream
 
 HANDSHAKE_S: Final = 30.0
@@ -133,7 +134,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         protocol.connection_lost(error)
 
     def _fail(self, error: OSError) -> None:
-        self._error = error
+        self._error = without_frames(error)
         self.abort()
 
     def _linger(self, timeout_s: float) -> None:
@@ -182,7 +183,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
 
     def _send_alert(self, error: ssl.SSLError) -> None:
         """Tell the client why its handshake failed."""
-        self._error = error
+        self._error = without_frames(error)
         self._linger(_ALERT_S)
         self._release_protocol(error)
 

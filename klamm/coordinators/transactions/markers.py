@@ -20,6 +20,7 @@ from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, Writ
 from klamm.kproto.request import TopicPartition
 from klamm.kproto.schema import Message
 from klamm.runtime.reply import Reply
+from klamm.system.collector import without_frames
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -189,7 +190,7 @@ class TransactionMarkers:
         try:
             result = self._steps.begin(self._local.write([_marker(part) for part in parts]))
         except Exception as error:
-            result = error
+            result = without_frames(error)
         if isinstance(result, Reply):
             result.then(partial(self._responded, leader, parts))
         else:

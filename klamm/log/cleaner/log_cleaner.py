@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import logging
 import threading
+import weakref
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -367,11 +368,13 @@ class LogCleaner:
             if (writes := segment.index_writes()) is not None:
                 log.jobs.submit(writes, _nothing)  # a later write would hit the files of the cleaned segment
 
+        running = weakref.proxy(cleaning)  # it holds the run, which holds `spend`
+
         def spend(size: int) -> None:
-            if cleaning.is_aborted:
+            if running.is_aborted:
                 raise CleaningAborted
             self._throttle.spend(size)
-            if cleaning.is_aborted:
+            if running.is_aborted:
                 raise CleaningAborted
 
         try:

@@ -21,6 +21,7 @@ from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.metadata.image.client_quotas import CLIENT_ID, ENTITY_TYPES, IP, USER
 from klamm.metadata.image.image import MetadataImage
 from klamm.runtime.steps import Work
+from klamm.system.collector import without_frames
 
 Entity = dict[str, str | None]
 """Entity type -> name; None is the default entity of that type."""
@@ -76,7 +77,7 @@ class ClientQuotaControl:
                     raise _invalid(f"Ignoring duplicate entity {_entity_text(entity, len(row.entity))}")
                 changes = self._changes(entity, row.ops)
             except KafkaError as error:
-                failure = error
+                failure = without_frames(error)
             records += changes
             rows_by_entity[key] = _response_row(entity, len(row.entity), failure)
         response = AlterClientQuotasResponse(throttle_time_ms=0, entries=list(rows_by_entity.values()))

@@ -16,6 +16,7 @@ from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision, Driver, SetTimer, bound
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scheduler, Work, in_parts
+from klamm.system.collector import without_frames
 
 R = TypeVar("R")
 Command = Callable[[], Decision[R, Message] | Work[Decision[R, Message]]]
@@ -76,7 +77,7 @@ class CommandQueue:
         try:
             _follow(reply, self._execute_timed(command, self._clock.monotonic_ms() - since_ms))
         except Exception as error:
-            reply.resolve(error)
+            reply.resolve(without_frames(error))
 
     def _run_long(self, decision: Decision[R, Message] | Work[Decision[R, Message]]) -> Work[R | Reply[R]]:
         try:
@@ -136,7 +137,7 @@ class CommandQueue:
 
         def command() -> Decision[Any, Message]:
             if self._is_busy:
-                return Decision(None, (), [timer._replace(delay_ms=_AGAIN_MS, command=command)])
+                return Decision(None, (), [self._timed(timer._replace(delay_ms=_AGAIN_MS))])
             decision = bound(timer.key, timer.command)()
             timers = [self._timed(t) if isinstance(t, SetTimer) else t for t in decision.timers]
             return Decision(decision.response, decision.records, timers, decision.settled)

@@ -17,6 +17,7 @@ from klamm.log.state_machine import Decision
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.scram_keys import HASHES, ITERATIONS_MAX, ITERATIONS_MIN, keys_of
 from klamm.runtime.steps import Pace, Work
+from klamm.system.collector import without_frames
 
 _USERS_PER_STEP: Final = 64
 
@@ -47,7 +48,7 @@ class ScramControl:
             try:
                 records[row.name] = self._removal(row) if isinstance(row, Deletion) else _credential(row)
             except KafkaError as error:
-                records[row.name] = error
+                records[row.name] = without_frames(error)
         results, changes = [], []
         for name, outcome in records.items():
             if isinstance(outcome, KafkaError):

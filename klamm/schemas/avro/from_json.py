@@ -10,6 +10,7 @@ from klamm.schemas.avro import logical
 from klamm.schemas.avro.schema import AvroSchema
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
 from klamm.schemas.values import MismatchError, expected, real_number, whole_number
+from klamm.system.collector import without_frames
 
 log = logging.getLogger(__name__)
 
@@ -94,7 +95,7 @@ class FromJson:
             try:
                 return branch_name(union, branch), {BRANCH: self.datum(branch, inner)}
             except MismatchError as error:
-                errors.append(error.with_traceback(None))
+                errors.append(without_frames(error))
         return max(errors, key=lambda error: len(error.path)) if errors else self._why_not(union, value)
 
     def _why_not(self, union: AvroSchema, value: Any) -> MismatchError:
@@ -103,7 +104,7 @@ class FromJson:
             try:
                 FromJson("number").datum(others[0], value)
             except MismatchError as error:
-                return error
+                return without_frames(error)
         return expected(" or ".join(branch.full_name for branch in union.branches[:20]), value)
 
 

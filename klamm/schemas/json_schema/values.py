@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from fractions import Fraction
-from functools import cache, lru_cache, partial
+from functools import cache, lru_cache, partial, reduce
 from itertools import islice
 from typing import Any, Final
 
@@ -90,10 +90,7 @@ class JsonSchemaCodec:
             return json_bytes(write_exact(value))
         while error.context:  # report the alternative that matched furthest
             error = max(error.context, key=lambda inner: len(inner.path))
-        mismatch = MismatchError(error.message[:300])
-        for step in reversed(error.absolute_path):
-            mismatch = mismatch.at(step)
-        raise mismatch
+        raise reduce(MismatchError.at, reversed(error.absolute_path), MismatchError(error.message[:300]))
 
     def example(self) -> Any:
         try:

@@ -195,9 +195,7 @@ class _FollowerFetch:
     def _respond(self) -> FetchResponse:
         session, context = self._session, self._context
         if not session.id:
-            for cached in session.wants.values():
-                assert isinstance(cached, FollowerPartition)
-                cached.leave()
+            session.release()
         replicas = self._broker.replicas
         if self._throttled_bytes:
             replicas.leader_quota.record(self._throttled_bytes)

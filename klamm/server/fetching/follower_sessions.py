@@ -150,9 +150,19 @@ class FollowerSession(FetchSession):
             self.waiting.look()
 
     def closed(self) -> None:
-        """Stop watching the partitions, and complete the waiting fetch."""
+        """Complete the waiting fetch, and stop watching the partitions."""
+        self._leave()
+        if self.waiting is not None:
+            self.waiting.finish()
+        self.release()
+
+    def release(self) -> None:
+        """Drop the partitions after the last response. They refer to the session, which would be a reference cycle."""
+        self._leave()
+        self.wants.clear()
+        self.changed.clear()
+
+    def _leave(self) -> None:
         for cached in self.wants.values():
             assert isinstance(cached, FollowerPartition)
             cached.leave()
-        if self.waiting is not None:
-            self.waiting.finish()

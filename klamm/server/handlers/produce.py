@@ -46,6 +46,7 @@ from klamm.server.replication.pending_produce import (
 )
 from klamm.server.replication.transaction_partitions import TransactionOperation
 from klamm.server.replication.transaction_verification import producer_of
+from klamm.system.collector import without_frames
 
 Topic = ProduceResponse.TopicProduceResponse
 Requested = ProduceRequest.TopicProduceData.PartitionProduceData
@@ -312,7 +313,7 @@ def handle_small(broker: Broker, context: RequestContext, small: Small) -> Produ
             else:
                 outcome = broker.verification.produce(partition, transactional_id, _operation(version), batch, acks)
         except KafkaError as error:
-            outcome = _without_frames(error)
+            outcome = without_frames(error)
         outcomes.append((index, partition, outcome))
         if type(outcome) is Appended and outcome.written is None:
             encoded += _RESULT(index, outcome[0], outcome[2], outcome[3], no_errors)[:size]
@@ -406,13 +407,7 @@ def _append(
             return partition, broker.verification.produce(partition, *transaction, requested.records, acks)
         return partition, partition.produce(requested.records, now_ms, acks, broker.runtime)
     except KafkaError as error:
-        return partition, _without_frames(error)
-
-
-def _without_frames(error: KafkaError) -> KafkaError:
-    """Strip an error's tracebacks, which would keep the request alive in a reference cycle."""
-    error.__context__ = error.__cause__ = None
-    return error.with_traceback(None)
+        return partition, without_frames(error)
 
 
 def _settle(

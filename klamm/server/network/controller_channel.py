@@ -14,6 +14,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.schema import Message
 from klamm.runtime.reply import Reply
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.client.channel import Channel, Channels
@@ -186,7 +187,7 @@ class _PendingRequest:
         try:
             response = self._here()
         except Exception as error:  # a retry runs in a timer, where an exception would not reach the caller
-            response = error
+            response = without_frames(error)
         if isinstance(response, Reply):
             timed_out = KafkaError(errors.REQUEST_TIMED_OUT, "the controller in this process has not responded in time")
             response.with_timeout(self._owner.channels.clock, self._left_ms, timed_out).then(self._received)

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from klamm.runtime.reply import Reply
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Timer
@@ -44,7 +45,7 @@ class _Waiting:
         try:
             result = self.respond()
         except Exception as error:
-            result = error
+            result = without_frames(error)
         self.reply.resolve(result)
 
 

@@ -14,6 +14,7 @@ from klamm.kproto.formats.state_files import DefaultPrincipalData
 from klamm.kproto.messages.envelope import EnvelopeRequest, EnvelopeResponse
 from klamm.kproto.messages.header import RequestHeader
 from klamm.server.network.call import serve_on_controller
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -39,7 +40,7 @@ def forward_frame(
         try:
             return [(yield from serve_here())]  # wrapped in a list, so that its error code does not trigger a retry
         except ProtocolError as error:
-            return error
+            return without_frames(error)
 
     try:
         result = yield broker.controller.call(lambda: broker.runtime.steps.begin(served()), _envelope(context, frame))

@@ -13,6 +13,7 @@ from klamm.kproto.frame import response_prefix
 from klamm.kproto.schema import Message, RecordBytes, Struct
 from klamm.runtime.steps import Pace
 from klamm.server.network.error_responses import error_response_in_steps
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.runtime.steps import Work
@@ -53,7 +54,7 @@ def encode_long_response(
     try:
         return (yield from _encode(response, route, version, correlation_id))
     except KafkaError as error:
-        refused = error
+        refused = without_frames(error)
     except ProtocolError as error:
         log.error("%s version %d: the response cannot be encoded: %s", route.api.name, version, error)
         refused = KafkaError(errors.UNKNOWN_SERVER_ERROR)

@@ -15,6 +15,7 @@ from klamm.log.partition.record_checks import DecompressedBatchTooLarge, Invalid
 from klamm.log.partition.validation import NotOneBatch
 from klamm.runtime.reply import Reply
 from klamm.server.replication.transaction_verification import NotVerified
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
@@ -194,7 +195,7 @@ class PendingProduce:
         if isinstance(error, KafkaError):
             result.error_code, result.base_offset = error.code, -1
         elif isinstance(error, Exception):
-            self.reply.resolve(error)
+            self.reply.resolve(without_frames(error))
         self._complete(result, result.error_code)
 
     def _replicate(self, result: Result, partition: Partition, appended: Appended) -> None:
@@ -219,7 +220,7 @@ class PendingProduce:
         try:
             self.reply.resolve(self._respond())
         except Exception as error:
-            self.reply.resolve(error)
+            self.reply.resolve(without_frames(error))
 
 
 class FollowerWait(Reply[list[int]]):

@@ -18,6 +18,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.metadata.image.image import EMPTY
 from klamm.runtime.reply import Reply
 from klamm.server.replication.transaction_partitions import TransactionOperation
+from klamm.system.collector import without_frames
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -230,7 +231,7 @@ class TransactionVerification:
             partition = self._partition(key)
             asked = self.verify(partition, first.transactional_id, first.producer, first.operation)
         except KafkaError as error:
-            self._verified(key, epoch, begun_ms, error)
+            self._verified(key, epoch, begun_ms, without_frames(error))
             return
         if asked is None:
             self._verified(key, epoch, begun_ms, errors.NONE)
@@ -253,7 +254,7 @@ class TransactionVerification:
                 waiting.batch, self._runtime.kafka_clock.time_ms(), waiting.acks, self._runtime
             )
         except Exception as error:
-            waiting.later.resolve(error)
+            waiting.later.resolve(without_frames(error))
             return
         if isinstance(appended, Reply):
             appended.then(waiting.later.resolve)

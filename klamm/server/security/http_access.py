@@ -18,6 +18,7 @@ from klamm.server.security.guarded_listener import guard_of
 from klamm.server.security.node_secret import NODE_PRINCIPAL
 from klamm.server.security.permissions import authorizer_of, log_denial
 from klamm.server.security.sasl.exchange import AuthenticationError
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -94,7 +95,7 @@ class HttpAccess:
             try:
                 response = self._identified(request, following, name)
             except Exception as error:  # the server handles this as if it had called the service directly
-                later.resolve(error)
+                later.resolve(without_frames(error))
                 return
             if isinstance(response, Reply):
                 response.then(later.resolve)

@@ -214,6 +214,8 @@ class _Outbox:
         self.left -= count
         for _ in range(min(count, len(self._ready))):
             self._ready.popleft()
+        if not self.left:
+            self._unread = iter(())  # the generator refers to this object
 
     def refused(self, count: int, error: KafkaError) -> None:
         """Handle the rejection of a batch of `count` records, by halving the size of the next batch.

@@ -23,6 +23,7 @@ from klamm.server.shares.dead_letters import FAILED, REJECTED, DeadLetter, DeadL
 from klamm.server.shares.delivery import REJECT, RENEW, Acknowledgement, Delivery
 from klamm.server.shares.share_group_settings import ShareGroupSettings, reset_duration_ms
 from klamm.server.shares.share_records import ShareRecords, readable_bytes
+from klamm.system.collector import without_frames
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -130,7 +131,7 @@ class SharePartition:
             row = _row_of(response)
             start_offset = row.start_offset if row.start_offset >= 0 else self._first_offset()
         except KafkaError as error:
-            self._fail(error)
+            self._fail(without_frames(error))
             return
         self._state_epoch = row.state_epoch
         self._delivery = Delivery(
@@ -265,7 +266,7 @@ class SharePartition:
             except KafkaError as error:
                 code = _LEADER_CODES.get(error.code, error.code)
                 if code == errors.NOT_LEADER_OR_FOLLOWER:
-                    self._fail(error)
+                    self._fail(without_frames(error))
             self._delivery.settle(changed, is_stored=not code)
             if not code:
                 self._write_dead_letters(changed, rejected)

@@ -12,6 +12,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.server.shares.share_partition import Fetched, PartitionFetchLimits, SharePartition
 from klamm.server.shares.share_sessions import PartitionId, ShareSession
+from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.kproto.request import LongPoll
@@ -109,7 +110,7 @@ class WaitingShareFetch:
                     readable[key] = partition
                     total += size
             except Exception as error:
-                self._fail(key, error)
+                self._fail(key, without_frames(error))
         return readable, total
 
     def _acquire(self, readable: Mapping[PartitionId, SharePartition]) -> dict[PartitionId, Fetched]:
@@ -121,7 +122,7 @@ class WaitingShareFetch:
             try:
                 fetched = partition.fetch(self._member.id, portion)
             except Exception as error:
-                self._fail(key, error)
+                self._fail(key, without_frames(error))
                 continue
             if fetched is not None:
                 results[key] = fetched

@@ -144,7 +144,7 @@ class ConsumerHeartbeat:
         member = self._member(changes, group, member_id, request)
         updated = _updated(member, context, request)
         if pattern_error is not None and updated.pattern not in group.subscriptions.patterns:
-            raise pattern_error
+            raise KafkaError(pattern_error.code, pattern_error.message)  # a copy, or its traceback would hold it
         if request.member_epoch == JOINS:
             text = "" if request.instance_id is None else f"as {request.instance_id}"
             parts.removal.events.add(
