@@ -24,7 +24,7 @@ from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[attr-defined]
+from confluent_kafka.admin import AdminClient, NewTopic
 
 from compat.bench.measure import Memory, cpu_s, memory
 from compat.harness.waiting import wait_until_ready
