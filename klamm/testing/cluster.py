@@ -30,7 +30,7 @@ from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread, NodeStatus
 from klamm.testing.doubts import warn
 from klamm.testing.imports import when_imported
 from klamm.testing.logs import THREAD_NAME
-from klamm.testing.threads import in_background, is_in_event_loop, on_cancel
+from klamm.testing.threads import in_background, is_in_event_loop, on_cancel, patched_by_greenlets
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
@@ -314,7 +314,7 @@ class Cluster(Controls["testing.Fault"]):
         """
         if self._kafka is not None:  # the child stops Kafka even if this process is killed
             return True
-        patched = _patched_by_greenlets()
+        patched = patched_by_greenlets()
         if self._process is None:
             is_crowded = SYSTEM.highest_descriptor_limit() < _SHARED_DESCRIPTORS_MIN
             # cryptography caches the first `datetime` class it sees, and freezegun's fake would break later tests.
@@ -687,7 +687,7 @@ class Cluster(Controls["testing.Fault"]):
         )
         if testing.trial is not None and name in ("reset", "restore"):
             testing.trial.was_reset(self)
-        return Fault(self, result["id"]) if name == "fault" else result
+        return self._watch(result["id"]) if name == "fault" else result
 
     def control(self, name: str, /, **arguments: Any) -> Any:
         """Run a control by its name, as in `cluster.control("compact", topic="prices")`. Raises ControlError."""
@@ -705,12 +705,24 @@ class Cluster(Controls["testing.Fault"]):
             run = partial(matching_records, self._control, arguments, DEFAULT_S if self._kafka is None else TIMEOUT_S)
         for watcher in testing.watchers if name in ("reset", "restore") and os.getpid() == self._owner else ():
             watcher.resetting(self)
+        if self._supervisor is not None and _is_wait(name, arguments):
+            run = partial(self._supervisor.guard, run)
         try:
-            return run() if self._supervisor is None or not _is_wait(name, arguments) else self._supervisor.guard(run)
+            result = run()
         except ControlError as error:
             if error.status == TIMED_OUT and is_in_event_loop():
                 self._explain_blocked_loop(name, error)
             raise error.with_traceback(None) from error.__cause__  # klamm's frames would not help the user
+        if name == "fault":
+            self._watch(result["id"])
+        return result
+
+    def _watch(self, rule_id: int) -> testing.Fault:
+        """Return a handle for a rule, which the pytest plugin checks at the end of the test."""
+        fault = testing.Fault(self, rule_id)
+        for watcher in testing.watchers:
+            watcher.added(fault)
+        return fault
 
     def _explain_blocked_loop(self, name: str, error: ControlError) -> None:
         effect = f"the test's event loop, so async clients could not run meanwhile: use `await cluster.aio.{name}(...)`"
@@ -828,12 +840,6 @@ def _skip(reason: str) -> None:
 def _not_offered(reason: str) -> NoReturn:
     _skip(reason)
     raise ControlError(NOT_OFFERED, reason)
-
-
-def _patched_by_greenlets() -> set[str]:
-    """Return the names of the standard modules that gevent or eventlet has monkey-patched."""
-    by_gevent = getattr(sys.modules.get("gevent.monkey"), "saved", ())
-    return {*by_gevent, *getattr(sys.modules.get("eventlet.patcher"), "already_patched", ())}
 
 
 def _real_files(host: ClusterThread | ClusterProcess) -> contextlib.AbstractContextManager[None]:

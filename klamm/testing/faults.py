@@ -6,7 +6,6 @@ import contextlib
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
-from klamm import testing
 from klamm.control.errors import ClusterError
 from klamm.testing.threads import in_background
 
@@ -34,8 +33,6 @@ class Fault:
         self.cluster, self.id = cluster, rule_id
         self.has_block = False
         self._removed: RuleState | None = None
-        for watcher in testing.watchers:
-            watcher.added(self)
 
     def __repr__(self) -> str:
         return f"<Fault {self.id}>"

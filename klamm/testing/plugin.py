@@ -10,9 +10,11 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
+import threading
 from collections.abc import Generator, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder
 from typing import TYPE_CHECKING, Any, Final, get_args
+from weakref import WeakSet
 
 import pytest
 
@@ -22,6 +24,7 @@ if TYPE_CHECKING:
     from klamm.testing.applications.application import Application
     from klamm.testing.cluster import Cluster
     from klamm.testing.faults import Fault
+    from klamm.testing.rule_checks import RuleChecks
 
 _MARKER: Final = "klamm"
 _SECTION: Final = "what klamm saw"
@@ -186,10 +189,14 @@ def _cluster(request: pytest.FixtureRequest, given: Any = None) -> Iterator[Clus
     if reason:
         pytest.fail(f"invalid {'fixture klamm_session_arguments' if given else 'marker klamm'}: {reason}", False)
     with cluster:
-        faults = [testing.Fault(cluster, number) for number, _ in enumerate(arguments.get("faults", ()), 1)]
+        from klamm.testing.rule_checks import unused
+
+        faults = [cluster._watch(number) for number, _ in enumerate(arguments.get("faults", ()), 1)]
         yield cluster
-        if request.scope != "function" and (failures := [text for fault in faults if (text := _failure(fault))]):
-            pytest.fail("\n".join(failures), False)
+        if request.scope != "function" and (failures := unused(faults)):
+            for fault in failures:
+                fault.has_block = True  # they need no warning as well
+            pytest.fail("\n".join(failures.values()), False)
 
 
 @pytest.fixture
@@ -223,17 +230,6 @@ def klamm_session_cluster(request: pytest.FixtureRequest, klamm_session_argument
 # -- rules that never applied, and reports --
 
 
-def _failure(fault: Fault) -> str:
-    with contextlib.suppress(testing.ClusterError):  # the cluster has stopped or hangs
-        return fault.failure()
-    return ""
-
-
-def _clear(fault: Fault) -> None:
-    with contextlib.suppress(testing.ClusterError):  # the cluster has stopped or hangs
-        fault.clear()
-
-
 class _Watcher:
     """Tracks all clusters and fault rules of the run, including clusters that klamm's fixtures did not start."""
 
@@ -247,12 +243,11 @@ class _Watcher:
         self._reports: list[str] = []
         """The reports of the clusters that the current test has stopped."""
         self._before_reset: dict[Cluster, str] = {}
-        self._faults: list[Fault] = []
-        """The fault rules of the current test for which it has not been checked yet whether they were applied."""
-        self._added: list[Fault] = []
-        """The fault rules to remove after the current test."""
+        self._rules: dict[object, RuleChecks] = {}
+        """The fault rules of each running cluster."""
         self._applications: list[Application] = []
         """The applications that the current test and its function-scoped fixtures have started."""
+        self._shared_applications = WeakSet["Application"]()
         self._item: pytest.Item | None = None
         """The current test, from its setup until its teardown begins."""
         self.is_tearing_down = False
@@ -263,7 +258,9 @@ class _Watcher:
 
         Fault rules that such a fixture adds do not belong to the current test.
         """
-        self._has_tests = False
+        self._has_tests, self._thread = False, threading.current_thread()
+        self.is_skipped_elsewhere = False
+        """Whether the skip was raised on another thread than the test's."""
         self.skip_reason = ""
         """The reason why the current test was skipped: it needs something that Apache Kafka does not support."""
 
@@ -275,20 +272,22 @@ class _Watcher:
         __tracebackhide__ = True
         if self._has_tests:
             self.skip_reason = reason
+            self.is_skipped_elsewhere = threading.current_thread() is not self._thread
             pytest.skip(reason, allow_module_level=True)
 
     def pytest_collectstart(self) -> None:
         self._has_tests = True
 
     def started(self, cluster: Cluster) -> None:
-        self._running[cluster] = 0
+        from klamm.testing.rule_checks import RuleChecks
+
+        self._running[cluster], self._rules[cluster] = 0, RuleChecks(cluster)
         if not self._plugins.is_registered(self._sections):
             self._plugins.register(self._sections, "klamm-sections")
 
     def added(self, fault: Fault) -> None:
-        if not self._wider_fixtures:
-            self._faults.append(fault)
-            self._added.append(fault)
+        if fault.cluster in self._rules:
+            self._rules[fault.cluster].add(fault, is_shared=self._wider_fixtures > 0)
 
     def launched(self, application: Application) -> None:
         """Arrange for a test's application to stop before the fixtures that it may use are torn down."""
@@ -296,6 +295,13 @@ class _Watcher:
             self._applications.append(application)
             with contextlib.suppress(AssertionError):  # a hook has started it before pytest's own setup of the test
                 self._item.addfinalizer(application.close)
+        else:
+            self._shared_applications.add(application)
+
+    def _raise_crash(self) -> None:
+        __tracebackhide__ = True
+        for application in (*self._applications, *self._shared_applications):
+            application.raise_crash()
 
     def resetting(self, cluster: Cluster) -> None:
         """Save the report of a test that has failed, but resets its cluster before pytest hears of the failure.
@@ -313,7 +319,9 @@ class _Watcher:
         if cluster in self._running:
             self._reports.append(self._report(cluster))
             del self._running[cluster]
-        self._check([fault for fault in self._faults if fault.cluster is cluster])
+            rules = self._rules.pop(cluster)
+            self._failures += rules.failures()
+            rules.warn_of_shared()
 
     def _report(self, cluster: Cluster) -> str:
         try:
@@ -326,23 +334,27 @@ class _Watcher:
         except Exception as error:  # raising it in a hook would end the whole run
             return f"klamm cannot build its report: {error!r}"
 
-    def _check(self, faults: list[Fault]) -> None:
-        for fault in faults:
-            self._faults.remove(fault)
-            if not fault.has_block and (failure := _failure(fault)):
-                self._failures.append(failure)
-                _clear(fault)  # or it would affect the teardown
-
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
-        """Remove the fault rules of a failed or skipped test, so that they cannot affect the next test."""
-        self._item, self._applications = None, []
-        yield
-        while self._added:
-            _clear(self._added.pop())
+        """Remove the fault rules of a failed or skipped test, and raise a crash that the test has not seen."""
+        self._item = None
+        outcome = yield
+        for rules in list(self._rules.values()):
+            rules.discover(is_shared=False)
+            rules.end_test()
+        try:
+            self._raise_crash()
+        except (Exception, pytest.fail.Exception, pytest.skip.Exception) as crash:
+            if outcome.excinfo is None:
+                outcome.force_exception(crash)
+            else:
+                outcome.excinfo[1].add_note(f"Also, an application has crashed: {crash!r}")
+        self._applications = []
 
     def pytest_runtest_logstart(self) -> None:
-        self._reports, self._faults, self._added, self._failures, self.skip_reason = [], [], [], [], ""
+        self._reports, self._failures, self.skip_reason = [], [], ""
+        for rules in self._rules.values():
+            rules.keep()  # those that were added outside any test
         self._before_reset, self.is_tearing_down = {}, False
         if self._running:
             from klamm.system import real_time
@@ -364,6 +376,8 @@ class _Watcher:
         is_wider = fixturedef.scope != "function"
         self._wider_fixtures += is_wider
         yield
+        for rules in list(self._rules.values()) if is_wider else ():
+            rules.discover(is_shared=True)
         self._wider_fixtures -= is_wider
 
     @pytest.hookimpl(trylast=True)
@@ -373,21 +387,38 @@ class _Watcher:
         This hook runs only if the test itself has passed.
         """
         __tracebackhide__ = True
-        for application in self._applications:
-            application.raise_crash()
+        self._raise_crash()
         __tracebackhide__ = False  # otherwise pytest adds a hint about hidden frames to the failures below
-        self._check(list(self._faults))
+        for rules in list(self._rules.values()):
+            self._failures += rules.failures()
         if any(node is item for node, _ in _marks(item)) and not hasattr(item, "has_klamm_cluster"):
             self._failures.append(f"the marker klamm has no effect on this test: {_USE_OWN}")
         if self._failures:
             pytest.fail("\n".join(self._failures), False)
-        self._added = []  # a test that has passed may leave a rule for later tests
+        for rules in self._rules.values():
+            rules.keep()
 
     def reports(self) -> str:
         """Return the text of each cluster's `report` for the current test."""
         self.is_tearing_down = False
         earlier = [f"before the reset, {text}" for text in self._before_reset.values() if text]
         return "\n\n".join(filter(None, [*earlier, *self._reports, *map(self._report, list(self._running))]))
+
+
+def _failure_before_skip(error: BaseException) -> BaseException | None:
+    """Return the exception that a test was raising when it was skipped, for example in a `finally` block."""
+    from klamm.control.errors import NOT_OFFERED
+
+    earlier = error.__context__ if isinstance(error, pytest.skip.Exception) else None
+    while isinstance(earlier, pytest.skip.Exception) or getattr(earlier, "status", None) == NOT_OFFERED:
+        earlier = earlier and earlier.__context__
+    return earlier if isinstance(earlier, Exception | pytest.fail.Exception) else None
+
+
+def _is_skip(call: pytest.CallInfo[None]) -> bool:
+    """Return whether a test has raised nothing but skips, in the exception group of a task group."""
+    error = call.excinfo and call.excinfo.value
+    return isinstance(error, BaseExceptionGroup) and error.split(pytest.skip.Exception)[1] is None
 
 
 class _Sections:
@@ -401,12 +432,18 @@ class _Sections:
         self._watcher = watcher
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
-        report = (yield).get_result()
+    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
         reason = self._watcher.skip_reason
-        # The skip exception may have been raised on another thread, in which case the test continued without the
-        # control.
-        if reason and (report.skipped or report.when == "call"):
+        if reason and call.excinfo is not None and (failure := _failure_before_skip(call.excinfo.value)) is not None:
+            failure.add_note(f"klamm would have skipped the test afterwards: {reason}")
+            call.excinfo, reason = (
+                pytest.ExceptionInfo.from_exception(failure),
+                "",
+            )
+        report = (yield).get_result()
+        # If the skip was raised on another thread, the test has continued without the control, and so may have failed.
+        is_failure = report.failed and not self._watcher.is_skipped_elsewhere and not _is_skip(call)
+        if reason and (report.skipped or report.when == "call") and not is_failure:
             report.outcome, report.longrepr = "skipped", (str(item.path), (item.location[1] or 0) + 1, reason)
         if report.failed and (text := self._watcher.reports()):
             report.sections.append((_SECTION, text))

@@ -88,6 +88,12 @@ async def in_background(function: Callable[[], R], *, is_cleanup: bool = False) 
         raise
 
 
+def patched_by_greenlets() -> set[str]:
+    """Return the names of the standard modules that gevent or eventlet has monkey-patched."""
+    by_gevent = getattr(sys.modules.get("gevent.monkey"), "saved", ())
+    return {*by_gevent, *getattr(sys.modules.get("eventlet.patcher"), "already_patched", ())}
+
+
 def is_in_event_loop() -> bool:
     """Return whether the calling thread is running an asyncio or trio task."""
     return _is_in_asyncio() or _running_trio() is not None

@@ -13,6 +13,7 @@ from klamm.control.arguments import duration_ms
 from klamm.control.errors import ApplicationError
 from klamm.control.timeline import ENDED
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd
+from klamm.testing.doubts import warn
 from klamm.testing.threads import in_background
 
 if TYPE_CHECKING:
@@ -93,7 +94,8 @@ class Application:
         """Stop the application, and wait until it has ended. Does nothing if it is not running.
 
         A command gets SIGTERM, a task is cancelled, and a function gets KeyboardInterrupt, unless `run` was given
-        `stop`. Raises the application's error if it has crashed, and ApplicationError if it does not end in time.
+        `stop`. Raises the application's error if it has crashed, also while it was shutting down, and ApplicationError
+        if it does not end in time.
         """
         __tracebackhide__ = True
         timeout_s = duration_ms("timeout", timeout) / 1000
@@ -107,7 +109,10 @@ class Application:
                 self.kill()
             hint = launch.hint if self._ask_to_stop is None else "its stop function has not made it return"
             raise ApplicationError(f"{self._name} did not stop within {timeout_s:g} s: {hint}")
+        doubt, launch.doubt = launch.doubt, ""
         self.raise_crash()
+        if doubt:
+            warn(f"klamm cannot tell whether {self._name} has shut down cleanly: {doubt}")
 
     def kill(self) -> None:
         """Kill a command and its child processes with SIGKILL. Does nothing if it is not running."""
@@ -144,7 +149,9 @@ class Application:
             raise crash
 
     def explain_timeout(self, error: BaseException) -> None:
-        """Add a running command's last output to the error of a wait, because it may have logged the reason."""
+        """Add to a wait's error that the application has crashed earlier, or else a running command's last output."""
+        if not self.is_running and self._launch.error is not None:
+            error.add_note(f"{self._name[:1].upper()}{self._name[1:]} is not running, because it has crashed earlier.")
         if self.is_running and isinstance(self._launch, CommandLaunch) and (lines := self._launch.last_lines()):
             error.add_note("\n".join([f"The last output of {self._name}:", *lines]))
 
@@ -222,7 +229,7 @@ class Application:
         try:
             self.close()
         except Exception as later:
-            if error is None:
+            if error is None or _is_skip(error):
                 raise
             error.add_note(f"Also, {self._name} has failed: {later!r}")
 
@@ -232,6 +239,11 @@ class Application:
     async def __aexit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
         __tracebackhide__ = True
         await in_background(partial(self.__exit__, kind, error, trace), is_cleanup=True)
+
+
+def _is_skip(error: BaseException) -> bool:
+    """Return whether an exception skips a test under pytest or unittest, which would hide a note on it."""
+    return type(error).__name__ in ("Skipped", "SkipTest")
 
 
 class AsyncApplication:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import codecs
 import contextlib
-import ctypes
 import inspect
 import sys
 import threading
+import traceback
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
@@ -18,6 +18,9 @@ from klamm.control.errors import ApplicationError
 from klamm.system import real_time
 from klamm.system.process_tree import ProcessTree
 from klamm.system.processes import status_text
+from klamm.testing.applications import shutdowns
+from klamm.testing.applications.interrupts import interrupt_event_loop, raise_in_thread
+from klamm.testing.applications.shutdowns import INTERRUPTIONS, Shutdown
 
 OnEnd = Callable[["Launch"], None]
 _OUTPUT_CHUNKS: Final = 5000
@@ -33,10 +36,11 @@ _OUTPUT_S: Final = 1.0
 class Launch(ABC):
     """A run of an application. When it is over, `on_end` is called, and then `ended` is set.
 
-    `error` is the reason for a crash, or None. `result` is a function's result or a command's exit status.
+    `error` is the reason for a crash, or None. `result` is a function's result or a command's exit status. `doubt`
+    describes a shutdown that may or may not have failed.
     """
 
-    hint = "pass stop=, a function that makes it return"
+    hint = "pass stop=, a function that makes it return, or run it as a command"
     """What to do if the application ignores the request to stop."""
 
     def __init__(self, on_end: OnEnd) -> None:
@@ -45,6 +49,7 @@ class Launch(ABC):
         self.is_stopping = False
         self.result: Any = None
         self.error: BaseException | None = None
+        self.doubt = ""
 
     @abstractmethod
     def interrupt(self) -> None:
@@ -62,13 +67,15 @@ class Launch(ABC):
         """Record the exception that has ended a function, unless the function has only exited normally."""
         if isinstance(error, SystemExit) and error.code in (None, 0):
             return
-        if self.is_stopping and isinstance(error, KeyboardInterrupt | SystemExit | asyncio.CancelledError):
+        if self.is_stopping and (shutdown := shutdowns.of_function(error)) is not Shutdown.FAILED:
+            if shutdown is Shutdown.DOUBTFUL:
+                self.doubt = f"it has raised {error!r} when it was interrupted"
             return
         trace = error.__traceback__
         while trace is not None and trace.tb_frame.f_globals is globals():
             trace = trace.tb_next
         self.error = error.with_traceback(trace)
-        if isinstance(error, KeyboardInterrupt | SystemExit | asyncio.CancelledError):  # these would end the test run
+        if isinstance(error, (*INTERRUPTIONS, SystemExit)):  # these would end the test run
             self.error = ApplicationError(f"the application has raised {error!r}")
             self.error.__cause__ = error
 
@@ -86,32 +93,26 @@ class ThreadLaunch(Launch):
         super().__init__(on_end)
         self._lock, self._has_begun = threading.Lock(), threading.Event()
         self._is_interruptible = True
-        self._greenlet: Any = None
-        """The greenlet that stands in for the thread if gevent has patched `threading`."""
-        self._thread = threading.Thread(target=self._run, args=[function], name="klamm-application", daemon=True)
-        self._thread.start()
+        self._thread_id = 0
+        threading.Thread(target=self._run, args=[function], name="klamm-application", daemon=True).start()
         self._has_begun.wait()
 
     def interrupt(self) -> None:
-        if self._greenlet is not None:
-            sys.modules["gevent"].get_hub().loop.run_callback(self._interrupt_greenlet)
-            return
-        with self._lock:
-            if self._is_interruptible:  # the thread raises the exception as soon as it runs Python code
-                self._is_interruptible = False
-                thread_id = ctypes.c_ulong(self._thread.ident or 0)
-                ctypes.pythonapi.PyThreadState_SetAsyncExc(thread_id, ctypes.py_object(KeyboardInterrupt))
-
-    def _interrupt_greenlet(self) -> None:
-        if self._is_interruptible:
-            self._greenlet.throw(KeyboardInterrupt)
+        if self._is_interruptible and not interrupt_event_loop(self._thread_id):
+            with self._lock:
+                if self._is_interruptible:
+                    self._is_interruptible = False
+                    raise_in_thread(self._thread_id, KeyboardInterrupt)
 
     def _run(self, function: Callable[[], object]) -> None:
-        if "threading" in getattr(sys.modules.get("gevent.monkey"), "saved", ()):
-            self._greenlet = sys.modules["gevent"].getcurrent()
+        self._thread_id = threading.get_ident()
+        self._call(function, self._has_begun.set)
+        self._end()
+
+    def _call(self, function: Callable[[], object], on_begin: Callable[[], object]) -> None:
         try:
             try:
-                self._has_begun.set()
+                on_begin()
                 self.result = function()
             finally:
                 with self._lock:
@@ -119,9 +120,10 @@ class ThreadLaunch(Launch):
             if inspect.iscoroutine(self.result):
                 self.result.close()
                 raise TypeError("the function has returned a coroutine: pass the async function itself to run")
+            if inspect.isgenerator(self.result) or inspect.isasyncgen(self.result):
+                raise TypeError("the function is a generator, so none of its code has run")
         except BaseException as error:
             self._fail(error)
-        self._end()
 
 
 class TaskLaunch(Launch):
@@ -178,6 +180,8 @@ class TaskLaunch(Launch):
             self.result = await self._coroutine
         except BaseException as error:
             self.is_stopping |= self._task.cancelling() > 0  # for example, the test's event loop is closing
+            if isinstance(error, RuntimeError) and _is_from_trio(error):
+                error.add_note("An async function runs on asyncio. For trio, use run(trio.run, main), or a command.")
             self._fail(error)
 
     def _done(self, _: object) -> None:
@@ -193,6 +197,11 @@ class TaskLaunch(Launch):
         with asyncio.Runner(loop_factory=lambda: self._loop) as runner:
             runner.run(self._is_over.wait())
         self._end()
+
+
+def _is_from_trio(error: BaseException) -> bool:
+    frames = traceback.walk_tb(error.__traceback__)
+    return any(frame.f_globals.get("__name__", "").startswith("trio.") for frame, _ in frames)
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:
@@ -221,6 +230,8 @@ class CommandLaunch(Launch):
         self._chunks = deque[str](maxlen=_OUTPUT_CHUNKS)
         self._copying = threading.Thread(target=self._copy_output, name="klamm-application", daemon=True)
         self._is_killed = False
+        self._printed = self._printed_before_stop = 0
+        """The number of characters that the command has printed, in all and until it was asked to stop."""
         self._copying.start()
         threading.Thread(target=self._watch, name="klamm-application", daemon=True).start()
 
@@ -232,10 +243,11 @@ class CommandLaunch(Launch):
         return self.output[-_COPIED_MAX:].strip().splitlines()[-_SHOWN_LINES:]
 
     def interrupt(self) -> None:
+        self._printed_before_stop = self._printed
         self.processes.terminate()
 
     def kill(self) -> None:
-        self._is_killed = True
+        self._is_killed, self._printed_before_stop = True, self._printed
         self.processes.kill()
 
     def _copy_output(self) -> None:
@@ -243,6 +255,7 @@ class CommandLaunch(Launch):
         with self.processes.output as pipe:
             while data := pipe.read1(_CHUNK_BYTES):  # type: ignore[attr-defined]
                 self._chunks.append(text := decoder.decode(data))
+                self._printed += len(text)
                 if room > 0:
                     room -= len(text)
                     with contextlib.suppress(OSError, ValueError):  # pytest has closed its capture, or it is not UTF-8
@@ -256,8 +269,15 @@ class CommandLaunch(Launch):
             real_time.sleep(_POLL_S)
         self.processes.close()
         self._copying.join(_OUTPUT_S)
-        if self.result != 0 and not was_stopping:
-            lines = self.last_lines()
-            ending = "\n".join([". Its last output:", *lines]) if lines else ", and has printed nothing"
-            self.error = ApplicationError(f"the command has exited with {status_text(self.result)}{ending}")
+        shutdown = Shutdown.CLEAN if self.result == 0 else Shutdown.FAILED
+        if was_stopping:
+            count = self._printed - self._printed_before_stop
+            shutdown = shutdowns.of_command(self.result, self.output[-count:] * (count > 0), is_killed=self._is_killed)
+        lines = self.last_lines()
+        ending = "\n".join([". Its last output:", *lines]) if lines else ", and has printed nothing"
+        text = f"the command has exited with {status_text(self.result)}{' while it was stopped' * was_stopping}{ending}"
+        if shutdown is Shutdown.FAILED:
+            self.error = ApplicationError(text)
+        elif shutdown is Shutdown.DOUBTFUL:
+            self.doubt = text
         self._end()

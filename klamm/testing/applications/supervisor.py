@@ -17,7 +17,7 @@ from klamm.proxy.secrets import HIDDEN, is_secret_setting
 from klamm.testing import fake_files
 from klamm.testing.applications.application import Application
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd, TaskLaunch, ThreadLaunch
-from klamm.testing.threads import Cancellation, on_cancel
+from klamm.testing.threads import Cancellation, on_cancel, patched_by_greenlets
 
 R = TypeVar("R")
 
@@ -81,6 +81,10 @@ class Supervisor:
         def launch(on_end: OnEnd) -> Launch:
             if inspect.iscoroutinefunction(function):
                 return TaskLaunch(bound(), on_end)  # type: ignore[arg-type]
+            if "threading" in (patched := patched_by_greenlets()) or "thread" in patched:
+                from klamm.testing.applications.greenlets import launch_function
+
+                return launch_function(bound, on_end)
             return ThreadLaunch(bound, on_end)
 
         return Application(f"the application {name}", launch, stop, self)
