@@ -10,7 +10,9 @@ import contextlib
 import gc
 import json
 import logging
+import os
 import sys
+import threading
 from typing import TYPE_CHECKING, Any, TextIO
 
 from klamm.system import processes
@@ -18,6 +20,7 @@ from klamm.system.collector import collector_paused
 
 if TYPE_CHECKING:
     from klamm.launch.spec import ClusterSpec
+    from klamm.testing.cluster_thread import ClusterThread
 
 _EPILOG = """\
 The first line of the standard input has the options, as the JSON of `klamm start --spec`. The data is in memory and
@@ -81,13 +84,29 @@ def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> dict[str, Any]:
 
     Only startup warnings go to standard error. Later warnings are available from the `report` control.
     """
-    with collector_paused():
-        from klamm.testing.cluster_thread import ClusterThread
+    with collector_paused(), contextlib.ExitStack() as starting:
+        from klamm.launch.runner import NO_LIMIT_S
+        from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread
         from klamm.testing.embedding.starting import open_to_program
 
-        host = ClusterThread(spec, as_processes=False)
+        def watch(host: ClusterThread) -> None:
+            # The program has its own time limit. The input is not watched at once, because `echo {} |` closes it early.
+            timer = threading.Timer(TIMEOUT_S, _stop_at_end_of_input, [host])
+            timer.daemon = True
+            timer.start()
+            starting.callback(timer.cancel)
+
+        host = ClusterThread(spec, as_processes=False, on_begin=watch, timeout_s=NO_LIMIT_S)
     running.callback(host.stop)
     ready = open_to_program(host)
     logging.getLogger("klamm").addHandler(logging.NullHandler())
     gc.freeze()
     return ready
+
+
+def _stop_at_end_of_input(host: ClusterThread) -> None:
+    """End a slow startup once the program has exited."""
+    with contextlib.suppress(OSError):
+        while os.read(sys.stdin.fileno(), 4096):  # unbuffered, because Python cannot exit while a thread has that lock
+            pass
+    host.begin_stop()

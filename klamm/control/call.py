@@ -84,6 +84,8 @@ class ControlledCluster:
     """
     slowness = 1
     """The factor by which the default timeout of controls is multiplied. It is higher for a Kafka cluster."""
+    retry_ms = 10_000
+    """How long an operation inside a node retries by default."""
 
     def __init__(self, nodes: Iterable[ControlledNode], clock: Clock) -> None:
         self.clock = clock
@@ -238,6 +240,7 @@ class ControlCall:
         self._deadline_ms = cluster.clock.monotonic_ms() + 1000 * timeout_s
         self.missing: NotYet | None = None
         self.warnings: list[str] = []
+        self._retry_depth = 0
 
     @property
     def remaining_ms(self) -> float:
@@ -270,7 +273,7 @@ class ControlCall:
     async def run_on(self, node: ControlledNode, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R: ...
     async def run_on(self, node: ControlledNode, function: InNode[P, Any], *arguments: P.args, **_: P.kwargs) -> Any:
         """Run a function inside `node`, and return its result or raise its exception. Pass arguments by position."""
-        return await node.call(function, arguments)
+        return await self._call(node, function, arguments)
 
     @overload
     async def run_on_any_broker(self, function: InNode[P, Work[R]], *arguments: P.args, **_: P.kwargs) -> R: ...
@@ -278,7 +281,7 @@ class ControlCall:
     async def run_on_any_broker(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R: ...
     async def run_on_any_broker(self, function: InNode[P, Any], *arguments: P.args, **_: P.kwargs) -> Any:
         """Run a function inside one running broker, and return its result."""
-        return await self.brokers[0].call(function, arguments)
+        return await self._call(self.brokers[0], function, arguments)
 
     @overload
     async def run_on_brokers(self, function: InNode[P, Work[R]], *arguments: P.args, **_: P.kwargs) -> list[R]: ...
@@ -286,7 +289,13 @@ class ControlCall:
     async def run_on_brokers(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> list[R]: ...
     async def run_on_brokers(self, function: InNode[P, Any], *arguments: P.args, **_: P.kwargs) -> list[Any]:
         """Run a function inside all running brokers concurrently, and return their results."""
-        return list(await asyncio.gather(*(node.call(function, arguments) for node in self.brokers)))
+        return list(await asyncio.gather(*(self._call(node, function, arguments) for node in self.brokers)))
+
+    async def _call(self, node: ControlledNode, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
+        """Run a step inside a node. If `retry` will not repeat the step, its operations retry until the deadline."""
+        if self._retry_depth or self.remaining_ms <= self.cluster.retry_ms:
+            return await node.call(function, arguments)
+        return await node.call(_run_with_retries, (self.remaining_ms, function, arguments))
 
     def waits_for(self, reason: str) -> None:
         """Set the reason to report if the next step times out."""
@@ -299,6 +308,7 @@ class ControlCall:
         """
         clock, pause_ms = self.cluster.clock, _POLL_FIRST_MS
         while True:
+            self._retry_depth += 1
             try:
                 result = await attempt()
             except NotYet as missing:
@@ -310,6 +320,8 @@ class ControlCall:
             else:
                 self.missing = None
                 return result
+            finally:
+                self._retry_depth -= 1
             if clock.monotonic_ms() >= self._deadline_ms:
                 raise TimeoutError
             pause = Reply[None]()
@@ -370,6 +382,12 @@ def admit_clients(context: NodeContext) -> Work[None]:
 
     faults_of(context.broker).admit_clients("")
     yield
+
+
+def _run_with_retries(
+    context: NodeContext, time_ms: float, function: Callable[..., Any], arguments: Sequence[Any]
+) -> Any:
+    return function(context.retrying_for(time_ms), *arguments)
 
 
 def _metadata_offset(context: NodeContext) -> int:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
+from copy import copy
 from functools import cached_property, wraps
-from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Self, TypeVar
 
 from klamm.control.errors import NotYet
 from klamm.runtime.reply import Reply
@@ -44,6 +45,14 @@ class NodeContext:
         self.broker, self.services = broker, services
         self.clock = broker.clock
         self._singletons: dict[Callable[..., Any], Any] = {}
+        self._origin: NodeContext | None = None
+        self._retry_ms = 0.0
+
+    def retrying_for(self, time_ms: float) -> Self:
+        """Return a context whose operations retry for `time_ms` while a leader or coordinator is not available."""
+        context = copy(self)
+        context._origin, context._retry_ms = self, time_ms
+        return context
 
     def singleton(self, kind: Callable[[Broker], R]) -> R:
         """Return this node's instance of `kind`, creating it from the broker on first use."""
@@ -67,7 +76,8 @@ class NodeContext:
 
     def run(self, operation: Operation[R]) -> Work[R]:
         """Run an operation of `klamm.client` as a super user, and return its result. Raises KafkaError."""
-        return self._client.run(operation)
+        client = self._client if self._origin is None else self._origin._client.retrying_for(self._retry_ms)
+        return client.run(operation)
 
     def execute(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Reply[Any]:
         """Schedule `function(self, *arguments)`, and return the reply for its result.

@@ -13,6 +13,7 @@ from klamm.control.consumers import watch_consumers
 from klamm.control.errors import NOT_OFFERED, ControlError, NotYet
 from klamm.control.failure_log import begin_report
 from klamm.engine.choice import NO_FAULTS_IN_TLS
+from klamm.engine.node_context import RETRY_MS
 from klamm.engine.reset import remember, reset
 from klamm.launch.control_setup import manage_request_log
 
@@ -31,7 +32,6 @@ UNSUPPORTED: Final = {
     "events": "it does not show the history of a group",
 }
 """Maps each control that does not work with Kafka to the reason, for the error message."""
-_BEGIN_S: Final = 30.0
 _MARK: Final = {quotas.CLIENT_ID: "klamm-node-settle"}
 _RATE: Final = "producer_byte_rate"
 
@@ -45,6 +45,7 @@ class ControlledKafka(ControlledCluster):
 
     may_have_children = False
     slowness = 3
+    retry_ms = RETRY_MS
 
     def __init__(self, nodes: Sequence[KafkaNode], clock: Clock, *, is_encrypted: bool, has_users: bool) -> None:
         super().__init__(nodes, clock)
@@ -68,11 +69,10 @@ class ControlledKafka(ControlledCluster):
     def new_call(self, timeout_s: float) -> ControlCall:
         return _KafkaCall(self, timeout_s)
 
-    async def start_observing(self) -> None:
+    async def start_observing(self, call: ControlCall) -> None:
         """Start recording consumers and errors, create the SCRAM test users if there are any, and remember the state
         for `reset`.
         """
-        call = self.new_call(_BEGIN_S)
         await watch_consumers(call)
         await begin_report(call)
         manage_request_log(self)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from klamm.engine.fault_proxy import FaultProxy
 from klamm.engine.installation import log4j_settings
 from klamm.engine.node_context import KafkaNodeContext
-from klamm.engine.process import JVM_OPTIONS, KafkaProcess, answers_api_versions
+from klamm.engine.process import JVM_OPTIONS, START_TIMEOUT_S, KafkaProcess, answers_api_versions
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.launch.node import NodeInfo
@@ -96,6 +96,7 @@ class KafkaNode:
 
     machine: Machine
     controlled: KafkaClusterState
+    start_timeout_s = START_TIMEOUT_S
 
     def __init__(self, planned: KafkaPlan, clock: Clock, names: TopicNames) -> None:
         self.planned, self.plan, self.is_ready, self.is_open = planned, planned.plan, False, False
@@ -111,6 +112,7 @@ class KafkaNode:
     async def start(self) -> None:
         """Start the JVM, and wait until it serves. Raises NodeExited if it exits first."""
         process = self._process = self._process or _Process(self.planned, self.machine)
+        process.start_timeout_s = self.start_timeout_s
         if self.ended.done():
             self.ended = asyncio.get_running_loop().create_future()
         try:

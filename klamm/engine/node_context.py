@@ -11,7 +11,7 @@ import contextlib
 from collections import Counter
 from collections.abc import Callable, Collection, Generator, Mapping, Sequence
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVar
 
 from klamm.client import groups, topics
 from klamm.client.blocking import Client
@@ -52,8 +52,8 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 _REQUEST_S: Final = 10.0
-_RETRY_S: Final = 2.0
-"""How long the client retries an operation. The time is short, because controls retry their whole attempt."""
+RETRY_MS: Final = 2000
+"""How long the client retries an operation by default. The time is short, because controls retry whole attempts."""
 _UNSEEN_FETCH_S: Final = 1.0
 """How long after a group becomes stable its members are assumed to have fetched.
 
@@ -105,6 +105,12 @@ class KafkaNodeContext(Engine):
         self._node, self._cluster, self.clock = node, node.controlled, node.controlled.clock
         self.node_id = node.serving.node_id
         self._client: Client | None = None
+        self._retry_s = RETRY_MS / 1000
+
+    def retrying_for(self, time_ms: float) -> Self:
+        """Make operations retry for `time_ms`. See `NodeContext.retrying_for`."""
+        self._retry_s = time_ms / 1000
+        return self
 
     @property
     def _fault_proxy(self) -> FaultProxy:
@@ -131,6 +137,9 @@ class KafkaNodeContext(Engine):
             if running is None or running.done():
                 self._close()
             else:
+                self._retry_s = 0  # the call was cancelled, so its thread must give up
+                if self._client is not None:
+                    self._client.retry_s = 0
                 running.add_done_callback(lambda ended: self._close(ended.cancelled() or ended.exception()))
 
     def _close(self, _: object = None) -> None:
@@ -154,15 +163,16 @@ class KafkaNodeContext(Engine):
             plan = self._node.plan
             login = node_login(secret_from(plan.environ))
             with contextlib.ExitStack() as on_error:
+                timeout_s = max(_REQUEST_S, self._retry_s)
                 client = Client(
-                    [plan.address_for_nodes], real_time, timeout_s=_REQUEST_S, client_id=CLIENT_ID, login=login
+                    [plan.address_for_nodes], real_time, timeout_s=timeout_s, client_id=CLIENT_ID, login=login
                 )
                 on_error.enter_context(client)
                 if (other := client.metadata().cluster_id) != self._node.serving.cluster_id:
                     message = f"{plan.address_for_nodes} belongs to another cluster, {other}; it was not changed"
                     raise ControlError(CONFLICT, message)
                 on_error.pop_all()
-            self._client, client.retry_s = client, _RETRY_S
+            self._client, client.retry_s = client, self._retry_s
         return self._client
 
     # -- topics and leaders --

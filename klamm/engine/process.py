@@ -54,6 +54,7 @@ class ServerProcess(ABC):
     """
 
     name: str
+    start_timeout_s = START_TIMEOUT_S
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -118,9 +119,9 @@ class ServerProcess(ABC):
         if (status := self._process.poll()) is not None:
             self.kill()
             raise RuntimeError(f"{self.name} ended with status {status} before it served:\n{self.log_tail()}")
-        if time.monotonic() > self._began + START_TIMEOUT_S:
+        if time.monotonic() > self._began + self.start_timeout_s:
             self.kill()
-            raise RuntimeError(f"{self.name} did not serve within {START_TIMEOUT_S:.0f} s:\n{self.log_tail()}")
+            raise RuntimeError(f"{self.name} did not serve within {self.start_timeout_s:g} s:\n{self.log_tail()}")
         return False
 
     def _spawn(self, command: Sequence[str], log: IO[bytes]) -> Process:
@@ -212,7 +213,9 @@ class KafkaProcess(ServerProcess):
 
     def _format(self, settings: Path) -> None:
         arguments = [*self._format_arguments(), "--config", str(settings), f"--cluster-id={self.cluster_id}"]
-        status, output = self.machine.run(self._java("kafka.tools.StorageTool", "format", *arguments), START_TIMEOUT_S)
+        status, output = self.machine.run(
+            self._java("kafka.tools.StorageTool", "format", *arguments), max(self.start_timeout_s, START_TIMEOUT_S)
+        )
         if status != 0:
             raise RuntimeError(f"kafka-storage format failed:\n{output[:4000]}")
         self._is_formatted = True

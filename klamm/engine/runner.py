@@ -25,14 +25,13 @@ from klamm.kproto.message_summary import TopicNames
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.launch.initial_topics import initial_seed
 from klamm.launch.ports import Ports
-from klamm.launch.runner import Runner
+from klamm.launch.runner import NO_LIMIT_S, Runner
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
 
 log = logging.getLogger(__name__)
 
-_SEEDING_S: Final = 120.0
 _STOP_S: Final = 15.0
 
 
@@ -87,12 +86,12 @@ class KafkaRunner(Runner):
             bool(preset and preset.has_scram_users),
         )
         cluster = ControlledKafka(self._kafka_nodes, self._clock, is_encrypted=is_encrypted, has_users=has_users)
-        await super().start()
-        self.controlled, cluster.seed, call = cluster, self._seed, cluster.new_call(_SEEDING_S)
+        await self._start_nodes()
+        self.controlled, cluster.seed, call = cluster, self._seed, cluster.new_call(self.timeout_s)
         cluster.addresses = self.ready
         try:
             await call.wait_for_metadata()
-            await cluster.start_observing()
+            await cluster.start_observing(call)
             if self._seed is not None:
                 await create_seed(self._seed, call)
         except ControlError as error:
@@ -109,6 +108,13 @@ class KafkaRunner(Runner):
             port = ControlPort(cluster, TcpNetwork(), self.nodes[0].plan.config(), self._spec.http_hosts)
             self._port.push_async_callback(port.close)
             self.control_url = await port.open(address)
+
+    async def _start_nodes(self) -> None:
+        for node in self._kafka_nodes:
+            node.start_timeout_s = self.timeout_s
+        await super().start()
+        for node in self._kafka_nodes:
+            node.start_timeout_s = NO_LIMIT_S  # a control that restarts a node has its own timeout
 
     def _find_machine(self) -> None:
         directories, ports = [self._directory], self._hidden.held

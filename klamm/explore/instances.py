@@ -13,15 +13,19 @@ from klamm.testing.applications.launches import CommandLaunch
 
 STOP_S: Final = 30.0
 """How long an application may take to exit after SIGTERM. This is the default of Kubernetes."""
-_SHELL_S: Final = 120.0
 _POLL_S: Final = 0.1
 
 
 class Launcher:
-    """Starts commands with a run's environment variables. `places` has the values of the placeholders."""
+    """Starts commands with a run's environment variables. `places` has the values of the placeholders.
 
-    def __init__(self, variables: Mapping[str, str], places: Mapping[str, str], cancelled: threading.Event) -> None:
-        self._cancelled = cancelled
+    `shell_s` limits the time of a shell command.
+    """
+
+    def __init__(
+        self, variables: Mapping[str, str], places: Mapping[str, str], cancelled: threading.Event, shell_s: float
+    ) -> None:
+        self._cancelled, self._shell_s = cancelled, shell_s
         self._environment, self._places = {"PYTHONUNBUFFERED": "1", **os.environ, **variables}, places
         self._launches: list[CommandLaunch] = []
 
@@ -37,8 +41,10 @@ class Launcher:
         launch = self._launch(
             [os.environ.get("COMSPEC", "cmd"), "/c", line] if os.name == "nt" else ["/bin/sh", "-c", line], {}
         )
-        if not self.wait(launch, _SHELL_S):
-            raise ExploreError(f"the command of {option} has not ended within {_SHELL_S:g} s")
+        if not self.wait(launch, self._shell_s):
+            raise ExploreError(
+                f"the command of {option} has not ended within {self._shell_s:g} s: raise --start-timeout"
+            )
         return launch
 
     def wait(self, launch: CommandLaunch, timeout_s: float) -> bool:

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from klamm.testing.applications.launches import CommandLaunch
 
 _POLL_S: Final = 0.1
+_SLOW_STEP_S: Final = 120.0
+"""The time limit for the cluster's startup and for shell commands, unless `--start-timeout` is longer."""
 CRASHES_MAX: Final = 3
 """An application that exits this often without making progress is in a crash loop."""
 _HELD_BACK_SHARE: Final = 3
@@ -37,14 +39,17 @@ def new_run(
 ) -> Iterator[Run]:
     """Start a cluster with the seed's topics and schemas, and run the `--before` command. Raises ExploreError."""
     arguments: dict[str, Any] = {"port": options.port, "registry": options.registry, "config": options.settings}
+    slow_s = max(_SLOW_STEP_S, options.start_timeout_s)
     with (
-        Cluster(seed=_without_records(options.seed), engine=options.engine, **arguments) as cluster,
+        Cluster(
+            seed=_without_records(options.seed), engine=options.engine, start_timeout=slow_s, **arguments
+        ) as cluster,
         tempfile.TemporaryDirectory(prefix="klamm-explore-", ignore_cleanup_errors=True) as directory,
     ):
         servers = cluster.bootstrap_servers
         variables = cluster_variables(servers, None if options.registry is False else cluster.registry_url)
         places = {"bootstrap_servers": servers, "run_dir": directory}
-        launcher = instances.Launcher({**variables, "KLAMM_RUN_DIR": directory}, places, cancelled)
+        launcher = instances.Launcher({**variables, "KLAMM_RUN_DIR": directory}, places, cancelled, slow_s)
         with contextlib.closing(launcher):
             if options.before and (before := launcher.run_shell("--before", options.before)).error:
                 raise ExploreError(f"--before: {before.error}")

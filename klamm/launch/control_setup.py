@@ -6,7 +6,7 @@ import asyncio
 import logging
 from contextlib import AsyncExitStack
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode, admit_clients
 from klamm.control.errors import ControlError
@@ -26,11 +26,10 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("klamm.launch.controlling")  # a released name, which users configure
 
-_SEEDING_S: Final = 120.0
-"""The timeout for creating the initial topics. It is long, because other brokers may still be starting."""
 
-
-async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_controls: bool) -> ControlledCluster:
+async def take_control(
+    plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_controls: bool, timeout_s: float
+) -> ControlledCluster:
     """Create the `ControlledCluster`, install the fault rules, and create the initial topics, schemas and records.
 
     Raises ValueError or KafkaError. If `has_controls` is False, no request observers are installed, so requests cost
@@ -46,7 +45,7 @@ async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_co
 
         await adopt(cluster, plan.spec.faults)
     if plan.seed is not None:
-        await _create_seed(cluster, plan.seed)
+        await _create_seed(cluster, plan.seed, timeout_s)
     cluster.holds_restarted = has_controls
     for node in nodes:
         node.plan = node.plan._replace(holds_clients=has_controls and node.serving.is_broker)
@@ -95,10 +94,10 @@ def _await_rules(nodes: Sequence[NodeRunner]) -> None:
         node.plan = node.plan._replace(faults=(), awaits_rules=node.serving.is_broker)
 
 
-async def _create_seed(cluster: ControlledCluster, seed: Seed) -> None:
+async def _create_seed(cluster: ControlledCluster, seed: Seed, timeout_s: float) -> None:
     from klamm.control.seeding import create_seed
 
-    cluster.seed, call = seed, cluster.new_call(_SEEDING_S)
+    cluster.seed, call = seed, cluster.new_call(timeout_s)
     if not any(node.serving.is_broker for node in call.running):
         log.info("this node is only a controller: it leaves the declared topics to the brokers")
         return
@@ -108,7 +107,7 @@ async def _create_seed(cluster: ControlledCluster, seed: Seed) -> None:
     except ControlError as error:
         raise ValueError(error.message) from None
     except TimeoutError:
-        raise ValueError(f"after {_SEEDING_S:g} s: {call.missing and call.missing.reason}") from None
+        raise ValueError(f"after {timeout_s:g} s: {call.missing and call.missing.reason}") from None
 
 
 async def open_port(

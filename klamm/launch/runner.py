@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     from klamm.launch.plan import ClusterPlan
 
 _LEAVE_TIMEOUT_S: Final = 10.0
+NO_LIMIT_S: Final = 7 * 24 * 3600.0
+"""The timeout of a step whose caller has its own limit. It is finite, because Kafka's requests need a number."""
 
 
 class NodeExited(Exception):
@@ -54,6 +56,8 @@ class Runner:
         self.control_url = ""
         self.controlled: ControlledCluster | None = None
         """The cluster as controls see it. Set by `start` if the cluster has controls, a seed or shared fault rules."""
+        self.timeout_s = 120.0
+        """The time limit for creating the initial topics. It is long, because other brokers may still be starting."""
         self.stand_in_pid = 0
         """If set, `ready` reports this process id instead of the nodes' own."""
         self.plan, self.nodes = plan, list(nodes)
@@ -92,7 +96,9 @@ class Runner:
         if self._has_controls or self.plan.seed is not None or (self.plan.spec.faults and len(self.nodes) > 1):
             from klamm.launch.control_setup import open_port, take_control
 
-            self.controlled = await take_control(self.plan, self.nodes, has_controls=self._has_controls)
+            self.controlled = await take_control(
+                self.plan, self.nodes, has_controls=self._has_controls, timeout_s=self.timeout_s
+            )
             self.controlled.addresses = self.ready
             if self.plan.spec.control is not False:
                 self.control_url = await open_port(self.plan, self.nodes, self.controlled, self._port)

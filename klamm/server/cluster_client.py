@@ -73,6 +73,7 @@ class ClusterClient:
         self._open: dict[int, BrokerChannel] = {}
         self._steps = Scope(broker.runtime.steps)
         self._user: Request | None = None
+        self._retries_ms: float = _RETRIES_MS
 
     def for_user(self, request: Request) -> Self:
         """Return a client that shares these connections but acts as the user who sent `request`.
@@ -81,6 +82,12 @@ class ClusterClient:
         """
         client = copy(self)
         client._user = request
+        return client
+
+    def retrying_for(self, time_ms: float) -> Self:
+        """Return a client that shares these connections, but whose operations retry for `time_ms`."""
+        client = copy(self)
+        client._retries_ms = time_ms
         return client
 
     def with_own_connections(self) -> Self:
@@ -140,7 +147,7 @@ class ClusterClient:
             case FindCoordinator(group_id, is_creating):
                 return (yield from self._coordinator(group_id, is_creating))
             case Backoff():
-                pause_ms = needed.pause_ms(self.broker.clock.monotonic_ms(), _RETRIES_MS)
+                pause_ms = needed.pause_ms(self.broker.clock.monotonic_ms(), self._retries_ms)
                 if pause_ms is not None:
                     yield self.delay(pause_ms)
                 return pause_ms is not None

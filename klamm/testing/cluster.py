@@ -26,7 +26,7 @@ from klamm.server.config.sources.profiles import TEST
 from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files
-from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread, NodeStatus
+from klamm.testing.cluster_thread import ClusterThread, NodeStatus
 from klamm.testing.doubts import warn
 from klamm.testing.imports import when_imported
 from klamm.testing.logs import THREAD_NAME
@@ -44,6 +44,8 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
+TIMEOUT_S: Final = 30.0
+"""The default timeout of `create_topic`, and of the requests that `Cluster` itself sends."""
 _SETTLE_PARTITION_S: Final = 0.05
 """The time that `create_topic` adds to its default timeout for each partition, because a busy machine creates them
 slowly.
@@ -220,6 +222,7 @@ class Cluster(Controls["testing.Fault"]):
         engine: "klamm", or Apache Kafka as "kafka" or "kafka-4.1". The default is pytest's `--klamm-engine`.
         provider: Where Apache Kafka comes from: "containers", "jars" or "auto".
         kafka_home: The directory of a Kafka installation to run instead.
+        start_timeout: How long the cluster or one of its nodes may take to start. The default is two minutes.
 
     Raises:
         ValueError: An argument is invalid. The error is also a `ClusterError`.
@@ -261,6 +264,7 @@ class Cluster(Controls["testing.Fault"]):
         engine: str | None = None,
         provider: str | None = None,
         kafka_home: str | os.PathLike[str] | None = None,
+        start_timeout: Duration | None = None,
     ) -> None:
         fake_files.prepare()
         services = {"registry": registry, "rest": rest, "metrics": metrics, "console": console, "http": http}
@@ -287,6 +291,7 @@ class Cluster(Controls["testing.Fault"]):
         ).for_tests()
         try:
             self._kafka = kafka_of(engine, provider, kafka_home)
+            self._start_timeout_s = _start_timeout_s(start_timeout)
             self._spec.check_as_arguments()
             if isinstance(seed, Mapping) or any(isinstance(each, Mapping) for each in self._spec.topics):
                 from klamm.launch.initial_topics import initial_seed
@@ -455,7 +460,9 @@ class Cluster(Controls["testing.Fault"]):
 
                 runner_class = ClusterProcess
             with fake_files.paused():
-                host = runner_class(self._spec, as_processes=bool(self._process), kafka=self._kafka)
+                host = runner_class(
+                    self._spec, as_processes=bool(self._process), kafka=self._kafka, timeout_s=self._start_timeout_s
+                )
             self._host = host
             self._owner = os.getpid()
             _RUNNING[host] = self._owner
@@ -815,6 +822,18 @@ def _is_wait(name: str, arguments: Mapping[str, Any]) -> bool:
 def _number(value: Any) -> Any:
     """Convert a string of digits to an int. Other values are returned unchanged, for the spec to check."""
     return int(value) if isinstance(value, str) and value.isascii() and value.strip().isdigit() else value
+
+
+def _start_timeout_s(given: Duration | None) -> float | None:
+    """Return `start_timeout` in seconds. Raises ValueError."""
+    if given is None:
+        return None
+    from klamm.control.arguments import duration_ms
+
+    try:
+        return duration_ms("start_timeout", given) / 1000
+    except ControlError as error:
+        raise ValueError(error.message) from None
 
 
 def kafka_of(engine: object, provider: object, home: object) -> KafkaChoice | None:

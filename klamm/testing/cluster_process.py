@@ -22,7 +22,7 @@ from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError
 from klamm.launch.spec import ClusterSpec
 from klamm.system import processes
 from klamm.system.calls import SYSTEM
-from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread, NodeStatus
+from klamm.testing.cluster_thread import STOP_S, ClusterThread, NodeStatus
 from klamm.testing.threads import Cancellation, on_cancel
 
 if TYPE_CHECKING:
@@ -47,7 +47,9 @@ _POLL_S: Final = 0.005
 class ClusterProcess:
     """A proxy for a `ClusterThread` in a child process. Its methods are thread-safe."""
 
-    def __init__(self, spec: ClusterSpec, *, as_processes: bool, kafka: KafkaChoice | None = None) -> None:
+    def __init__(
+        self, spec: ClusterSpec, *, as_processes: bool, kafka: KafkaChoice | None = None, timeout_s: float | None = None
+    ) -> None:
         """Start the cluster, and wait until all nodes serve. Raises ClusterError."""
         try:
             self._process = SYSTEM.spawn_python(_ARGUMENTS, os.environ)
@@ -60,7 +62,8 @@ class ClusterProcess:
         self._writing, self._reading = threading.Lock(), threading.Lock()
         try:
             # Send plain tuples: pickle refuses a class whose module pyfakefs has unloaded.
-            started: tuple[Preset | None, str] = self._call("start", tuple(spec), as_processes, kafka and tuple(kafka))
+            arguments = tuple(spec), as_processes, kafka and tuple(kafka), timeout_s
+            started: tuple[Preset | None, str] = self._call("start", *arguments)
             self.preset, self.control_url = started
             self._nodes: dict[int, NodeStatus] = self._call("nodes")
         except BaseException:
@@ -157,7 +160,7 @@ class ClusterProcess:
         with contextlib.suppress(OSError):
             self._calls.close()
         try:
-            self._process.wait(TIMEOUT_S)
+            self._process.wait(STOP_S)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
@@ -179,12 +182,19 @@ def _read(pipe: IO[bytes]) -> Any:
     return None
 
 
-def _start(spec: tuple[Any, ...], as_processes: bool, kafka: Any, *, on_begin: Callable[[ClusterThread], None]) -> None:
+def _start(
+    spec: tuple[Any, ...],
+    as_processes: bool,
+    kafka: Any,
+    timeout_s: float | None,
+    *,
+    on_begin: Callable[[ClusterThread], None],
+) -> None:
     if kafka is not None:
         from klamm.engine.choice import KafkaChoice
 
         kafka = KafkaChoice(*kafka)
-    ClusterThread(ClusterSpec(*spec), as_processes=as_processes, kafka=kafka, on_begin=on_begin)
+    ClusterThread(ClusterSpec(*spec), as_processes=as_processes, kafka=kafka, on_begin=on_begin, timeout_s=timeout_s)
 
 
 def _unpickled(name: str, arguments: bytes) -> Any:

@@ -17,7 +17,7 @@ from klamm.control.errors import ClusterError
 from klamm.launch.node import NodeInfo, NodeInProcess, NodeRunner
 from klamm.launch.plan import NodePlan, nodes_in, plan_cluster
 from klamm.launch.ports import Ports
-from klamm.launch.runner import NodeExited, Runner, error_text
+from klamm.launch.runner import NO_LIMIT_S, NodeExited, Runner, error_text
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.running_clock import RunningClock
@@ -35,8 +35,13 @@ if TYPE_CHECKING:
     from klamm.launch.spec import ClusterSpec
 
 _real_lock: Final = threading.Lock
-TIMEOUT_S: Final = 30.0
-_KAFKA_TIMEOUT_S: Final = 60.0
+TIMEOUT_S: Final = 120.0
+"""The default time limit for starting a cluster or a node. The packages for other languages have the same default."""
+STOP_S: Final = 30.0
+"""How long a clean stop may take before the nodes are killed."""
+_SLOW_START: Final = (
+    "it has a quorum, but log recovery can delay a startup, and a killed broker must wait for broker.session.timeout.ms"
+)
 _QUICK: Final[Mapping[str, str]] = {
     # Kafka's default timeouts allow for a network, but these nodes share a machine.
     "controller.quorum.election.timeout.ms": "60",
@@ -45,6 +50,7 @@ _QUICK: Final[Mapping[str, str]] = {
     "broker.heartbeat.interval.ms": "100",
     "broker.session.timeout.ms": "1000",
     "replica.lag.time.max.ms": "1000",
+    "initial.broker.registration.timeout.ms": str(2**31 - 1),  # whoever starts a node has a timeout of their own
 }
 """Default settings for multi-node clusters, so that a stopped node is detected quickly."""
 
@@ -70,14 +76,15 @@ class ClusterThread:
         kafka: KafkaChoice | None = None,
         on_begin: Callable[[ClusterThread], None] | None = None,
         environ: Mapping[str, str] | None = None,
+        timeout_s: float | None = None,
     ) -> None:
         """Start the cluster, and wait until all nodes serve. Raises ClusterError.
 
         `on_begin` gets this object before the wait, so that another thread can stop a slow startup. `environ` replaces
-        this process's environment variables for klamm's nodes.
+        this process's environment variables for klamm's nodes. `timeout_s` limits this startup and `start_node`.
         """
         self._spec, self._as_processes, self._kafka = spec, as_processes, kafka
-        self._environ, self._is_killed = environ, False
+        self._environ, self._is_killed, self._given_timeout_s = environ, False, timeout_s
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping, self._is_stopped = asyncio.Event(), False
         self._is_settled = threading.Event()
@@ -89,13 +96,13 @@ class ClusterThread:
             if on_begin is not None:
                 on_begin(self)
             if not self._await_start():
-                raise ClusterError(f"the cluster did not start within {TIMEOUT_S:.0f} s")
+                raise _timed_out("the cluster", self._timeout_s, self._startup_state())
         except BaseException:
-            self._end(TIMEOUT_S)  # a thread stuck in a system call cleans up when the call returns
+            self._end(STOP_S)  # a thread stuck in a system call cleans up when the call returns
             raise
         if self._error is not None:
             self._thread.join()
-            raise _not_started("the cluster", self._error, self._timeout_s) from self._error
+            raise _not_started("the cluster", self._error) from self._error
         if self._is_stopped:
             self._thread.join()
             raise ClusterError("the cluster was stopped during its startup")
@@ -107,10 +114,18 @@ class ClusterThread:
 
     @property
     def _timeout_s(self) -> float:
-        return TIMEOUT_S if self._kafka is None else _KAFKA_TIMEOUT_S
+        return TIMEOUT_S if self._given_timeout_s is None else min(self._given_timeout_s, NO_LIMIT_S)
 
     def _await_start(self) -> bool:
-        return self._is_settled.wait(None if self._kafka else TIMEOUT_S)  # downloading Kafka can take long
+        # Downloading Kafka can take long, so its runner applies the limit to the later steps only.
+        return self._is_settled.wait(None if self._kafka else self._timeout_s)
+
+    def _startup_state(self) -> str:
+        if not hasattr(self, "_runner"):
+            return "it was still reading its settings and files"
+        if waiting := [str(node.plan.node_id) for node in self._runner.nodes if not node.is_ready]:
+            return f"node {', '.join(waiting)} did not serve yet"
+        return "its nodes served, but its controls and initial topics were not ready"
 
     def stop(self) -> None:
         self._end(None)
@@ -168,8 +183,10 @@ class ClusterThread:
             self._call(self._node(node_id).kill())
             voters = [node for node in self._runner.nodes if node.plan.is_controller]
             running = sum(node.is_ready or node.serving.node_id == node_id for node in voters)
-            has_quorum = 2 * running > len(voters)
-            raise _not_started(f"node {node_id}", error, self._timeout_s, has_quorum=has_quorum) from error
+            if not isinstance(error, TimeoutError):
+                raise _not_started(f"node {node_id}", error) from error
+            state = _SLOW_START if 2 * running > len(voters) else "most of the controllers must be running"
+            raise _timed_out(f"node {node_id}", self._timeout_s, state) from error
 
     async def _start_node(self, node: NodeRunner) -> None:
         from klamm.control.nodes import NodeStarts
@@ -182,7 +199,8 @@ class ClusterThread:
 
     def stop_node(self, node_id: int) -> None:
         try:
-            self._call(asyncio.wait_for(self._end_node(self._node(node_id), is_clean=True), self._timeout_s))
+            limit_s = STOP_S * self._controlled.slowness
+            self._call(asyncio.wait_for(self._end_node(self._node(node_id), is_clean=True), limit_s))
         except TimeoutError:
             self.kill_node(node_id)
 
@@ -266,6 +284,7 @@ class ClusterThread:
             from klamm.engine.runner import KafkaRunner
 
             runner = self._runner = KafkaRunner(self._spec, self._kafka, ports, self._temporary_directory(resources))
+        runner.timeout_s = self._timeout_s
         try:
             if await runner.start_unless(self._stopping):
                 ports.nodes_listen()
@@ -278,7 +297,7 @@ class ClusterThread:
                 is_clean = not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None)
                 if is_clean and not self._is_killed:
                     with contextlib.suppress(TimeoutError):
-                        await asyncio.wait_for(runner.stop(), TIMEOUT_S)
+                        await asyncio.wait_for(runner.stop(), STOP_S)
         finally:
             await runner.kill()
 
@@ -327,11 +346,10 @@ def _completed(spec: ClusterSpec, *, as_processes: bool) -> ClusterSpec:
     return spec
 
 
-def _not_started(what: str, error: BaseException, timeout_s: float, *, has_quorum: bool = False) -> ClusterError:
-    if isinstance(error, TimeoutError):
-        reason = "most of the controllers must be running"
-        if has_quorum:
-            reason = "a killed broker can only register again when broker.session.timeout.ms is over"
-        return ClusterError(f"{what} did not start within {timeout_s:.0f} s: {reason}")
+def _timed_out(what: str, timeout_s: float, state: str) -> ClusterError:
+    return ClusterError(f"{what} did not start within {timeout_s:g} s: {state}. On a slow machine, raise start_timeout")
+
+
+def _not_started(what: str, error: BaseException) -> ClusterError:
     output = f"\n{error.output}" if isinstance(error, NodeExited) else ""
     return ClusterError(f"{what} did not start: {error_text(error)}{output}")

@@ -21,17 +21,18 @@ from typing import Any, Final, TextIO
 from weakref import WeakKeyDictionary
 
 from klamm import __version__
+from klamm.launch.runner import NO_LIMIT_S
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.io_thread import owner_thread
 from klamm.schemas.exact_json import Number, write_exact
 from klamm.server.config import log_levels
 from klamm.system.collector import collector_paused
 from klamm.system.stand_in import StandIn, allow_waiting
-from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread
+from klamm.testing.cluster_thread import STOP_S, ClusterThread
 from klamm.testing.embedding.starting import START_ERRORS, open_to_program, parse_options
 from klamm.testing.embedding.surroundings import NeedsNewProcess, Surroundings
 
-_EXIT_S: Final = TIMEOUT_S + 5
+_EXIT_S: Final = STOP_S + 5
 """The time that the clusters get to stop when the input has closed."""
 _COLLECTION_PAUSE: Final = 20
 """The pause after a garbage collection, as a multiple of its duration."""
@@ -117,7 +118,8 @@ class _Cluster:
     def start(self, spec: ClusterSpec, environ: Mapping[str, str]) -> dict[str, Any]:
         """Start the cluster, and return its description. Raises one of `START_ERRORS`."""
         self._has_files = not spec.memory
-        host = ClusterThread(spec, as_processes=False, environ=environ, on_begin=self._begin)
+        # The program has its own time limit, and sends a stop request when that is over.
+        host = ClusterThread(spec, as_processes=False, environ=environ, on_begin=self._begin, timeout_s=NO_LIMIT_S)
         try:
             with self._lock:
                 self._is_starting = False
