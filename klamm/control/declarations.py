@@ -692,7 +692,7 @@ class Controls(ABC, Generic[FaultHandle]):
         """
 
     @control("nodes", is_cancellable=False)
-    def end_outage(self, *, timeout: Duration | None = 30) -> results.ChangedNodes:
+    def end_outage(self, *, timeout: Duration | None = 120) -> results.ChangedNodes:
         """Start all nodes that are not running, and wait until every partition has a leader again.
 
         Example:
@@ -772,17 +772,17 @@ class Controls(ABC, Generic[FaultHandle]):
 
     @overload
     def restore(
-        self, id: results.SnapshotId | int, *, details: Literal[True], timeout: Duration | None = None
+        self, id: results.SnapshotId | int, *, details: Literal[True], timeout: Duration | None = 120
     ) -> results.RestoreDetails: ...
 
     @overload
     def restore(
-        self, id: results.SnapshotId | int, *, details: bool = False, timeout: Duration | None = None
+        self, id: results.SnapshotId | int, *, details: bool = False, timeout: Duration | None = 120
     ) -> results.Restored: ...
 
     @control("rollback.snapshots", "id", is_exclusive=True, is_cancellable=False, deletes=True)
     def restore(
-        self, id: results.SnapshotId | int, *, details: bool = False, timeout: Duration | None = None
+        self, id: results.SnapshotId | int, *, details: bool = False, timeout: Duration | None = 120
     ) -> results.Restored | results.RestoreDetails:
         """Return to a snapshot, and delete everything that was written since.
 

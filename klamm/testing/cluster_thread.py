@@ -53,6 +53,8 @@ _QUICK: Final[Mapping[str, str]] = {
     "initial.broker.registration.timeout.ms": str(2**31 - 1),  # whoever starts a node has a timeout of their own
 }
 """Default settings for multi-node clusters, so that a stopped node is detected quickly."""
+_FOR_PROCESSES: Final[Mapping[str, str]] = {"controller.quorum.election.timeout.ms": "300"}
+"""Nodes in separate processes stall one by one, so on a busy machine a vote takes longer than 60 ms to arrive."""
 
 
 class NodeStatus(NamedTuple):
@@ -339,7 +341,8 @@ def _completed(spec: ClusterSpec, *, as_processes: bool) -> ClusterSpec:
         spec = spec._replace(brokers=1)
     if spec.brokers is not None:
         # Static voters can get other ports at each startup, so copies of a directory can run side by side.
-        return spec._replace(settings={**_QUICK, **spec.settings}, features={KRAFT_VERSION: 0, **spec.features})
+        defaults = {**_QUICK, **(_FOR_PROCESSES if as_processes and spec.brokers + spec.controllers > 1 else {})}
+        return spec._replace(settings={**defaults, **spec.settings}, features={KRAFT_VERSION: 0, **spec.features})
     if as_processes and spec.data_dir and not spec.port and spec.secure is None:
         # As with `klamm start --port 0`, a listener on port 0 reuses the last run's port if that is free.
         spec = spec._replace(settings={"listeners": f"PLAINTEXT://{DEFAULT_HOST}:0", **spec.settings})

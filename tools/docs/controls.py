@@ -23,9 +23,9 @@ running nodes. For an introduction, see [Waiting and inspecting](../guides/contr
 | a shell | `klamm control expel billing`, or `klamm control expel group=billing` |
 | any language | `POST /control/expel` with `{"group": "billing"}` |
 
-Every control also takes a `timeout`. The default is 10 seconds, but 30 seconds for `reset`, `create_topic` and
-`end_outage` in Python, and for all controls on Apache Kafka. A duration is a number of seconds, a `timedelta`, or a
-string such as `"250ms"`, `"1h30m"` or `"8d"`."""
+Every control also takes a `timeout`. The default is 10 seconds, and 30 seconds on Apache Kafka. In Python it is 30
+seconds for `reset` and `create_topic`, and two minutes for `end_outage` and `restore`. A duration is a number of
+seconds, a `timedelta`, or a string such as `"250ms"`, `"1h30m"` or `"8d"`."""
 
 
 def _one_of(kind: object) -> str:

@@ -1,0 +1,136 @@
+"""A slow machine makes klamm slow, not broken: the user's timeout is the only limit."""
+
+import asyncio
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+from functools import partial
+
+import pytest
+
+from klamm.client import transactions
+from klamm.control.call import ControlledCluster
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.server.network.listener import Listener
+from klamm.testing import Cluster, ClusterError, ControlError
+from klamm.testing.embedding import shared
+from klamm.testing.embedding.starting import parse_options
+
+
+@pytest.fixture
+def slow_start(monkeypatch):
+    """Make a startup take longer than the default limit."""
+    admit = Listener.admit
+
+    async def later(listener):
+        await asyncio.sleep(0.2)
+        await admit(listener)
+
+    monkeypatch.setattr(Listener, "admit", later)
+    monkeypatch.setattr("klamm.testing.cluster_thread.TIMEOUT_S", 0.01)
+
+
+def test_start_timeout_replaces_the_default(slow_start):
+    with pytest.raises(ClusterError, match=r"did not start within 0.01 s: .* raise start_timeout"):
+        Cluster().start()
+    with Cluster(start_timeout="1m") as cluster:
+        cluster.nodes[1].restart()
+        assert cluster.nodes[1].is_running
+    with pytest.raises(ValueError, match="start_timeout"):
+        Cluster(start_timeout="soon")
+
+
+def test_embed_leaves_the_limit_to_its_program(slow_start):
+    cluster = shared._Cluster()
+    assert cluster.start(parse_options("{}"), {})["bootstrap_servers"]
+    cluster.begin_stop()
+    cluster.serve()
+
+
+def test_a_start_without_end_does_not_outlive_the_program():
+    program = """
+import asyncio
+from klamm.cli.main import main
+from klamm.server.network.listener import Listener
+from klamm.testing import cluster_thread
+cluster_thread.TIMEOUT_S, Listener.admit = 0.01, lambda _: asyncio.Event().wait()
+main()
+"""
+    done = subprocess.run([sys.executable, "-c", program, "embed"], input=b"{}\n", capture_output=True, timeout=120)
+    assert json.loads(done.stdout) == {"error": "the cluster was stopped during its startup"}
+
+
+def test_a_step_retries_until_the_timeout_of_its_control(monkeypatch):
+    """The coordinator of the first transaction takes longer to load than an operation retries by default."""
+    original, attempts = transactions.new_producer, []
+
+    def new_producer(*arguments):
+        backoff = transactions.Backoff()
+        while len(attempts) < 3:
+            attempts.append(None)
+            if not (yield backoff):
+                raise KafkaError(errors.NOT_COORDINATOR)
+        return (yield from original(*arguments))
+
+    with Cluster(topics=["t"]) as cluster:
+        monkeypatch.setattr("klamm.server.cluster_client._RETRIES_MS", 0)
+        cluster.nodes[1].restart()
+        monkeypatch.setattr(transactions, "new_producer", new_producer)
+        produce = partial(cluster.produce, "t", "tea", transaction="committed")
+        with pytest.raises(ControlError, match="NOT_COORDINATOR"):
+            produce(timeout=ControlledCluster.retry_ms / 1000)
+        assert len(produce(timeout=60)["records"]) == 1
+
+
+_PROGRAM = """
+import sys
+from klamm.testing import Cluster
+as_processes = sys.argv[1] == "True"
+with Cluster(brokers=3, topics={"orders": 6}, process=as_processes) as cluster:
+    cluster.produce("orders", "tea", timeout=120)
+    snapshot = None if as_processes else cluster.snapshot(timeout=120)
+    cluster.outage()
+    cluster.end_outage()
+    if snapshot:
+        cluster.produce("orders", "coffee", timeout=120)
+        cluster.restore(snapshot)
+    assert [each.value for each in cluster.records("orders", timeout=120)] == [b"tea"]
+"""
+
+
+def _descendants(pid):
+    children = subprocess.run(["ps", "-A", "-o", "pid=,ppid="], capture_output=True, text=True, check=True).stdout
+    return [pid, *(int(child) for child, parent in map(str.split, children.splitlines()) if int(parent) == pid)]
+
+
+@pytest.mark.soak
+@pytest.mark.posix("it needs SIGSTOP")
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("as_processes", [False, True])
+def test_three_brokers_with_a_tenth_of_a_core(as_processes):
+    """The processes take turns, and together they run for 10 ms in every 100 ms."""
+
+    def send(pids, number):
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    with subprocess.Popen([sys.executable, "-c", _PROGRAM, str(as_processes)]) as program:
+        pids = []
+        try:
+            while program.poll() is None:
+                send(pids := _descendants(program.pid), signal.SIGSTOP)
+                for pid in pids:
+                    time.sleep(0.09 / len(pids))
+                    send([pid], signal.SIGCONT)
+                    time.sleep(0.01 / len(pids))
+                    send([pid], signal.SIGSTOP)
+        finally:
+            send(pids[1:], signal.SIGCONT)
+            program.kill()
+    assert program.returncode == 0
