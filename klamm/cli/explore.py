@@ -143,7 +143,7 @@ def _options(args: argparse.Namespace) -> Options:
 
 def _replay(args: argparse.Namespace, fault: str) -> str:
     """Return the command that repeats a fault. It hides secrets, because findings end up in CI's logs."""
-    from klamm.testing.applications.supervisor import without_secrets
+    from klamm.proxy.secrets import without_secrets
 
     words = ["klamm", "explore"]
     for name in _REPEATED:

@@ -12,6 +12,7 @@ from klamm.client.configs import DEFAULT_SOURCE, SOURCES, describe_configs
 from klamm.client.topics import log_sizes
 from klamm.console.errors import ConsoleError, for_page
 from klamm.kproto.errors import KafkaError
+from klamm.proxy.secrets import redact_data
 from klamm.runtime.steps import in_parts
 from klamm.server.config import definitions
 from klamm.server.config.describe import documentation_of
@@ -104,12 +105,12 @@ def settings(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     rows = [
         {
             "name": entry.name,
-            "value": entry.value,
+            "value": redact_data(entry.value),  # a URL may have a password
             "source": SOURCES.get(entry.config_source),
             "secret": entry.is_sensitive,
             "read_only": entry.read_only,
             "overrides": [
-                {"name": other.name, "value": other.value, "source": SOURCES.get(other.source)}
+                {"name": other.name, "value": redact_data(other.value), "source": SOURCES.get(other.source)}
                 for other in entry.synonyms[1:]
             ],
             "documentation": documentation_of(definitions.BROKER, entry.name),

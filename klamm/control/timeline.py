@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-from klamm.proxy.secrets import HIDDEN, is_secret_setting
+from klamm.proxy.secrets import HIDDEN, is_secret_setting, redact
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -30,14 +30,33 @@ _CLEANUPS: Final = frozenset({"clear", "reset", "restore"})
 
 
 class _ShortRepr(reprlib.Repr):
-    """Abbreviates an argument, and hides the values of keys such as `ssl.key.password` at any depth."""
+    """Abbreviates an argument, and hides secrets at any depth, by their key or by their form."""
 
     def repr1(self, x: Any, level: int) -> str:
         if isinstance(x, Mapping):
-            x = {key: HIDDEN if is_secret_setting(str(key)) else x[key] for key in islice(x, self.maxdict + 1)}
-        elif isinstance(x, bytes | bytearray):  # the base class would format all bytes before it abbreviates them
-            x = x[: 2 * self.maxother]
+            is_named = any(_is_secret_name(x.get(key)) for key in ("key", "name"))  # {"key": "password", "value": ...}
+            x = {
+                key: HIDDEN if _is_secret_name(key) or (is_named and key == "value") else x[key]
+                for key in islice(x, self.maxdict + 1)
+            }
+        elif isinstance(x, list | tuple):
+            items = [x[0], HIDDEN] if len(x) == 2 and _is_secret_name(x[0]) else x[: self.maxlist + 1]  # a header
+            x = tuple(items) if isinstance(x, tuple) else list(items)
+        elif isinstance(x, str):  # redacted first, because an abbreviation could keep a secret and drop its name
+            x = redact(x[:_TEXT_MAX])
+        elif isinstance(x, bytes | bytearray):
+            x = redact(x[:_TEXT_MAX].decode("latin-1")).encode("latin-1")
         return super().repr1(x, level)
+
+    def repr_instance(self, x: Any, level: int) -> str:
+        text = redact(repr(x)[:_TEXT_MAX]) if not isinstance(x, bytes) else repr(x)
+        return text if len(text) <= self.maxother else f"{text[: self.maxother - 3]}..."
+
+
+def _is_secret_name(name: object) -> bool:
+    if isinstance(name, bytes):
+        name = name[:_TEXT_MAX].decode("latin-1")
+    return isinstance(name, str) and is_secret_setting(name[:_TEXT_MAX])
 
 
 _SHORT: Final = _ShortRepr()
@@ -90,9 +109,11 @@ def add_control(
         return
     if name == "produce" and not arguments.keys() & {"value", "values", "records"}:
         arguments = {**arguments, "value": None}
-    text = " ".join([name, *(f"{key}={_shown(value)}" for key, value in arguments.items())])
+    text = " ".join(
+        [name, *(f"{key}={HIDDEN if _is_secret_name(key) else _shown(value)}" for key, value in arguments.items())]
+    )
     if error is not None:
-        text += f" failed: {error.message.removeprefix(f'{name} ').removeprefix('failed: ')}"
+        text += f" failed: {redact(error.message[: 2 * _TEXT_MAX]).removeprefix(f'{name} ').removeprefix('failed: ')}"
     topic, group = (each if isinstance(each := arguments.get(key), str) else None for key in ("topic", "group"))
     entry = Entry(
         cluster.clock.time_ms(), "control", text[:_TEXT_MAX], name, topic, group, error is not None, began_ms=began_ms
@@ -106,12 +127,11 @@ def add_control(
 
 def _shown(value: object) -> str:
     is_word = isinstance(value, str) and len(value) < 250 and value.isprintable() and value.split() == [value]
-    return str(value) if is_word else _SHORT.repr(value)
+    return redact(str(value)) if is_word else _SHORT.repr(value)
 
 
 async def note(call: ControlCall, *, text: str, is_cause: bool, topic: str | None) -> results.TimelineEntry:
-    entry = Entry(
-        call.cluster.clock.time_ms(), "note", text[:_TEXT_MAX], "note", topic, has_failed=bool(topic), is_cause=is_cause
-    )
+    text = redact(text[: 2 * _TEXT_MAX])[:_TEXT_MAX]
+    entry = Entry(call.cluster.clock.time_ms(), "note", text, "note", topic, has_failed=bool(topic), is_cause=is_cause)
     call.cluster.singleton(Timeline).entries.append(entry)
     return {"time": entry.time, "kind": entry.kind, "text": entry.text}

@@ -10,6 +10,7 @@ from klamm.control.names import partition_names
 from klamm.explore import verdicts
 from klamm.explore.advice import advice_for
 from klamm.explore.behaviour import COMMITS
+from klamm.proxy.secrets import redact_data
 from klamm.schemas.record_json import as_shown
 from klamm.tuples import NamedTuple
 
@@ -120,7 +121,7 @@ def _effect(
 
 def _shown(record: DecodedRecord) -> dict[str, Any]:
     key, value = (as_shown(each) if isinstance(each, bytes) else each for each in (record.key, record.value))
-    return {"topic": record.topic, "key": key, "value": value}
+    return {"topic": record.topic, "key": redact_data(key), "value": redact_data(value)}
 
 
 def record_text(record: dict[str, Any]) -> str:

@@ -1,21 +1,47 @@
-"""Hides secrets before messages are printed or recorded: SASL bytes, SCRAM credentials, tokens and password configs.
+"""Hides secrets before they are printed or recorded.
 
-A message that cannot be decoded cannot be searched for secrets, so callers omit it entirely.
+`hide_secrets` is for Kafka's messages, with their SASL bytes, SCRAM credentials, tokens and password configs. A message
+that cannot be decoded cannot be searched for secrets, so callers omit it entirely.
+
+`redact` and `without_secrets` are for text and commands. They recognize a secret by its name or by its form, so they
+cannot find one that stands alone, such as a password as a positional argument.
 """
 
 from __future__ import annotations
 
 import re
-from typing import Final
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import apis
 from klamm.kproto.schema import Field, Message, Struct
 
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
 _BYTES: Final = {"auth_bytes", "salt", "salted_password", "hmac", "request_data", "response_data"}
-_SETTING: Final = re.compile(
-    r"password|passphrase|secret|jaas|credential|private|token|keystore\.key|api\.?key", re.IGNORECASE
+_WORDS: Final = (
+    r"passw(?:or)?d|passphrase|secret|jaas(?:[._-]?config)?|credentials?|token|authorization|cookie|user[._-]?info"
+    r"|(?:api|access|private|secret|signing|encryption|account|license|keystore|ssl)[._-]?key(?:[._-]?pem)?"
+    r"|(?<![a-z])(?:pass|pwd|auth)(?![a-z]|[._-][a-z])"
 )
+"""The words that mark a name as that of a secret. The short ones must end the name: DB_PASS, but not auth.mode."""
+_SETTING: Final = f"(?i){_WORDS}|private"
 HIDDEN: Final = "<hidden>"
+_VALUE: Final = r"""(?:\\?"[^"\n]*"?|'[^'\n]*'?|[^\s"'&]+)"""
+_IN_TEXT: Final = (
+    r"(-----BEGIN [A-Z ]{0,30}PRIVATE KEY-----)[\s\S]*?(?=-----END|\Z)",
+    r"(://[^\s:/@]{0,200}:)[^\s/]{1,500}(?=@)",  # postgres://user:secret@host
+    r"""(?i)((?:authorization|cookie|jaas[._-]?config)\\?["']?[ \t]?[:=][ \t]?["']?)[^\n]+""",  # it has several words
+    r"(\b(?:Bearer|Basic) )(?![a-z]+\b)[\w.~+/=-]{6,}",  # but not "Basic authentication"
+    r"()\beyJ[\w-]{5,2000}\.[\w-]+\.[\w-]*",  # a JWT
+    rf"(?i)((?:{_WORDS})[\w.-]{{0,60}}[ \t]?=[ \t]?){_VALUE}",  # sasl.password=secret
+    # Before a colon or a space, the word must end the name, or "TOPIC_AUTHORIZATION_FAILED: Not" would match.
+    rf"""(?i)((?:{_WORDS})\\?["']?:[ \t]?){_VALUE}""",  # "api_key": "secret"
+    rf"(?i)((?<![\w-])--?[\w.-]{{0,60}}?(?:{_WORDS}) )(?!-){_VALUE}",  # --api-key secret
+    r"""((?<![\w-])(?:-u|--user)[ =]["']?[^\s:]{1,200}:)[^\s"']+""",  # curl -u user:secret
+)
+"""The patterns of secrets in text. Each one's group is kept, and the rest of its match is hidden."""
 _APIS: Final = frozenset(
     {
         apis.SASL_AUTHENTICATE, apis.ALTER_USER_SCRAM_CREDENTIALS, apis.CREATE_DELEGATION_TOKEN,
@@ -37,7 +63,42 @@ def is_secret_field(field: Field) -> bool:
 
 def is_secret_setting(name: str) -> bool:
     """Return whether a setting's name suggests that its value is a secret."""
-    return _SETTING.search(name) is not None
+    return re.search(_SETTING, name) is not None
+
+
+def redact(text: str) -> str:
+    """Hide the secrets in free text, such as `password=x`, `"api_key": "x"`, `Bearer x` and `postgres://app:x@db`."""
+    for pattern in _IN_TEXT:
+        text = re.sub(pattern, _hidden_match, text)
+    return text
+
+
+def _hidden_match(match: re.Match[str]) -> str:
+    is_hidden = match[0][len(match[1]) :].lstrip("\"'").startswith(HIDDEN)
+    return match[0] if is_hidden else match[1] + HIDDEN
+
+
+def redact_data(value: Any) -> Any:
+    """Return a copy of JSON data in which secrets are hidden, by their key or by their form."""
+    if isinstance(value, dict):
+        return {key: HIDDEN if is_secret_setting(str(key)) else redact_data(each) for key, each in value.items()}
+    if isinstance(value, list):
+        return [redact_data(each) for each in value]
+    return redact(value) if isinstance(value, str) else value
+
+
+def without_secrets(words: Sequence[str]) -> Iterator[str]:
+    """Yield a command's words, but hide the values in arguments such as `--password x` and `-Dsasl.password=x`."""
+    for before, word in pairwise(["", *words]):
+        names = word.split("=")[:-1]
+        if re.fullmatch(r"-[^=\s]*", before) and is_secret_setting(before):
+            yield HIDDEN
+        elif before in ("-u", "--user") and ":" in word:
+            yield f"{word.partition(':')[0]}:{HIDDEN}"
+        elif secret := next((count for count, name in enumerate(names, 1) if is_secret_setting(name)), 0):
+            yield redact("=".join([*names[:secret], HIDDEN]))
+        else:
+            yield redact(word)
 
 
 def hide_secrets(message: Message) -> bool:

@@ -17,7 +17,7 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.schema import ZERO_UUID, Field, Message, Schema, Struct
 from klamm.kproto.uuids import uuid_text
-from klamm.proxy.secrets import HIDDEN, is_secret_field, is_secret_setting
+from klamm.proxy.secrets import HIDDEN, is_secret_field, is_secret_setting, redact
 from klamm.runtime.steps import Pace
 from klamm.server.network.logged_frames import decoded
 
@@ -189,6 +189,8 @@ class PlainForm:
         elif self._is_secret(kind, siblings):
             self.has_secret = True
             return HIDDEN
+        elif kind is _Kind.SETTING_VALUE or kind is _Kind.ERROR_MESSAGE:  # a URL may have a password
+            return redact(value)
         elif kind is _Kind.PROTOCOL_TYPE:
             self._protocol_type = value
         elif kind is _Kind.TOPIC or (kind is _Kind.RESOURCE and _resource_type(siblings) == _TOPIC_RESOURCE):

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, S
 from typing import Any, Final
 
 from klamm.control.errors import ApplicationError
+from klamm.proxy.secrets import redact
 from klamm.system import real_time
 from klamm.system.process_tree import ProcessTree
 from klamm.system.processes import status_text
@@ -240,7 +241,8 @@ class CommandLaunch(Launch):
         return "".join(self._chunks.copy())
 
     def last_lines(self) -> list[str]:
-        return self.output[-_COPIED_MAX:].strip().splitlines()[-_SHOWN_LINES:]
+        """Return the end of the output for an error message, with secrets hidden."""
+        return redact(self.output[-_COPIED_MAX:]).strip().splitlines()[-_SHOWN_LINES:]
 
     def interrupt(self) -> None:
         self._printed_before_stop = self._printed

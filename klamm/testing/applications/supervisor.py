@@ -7,13 +7,12 @@ import inspect
 import os
 import shlex
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from itertools import pairwise
 from typing import Any, Final, TypeVar
 
 from klamm.control.errors import ApplicationError, ClusterError
-from klamm.proxy.secrets import HIDDEN, is_secret_setting
+from klamm.proxy.secrets import without_secrets
 from klamm.testing import fake_files
 from klamm.testing.applications.application import Application
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd, TaskLaunch, ThreadLaunch
@@ -45,18 +44,6 @@ def command_words(command: object) -> list[object]:
     if not isinstance(words, list | tuple) or not words:
         raise TypeError(f"run needs a function, or a command as a list of words, not {command!r:.80}")
     return list(words)
-
-
-def without_secrets(words: Sequence[str]) -> Iterator[str]:
-    """Yield a command's words, but hide the values in arguments such as `--password x` and `-Dsasl.password=x`."""
-    for before, word in pairwise(["", *words]):
-        names = word.split("=")[:-1]
-        if before.startswith("-") and "=" not in before and is_secret_setting(before):
-            yield HIDDEN
-        elif secret := next((count for count, name in enumerate(names, 1) if is_secret_setting(name)), 0):
-            yield "=".join([*names[:secret], HIDDEN])
-        else:
-            yield word
 
 
 class Supervisor:
