@@ -85,6 +85,9 @@ class HttpConnection(asyncio.Protocol):
         self._is_discarding = False
         """Whether the final response has been sent, and the rest of the request is being discarded."""
         self._stream: StreamedBody | None = None
+        self.first_bytes = b""
+        self.error: Exception | None = None
+        """The error with which the connection was lost, such as that of a failed TLS handshake."""
 
     # --- the transport
 
@@ -93,7 +96,7 @@ class HttpConnection(asyncio.Protocol):
         self._expect_within(self._limits.idle_ms)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._transport = None
+        self._transport, self.error = None, exc and exc.with_traceback(None)  # a traceback would be a cycle
         self._cancel_timer()
         self._release_body()
         if self._stream is not None:
@@ -103,6 +106,7 @@ class HttpConnection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         if self._stream is not None or self._is_discarding:
             return  # the connection closes after this response
+        self.first_bytes = self.first_bytes or data[:4]
         self._http.receive_data(data)
         self._advance()
 

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 from klamm.http.connection import BodyMemory, HttpConnection, HttpLimits
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from klamm.http.message import Handler
     from klamm.runtime.clock import Clock
     from klamm.runtime.network import Listening, Network, TlsContext
@@ -31,6 +33,7 @@ class HttpServer:
         self._host = ""
         self._connections: set[HttpConnection] = set()
         self._memory = BodyMemory()
+        self.on_closed: Callable[[HttpConnection], None] = lambda connection: None
         self.accepted_count = 0
         """The number of connections accepted since startup."""
 
@@ -68,3 +71,4 @@ class HttpServer:
         if len(self._connections) == self._limits.connections and self._listening is not None:
             self._listening.resume()
         self._connections.discard(connection)
+        self.on_closed(connection)

@@ -136,6 +136,14 @@ def _is_free(buffer: bytearray) -> bool:
     return True
 
 
+class FrameSizeError(ProtocolError):
+    """A frame's size is negative or above the limit. If the peer uses another protocol, `size` is its first bytes."""
+
+    def __init__(self, size: int, size_max: int) -> None:
+        super().__init__(f"invalid frame size {size} (the limit is {size_max})")
+        self.size, self.size_max = size, size_max
+
+
 class FrameReader:
     """Splits the bytes of one connection into frames.
 
@@ -227,7 +235,7 @@ class FrameReader:
         while end - position >= 4:
             (size,) = _UNPACK_SIZE(data, position)
             if size < 0 or size > self.size_max:
-                self.error = ProtocolError(f"invalid frame size {size} (the limit is {self.size_max})")
+                self.error = FrameSizeError(size, self.size_max)
                 return frames
             stop = position + 4 + size
             if stop > end:

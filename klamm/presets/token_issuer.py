@@ -5,7 +5,7 @@ from __future__ import annotations
 import hmac
 import json
 from base64 import b64decode
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl, unquote
@@ -60,9 +60,10 @@ class TokenIssuer:
         self._keys = key_set(folder)
         self._private = (folder / "issuer.key").read_text()
         self._users, self._clock = users, clock
-        self._server = HttpServer(network, clock, self._respond)
+        self._server = HttpServer(network, clock, self._serve)
         self.url = ""
         """The token endpoint, set by `start`."""
+        self.on_refusal: Callable[[Request, Response], None] = lambda request, response: None
 
     async def start(self, host: str) -> None:
         """Start listening on `host`.
@@ -75,6 +76,11 @@ class TokenIssuer:
 
     async def close(self) -> None:
         await self._server.close()
+
+    def _serve(self, request: Request) -> Response:
+        if (response := self._respond(request)).status != 200:
+            self.on_refusal(request, response)
+        return response
 
     def _respond(self, request: Request) -> Response:
         if request.method in ("GET", "HEAD"):
@@ -89,7 +95,11 @@ class TokenIssuer:
             form.get("client_secret", ""),
         )
         if not hmac.compare_digest(self._users.get(name, "").encode(), secret.encode()) or not secret:
-            return _answer(401, error="invalid_client", error_description="the clients are the users of the broker")
+            return _answer(
+                401,
+                error="invalid_client",
+                error_description="wrong client id or secret; the clients are the users of the broker",
+            )
         return _answer(200, access_token=self._token(name), token_type="Bearer", expires_in=_LIFETIME_S)
 
     def _token(self, name: str) -> str:

@@ -70,6 +70,7 @@ class Link:
         self.client_address: Address = ("", 0)
         self.local_host = ""
         self.is_raw = False
+        self.first_bytes = b""
         self.raw_bytes = [0, 0]
         """The number of bytes forwarded undecoded to the server and to the client."""
         self.pending: deque[Exchange] = deque()
@@ -198,7 +199,7 @@ class Link:
         self._client.write(chunks)
 
     def _detect_protocol(self, buffer: memoryview, count: int) -> None:
-        start = bytes(buffer[: min(count, 4)])
+        start = self.first_bytes = bytes(buffer[: min(count, 4)])
         if start[:2] == _TLS:
             self._pass_unread(
                 "TLS passes without being read; addresses in it are not replaced, so the client will bypass the proxy"

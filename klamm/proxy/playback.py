@@ -33,7 +33,7 @@ class RecordedLink:
     def __init__(self, link_id: int, to: Address) -> None:
         self.id, self.to = link_id, to
         self.client_address: Address = ("", 0)
-        self.is_raw = False
+        self.is_raw, self.first_bytes = False, b""
         self.raw_bytes = [0, 0]
         self.pending: deque[Exchange] = deque()
 

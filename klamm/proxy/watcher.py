@@ -29,6 +29,9 @@ class WatchedLink(Protocol):
     def is_raw(self) -> bool: ...
 
     @property
+    def first_bytes(self) -> bytes: ...
+
+    @property
     def raw_bytes(self) -> list[int]: ...
 
 

@@ -74,6 +74,7 @@ class RegistryService(HttpService):
     """
 
     title = "Schema Registry"
+    is_for_applications = True
     paths = frozenset({template.split("/")[1] for _, template, _ in OPERATIONS})
 
     def __init__(

@@ -28,6 +28,7 @@ _PRODUCED: Final = re.compile(r"(?:/v3/clusters/[^/]+)?/topics/(?P<topic>[^/]+)(
 
 class RestService(HttpService):
     title = "REST API"
+    is_for_applications = True
     paths = frozenset({"topics", "brokers", "v3"})
 
     def __init__(self, broker: Broker, network: Network, registry: Handler | None) -> None:

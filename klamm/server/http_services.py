@@ -13,6 +13,7 @@ from klamm.http.server import HttpServer
 from klamm.runtime.reply import Reply, mapped
 from klamm.runtime.steps import Work, waited
 from klamm.server.config.sources.client_listener import advertised_host
+from klamm.server.http_watch import HttpWatch
 from klamm.server.security.node_secret import is_for_nodes
 from klamm.server.security.permissions import CLUSTER, Operation, Resource
 from klamm.server.service import Service
@@ -77,6 +78,8 @@ class HttpService(Service):
 
     The URL is relative, because a proxy may add a path prefix.
     """
+    is_for_applications: ClassVar[bool] = False
+    """Whether applications use the service, so that its errors belong into the report of a failed test."""
 
     usage: HttpUsage
 
@@ -119,12 +122,14 @@ class HttpPort(Service):
             for service in services
         ]
         handler = handlers[0] if len(services) == 1 else by_path(services, handlers)
-        steps: list[Step] = [sites]
+        watch = HttpWatch(broker, services, has_tls=access is not None and access.tls is not None)
+        steps: list[Step] = [watch, sites]
         if access is not None:
             steps.append(access.identify)
         self._scheme = "http" if access is None or access.tls is None else "https"
         tls = None if access is None else access.tls
         self._server = HttpServer(network, broker.clock, pipeline(steps, handler), tls=tls)
+        self._server.on_closed = watch.closed
         for service in services:
             service.usage.server = self._server
         self.url = ""

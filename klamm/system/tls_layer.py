@@ -84,7 +84,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         self._handshake_over = asyncio.Event()
         self._is_open = False  # true from the end of the handshake until the connection begins to close
         self._is_paused = False
-        self._is_lingering = False
+        self._is_lingering = self._has_greeted = False
         self._error: OSError | None = None
 
     # --- the socket's protocol
@@ -118,6 +118,8 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         if self._socket.transport is not None:
             self._socket.transport = None
             self._timer.cancel()
+        if self._has_greeted and not self._handshake_over.is_set():  # unlike a port check, which sends nothing
+            exc = exc or ssl.SSLEOFError("the connection was closed during the handshake")
         self._handshake_over.set()
         self._release_protocol(self._error or (None if self._is_lingering else exc))
 
@@ -166,6 +168,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
+            self._has_greeted = True
             self.flush()
         except ssl.SSLError as error:
             # Only OpenSSL's own errors have an alert. If a later check failed, the output would complete the handshake.

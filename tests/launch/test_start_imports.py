@@ -25,9 +25,9 @@ from tests.launch.first_requests import first_requests
 
 pytestmark = pytest.mark.posix("it has other modules, and no limit of descriptors")
 
-MODULES_MAX = {"response": 268, "produced": 281, "consumed": 342}
+MODULES_MAX = {"response": 269, "produced": 282, "consumed": 343}
 """Of klamm, for `klamm start`. Before you raise one, try to import the new module where it is first needed."""
-MORE_FOR_A_CLUSTER = 15
+MORE_FOR_A_CLUSTER = 16
 NEVER = (
     "klamm.console", "klamm.coordinators.groups.consumer", "klamm.coordinators.groups.share.",
     "klamm.coordinators.groups.streams", "klamm.coordinators.shares.", "klamm.faults", "klamm.http",

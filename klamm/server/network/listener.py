@@ -8,13 +8,14 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from klamm.kproto.errors import ProtocolError
-from klamm.kproto.frame import SCRATCH_BYTES, SpareBuffers
+from klamm.kproto.frame import SCRATCH_BYTES, FrameSizeError, SpareBuffers
 from klamm.runtime.clock import Clock, Timer
 from klamm.runtime.network import Listening, Network, TlsContext
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import MS_PER_TURN
 from klamm.server.network.connection import Connection, ConnectionHooks
 from klamm.server.network.memory import RequestMemory
+from klamm.server.network.rejections import Problem, RejectedError, Rejection, foreign_protocol, handshake_rejection
 from klamm.server.network.responses import Encoded
 from klamm.server.quotas.connection_quotas import ConnectionQuotas, canonical
 from klamm.system.tcp import seen_from
@@ -26,6 +27,8 @@ _IDLE_CHECKS: Final = 4
 """How many idle checks run per `connections.max.idle.ms`."""
 _LAST_RESPONSES_MS: Final = 1000
 """How long clients get to read their last responses when the listener closes."""
+_TEXT_SIZE_MIN: Final = 0x20000000
+"""The smallest frame size that four printable characters make."""
 
 
 class RequestServer(Protocol):
@@ -86,6 +89,7 @@ class Listener:
         self._connections: dict[int, Connection] = {}
         self.new_connection: Callable[[ConnectionHooks, int], Connection] = Connection
         """The factory for connections. The request log replaces it."""
+        self.on_rejection: Callable[[str, Rejection], None] = lambda listener_name, rejection: None
         self._next_id = 0
         self._listening: Listening | None = None
         self._host = ""
@@ -140,6 +144,7 @@ class Listener:
         connection.is_counted = True
         if not self._quotas.admit(connection.client_host):
             log.info("connection from %s refused: max.connections.per.ip reached", connection.client_host)
+            self._report(connection, Rejection(Problem.LIMIT, "max.connections.per.ip"))
             return False
         if self._is_closed:
             return False
@@ -148,6 +153,7 @@ class Listener:
         wait_ms = self._quotas.excess_ms(connection.client_host)
         if wait_ms > 0:
             log.info("connection from %s refused: connection_creation_rate reached", connection.client_host)
+            self._report(connection, Rejection(Problem.LIMIT, "connection_creation_rate"))
             connection.ignore()
             # Delayed as in Kafka, so that the client does not reconnect at once.
             self._clock.call_later(wait_ms, connection.abort)
@@ -165,16 +171,30 @@ class Listener:
         # After `close`, another listener may have the same name.
         self._quotas.closed("" if self._is_closed else self.name)
         if not connection.is_counted and self._tls is not None:
-            reason = str(error or "") or "it was closed; the client may not trust the certificate"
-            log.info("a connection to listener %s has ended in the TLS handshake: %s", self.name, reason)
+            rejection = handshake_rejection(error)
+            log.info("a connection to listener %s has ended in the TLS handshake: %s", self.name, rejection)
+            if error is not None:  # a port check sends nothing, and has no error
+                self._report(connection, rejection)
+        elif self._tls is not None and _is_unused(connection):
+            self._report(connection, Rejection(Problem.UNUSED))  # as Node does if it rejects the certificate
         elif error is not None and not isinstance(error, ConnectionError | TimeoutError):
             log.warning("connection from %s lost: %s", connection.client_host, error)
 
     def fault(self, connection: Connection, error: Exception) -> None:
         if isinstance(error, ProtocolError):
-            log.info("connection from %s closed: %s", connection.client_host, error)
+            rejection = _rejection_of(error)
+            protocol = f"; {rejection}" if rejection.problem in (Problem.UNEXPECTED_TLS, Problem.HTTP) else ""
+            log.info("connection from %s closed: %s%s", connection.client_host, error, protocol)
+            self._report(connection, rejection)
         else:
             log.error("connection from %s closed", connection.client_host, exc_info=error)
+            self._report(connection, Rejection(Problem.CLOSED, "klamm has failed, see the warnings"))
+
+    def _report(self, connection: Connection, rejection: Rejection) -> None:
+        if not self._is_closed:
+            for header in () if rejection.client_id else connection.known_headers.values():
+                rejection = rejection._replace(client_id=header.context.client_id)
+            self.on_rejection(self.name, rejection)
 
     @property
     def connection_count(self) -> int:
@@ -219,6 +239,7 @@ class Listener:
         open_connections.sort(key=lambda connection: connection.active_s)
         for connection in open_connections[: max(len(open_connections) - count, 0)]:
             log.info("connection from %s closed: max.connections reached", connection.client_host)
+            self._report(connection, Rejection(Problem.LIMIT, "max.connections"))
             connection.abort()
 
     def _check_idle_later(self) -> None:
@@ -236,6 +257,7 @@ class Listener:
                 connection.moved_ms = now_ms
             elif now_ms - connection.moved_ms >= self.limits.idle_max_ms:
                 log.info("connection from %s closed: idle", connection.client_host)
+                self._report(connection, Rejection(Problem.IDLE, "connections.max.idle.ms"))
                 connection.abort()
         self._check_idle_later()
 
@@ -258,3 +280,20 @@ class Listener:
     def _abort(self) -> None:
         for connection in list(self._connections.values()):
             connection.abort()
+
+
+def _is_unused(connection: Connection) -> bool:
+    """Return whether the client has closed a connection whose request log was still waiting for the first request."""
+    return connection.on_requests is not None and connection.log is None and not connection.was_closed_by_node
+
+
+def _rejection_of(error: ProtocolError) -> Rejection:
+    if isinstance(error, RejectedError):
+        return error.rejection
+    if isinstance(error, FrameSizeError):
+        if problem := foreign_protocol(error.size.to_bytes(4, signed=True)):
+            return Rejection(problem)
+        if 0 < error.size < _TEXT_SIZE_MIN:
+            return Rejection(Problem.TOO_LARGE, f"the limit is {error.size_max} bytes")
+        return Rejection(Problem.CLOSED, "the client does not use Kafka's protocol")
+    return Rejection(Problem.CLOSED, str(error), error=error)

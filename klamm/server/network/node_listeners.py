@@ -117,6 +117,7 @@ class NodeListeners:
             self._quotas if is_for_clients else self._controller_quotas,
             tls=None if guard is None or guard.tls is None else guard.tls.context,
         )
+        listener.on_rejection = self._broker.request_counts.rejected
         if is_for_clients and self.recorder is not None:
             listener.new_connection = self.recorder.new_connection
         return listener

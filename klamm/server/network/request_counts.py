@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from klamm.http.message import Request, Response
     from klamm.kproto.request import RequestContext
+    from klamm.server.network.rejections import Rejection
 
 _FETCHER: Final = re.compile(r"broker-(\d+)-fetcher-\d+")
 """The pattern of the client id in a follower's Fetch requests. Kafka's followers use the same form."""
@@ -25,6 +27,15 @@ class RequestCount:
         self.requests = 0
 
 
+class ClientWatcher(Protocol):
+    """Hears of what happens to clients outside of Kafka's responses, for the report."""
+
+    def rejected(self, place: str, listener_name: str, rejection: Rejection) -> None:
+        """Record a failed connection or login at a listener, or at the HTTP service that `place` names."""
+
+    def http_response(self, service_title: str, request: Request, response: Response) -> None: ...
+
+
 class RequestCounts:
     """A node's request counters. The key of `by_key` is (API key, version, whether the sender is a follower)."""
 
@@ -37,6 +48,11 @@ class RequestCounts:
         this callback does not force requests off the fast path. In exchange, it does not see responses that are already
         encoded.
         """
+        self.clients: ClientWatcher | None = None
+
+    def rejected(self, listener_name: str, rejection: Rejection) -> None:
+        if self.clients is not None:
+            self.clients.rejected("", listener_name, rejection)
 
     def of(self, api_key: int, version: int, client_id: str | None) -> RequestCount:
         """Return the counter for requests with this header."""

@@ -52,10 +52,11 @@ class ListenerGuard:
                 self.sasl_server = SaslServer(server, self.sasl, self._clock)
             else:
                 self.sasl_server = SaslServer(server, self.sasl, self._clock, self._broker.highest_version)
+            self.sasl_server.on_rejection = self._broker.request_counts.rejected
             return self.sasl_server
         from klamm.server.security.tls.server import CertificateServer
 
-        return CertificateServer(server, self.mapping_rules)
+        return CertificateServer(server, self.mapping_rules, self._broker.request_counts.rejected)
 
 
 def guard_of(broker: Broker, endpoint: Endpoint) -> ListenerGuard:

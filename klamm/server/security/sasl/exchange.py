@@ -12,12 +12,19 @@ from klamm.tuples import NamedTuple
 class AuthenticationError(Exception):
     """Raised when authentication fails.
 
-    `message` is sent to the client. If it is None, the client gets a generic message instead.
+    `message` is sent to the client. If it is None, the client gets a generic message instead. `detail` is for
+    the report of a failed test only, so it may tell an unknown user from a wrong password. It must not quote what the
+    client has sent: an unknown user name may be a password.
     """
 
-    def __init__(self, reason: str, message: str | None = None) -> None:
+    def __init__(self, reason: str, message: str | None = None, detail: str = "") -> None:
         super().__init__(reason)
-        self.message = message
+        self.message, self.detail = message, detail
+
+
+def wrong_credentials(known_name: str | None) -> str:
+    """Return the `detail` for a login with a wrong password, or with an unknown user if `known_name` is None."""
+    return "no such user for this mechanism" if known_name is None else f"wrong password for the user {known_name}"
 
 
 class BearerToken(NamedTuple):

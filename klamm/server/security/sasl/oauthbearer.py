@@ -47,12 +47,13 @@ class OAuthBearerExchange:
 
     def __init__(self, validate: Validate) -> None:
         self._validate = validate
-        self._refusal = ""
+        self._refusal = self.refusal = ""
+        """Why the token was refused. The client is told only the status."""
         self.identity: Identity | None = None
 
     def respond(self, data: bytes) -> bytes | Reply[bytes]:
         if self._refusal:
-            raise AuthenticationError(self._refusal, self._refusal)
+            raise AuthenticationError(self._refusal, self._refusal, self.refusal)
         first = _FIRST.fullmatch(data.decode("utf-8", "replace"))
         if first is None:
             raise AuthenticationError("Invalid OAUTHBEARER client first message")
@@ -99,6 +100,7 @@ class OAuthBearerExchange:
         Authentication fails only after the client has acknowledged this challenge.
         """
         log.info("a token is refused: %s", error)
+        self.refusal = f"invalid token: {error}"
         status = "invalid_token" if error.scope is None else "insufficient_scope"
         scope = "" if error.scope is None else f', "scope":"{error.scope}"'
         self._refusal = f'{{"status":"{status}"{scope}}}'

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hmac
 from collections.abc import Mapping
 
-from klamm.server.security.sasl.exchange import AuthenticationError, Identity
+from klamm.server.security.sasl.exchange import AuthenticationError, Identity, wrong_credentials
 
 
 class PlainExchange:
@@ -27,7 +27,8 @@ class PlainExchange:
         expected = self._passwords.get(name, "")
         is_equal = hmac.compare_digest(expected.encode(), password.encode())
         if not is_equal or name not in self._passwords:
-            raise _refused("Authentication failed: Invalid username or password")
+            message = "Authentication failed: Invalid username or password"
+            raise AuthenticationError(message, message, wrong_credentials(name if name in self._passwords else None))
         if authorization_id not in ("", name):
             raise _refused(
                 "Authentication failed: Client requested an authorization id that is different from username"

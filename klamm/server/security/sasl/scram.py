@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from klamm.metadata.scram_keys import HASHES, ITERATIONS_MIN
-from klamm.server.security.sasl.exchange import AuthenticationError, Identity
+from klamm.server.security.sasl.exchange import AuthenticationError, Identity, wrong_credentials
 from klamm.tuples import NamedTuple
 
 _DIGITS: Final = b"0123456789abcdefghijklmnopqrstuvwxyz"
@@ -102,7 +102,8 @@ class ScramExchange:
         client_key = bytes(a ^ b for a, b in zip(signature, proof, strict=True))
         is_equal = hmac.compare_digest(hashlib.new(self._hash, client_key).digest(), credential.stored_key)
         if not is_equal or not self._is_known:
-            raise AuthenticationError("Invalid client credentials")
+            name = credential.identity.principal.partition(":")[2] if self._is_known else None
+            raise AuthenticationError("Invalid client credentials", detail=wrong_credentials(name))
         self.identity = credential.identity
         return b"v=" + b64encode(self._sign(credential.server_key, signed))
 

@@ -14,6 +14,7 @@ from klamm.kproto.frame import read_request_header
 from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from klamm.runtime.reply import Reply
+from klamm.server.network.rejections import Problem, RejectedError, Rejection
 from klamm.server.network.responses import encode_response
 from klamm.server.security.sasl.exchange import AuthenticationError
 from klamm.tuples import NamedTuple
@@ -107,6 +108,7 @@ class SaslServer:
         self.listener_name = server.listener_name
         self._serve = server.serve
         self._clients: dict[int, _Client] = {}
+        self.on_rejection: Callable[[str, Rejection], None] = lambda listener_name, rejection: None
 
     def connected(self, connection: Connection) -> bool:
         """Start the authentication timeout for a new connection, and limit its request size."""
@@ -121,6 +123,13 @@ class SaslServer:
         client = self._clients.pop(connection.id, None)
         if client is not None:
             client.timer.cancel()  # otherwise the timer would keep the closed connection in memory
+            if client.state is _State.EXCHANGE:
+                # Some clients do not acknowledge the challenge that refuses their token.
+                reason = getattr(client.exchange, "refusal", "")
+                if reason or not connection.was_closed_by_node:
+                    problem = Problem.LOGIN if reason else Problem.LOGIN_CLOSED
+                    detail = ", ".join(filter(None, (client.mechanism, reason)))
+                    self.on_rejection(self.listener_name, Rejection(problem, detail, client.client_id))
         self._server.disconnected(connection)
 
     def serve(self, connection: Connection, frame: memoryview) -> Encoded | Reply[Encoded]:
@@ -134,7 +143,8 @@ class SaslServer:
                 if client.expires_ms is None:
                     return self._serve(connection, frame)
                 if self._clock.monotonic_ms() > client.expires_ms:
-                    raise ProtocolError("the client has not re-authenticated in time")
+                    rejection = Rejection(Problem.SESSION_EXPIRED, client_id=client.client_id)
+                    raise RejectedError("the client has not re-authenticated in time", rejection)
                 response = self._serve(connection, frame)
                 connection.shortcut = None  # the native path would not check for session expiry
                 return response
@@ -166,13 +176,19 @@ class SaslServer:
         api = APIS.get(key)
         if key != apis.SASL_HANDSHAKE or api is None or not api.low <= version <= self._highest(key, client_id):
             name = f"API {key}" if api is None else f"{api.name} version {version}"
-            raise ProtocolError(f"{name} before the client is authenticated")
+            message = f"{name} before the client is authenticated"
+            if api is None or key in (apis.SASL_HANDSHAKE, apis.API_VERSIONS):
+                raise ProtocolError(message)
+            detail = f"the listener has {', '.join(self._settings.mechanisms)}"
+            raise RejectedError(message, Rejection(Problem.NO_LOGIN, detail, client_id))
         mechanism = SaslHandshakeRequest.decode(bytes(frame[body_at:]), version).mechanism
         mechanisms = self._settings.mechanisms
         response = SaslHandshakeResponse(error_code=errors.NONE, mechanisms=list(mechanisms))
         if mechanism not in mechanisms:
             response.error_code = errors.UNSUPPORTED_SASL_MECHANISM
             reason = f"mechanism {mechanism[:50]!r} is not enabled; the listener has {', '.join(mechanisms)}"
+            detail = f"it has asked for {mechanism[:50]!r}, and the listener has {', '.join(mechanisms)}"
+            self.on_rejection(self.listener_name, Rejection(Problem.MECHANISM, detail, client_id))
             return self._refuse(connection, client, reason, response, version, correlation_id)
         if client.identity is not None and mechanism != client.mechanism:
             raise ProtocolError(f"a client of {client.mechanism} cannot authenticate again with {mechanism}")
@@ -188,6 +204,8 @@ class SaslServer:
             key, version, correlation_id, client_id, body_at = read_request_header(memoryview(frame))
             api = APIS[apis.SASL_AUTHENTICATE]
             if key != apis.SASL_AUTHENTICATE or not api.low <= version <= self._highest(key, client_id):
+                if refusal := getattr(client.exchange, "refusal", ""):
+                    raise RejectedError(f"API {key} after a refused token", self._end_refused(client, refusal))
                 raise ProtocolError(f"API {key} version {version} instead of SaslAuthenticate")
             data = bytes(SaslAuthenticateRequest.decode(frame[body_at:], version).auth_bytes)
         try:
@@ -265,6 +283,8 @@ class SaslServer:
         response = SaslAuthenticateResponse(
             error_code=errors.SASL_AUTHENTICATION_FAILED, error_message=message, auth_bytes=b""
         )
+        detail = f"{client.mechanism}, {error.detail or error}"
+        self.on_rejection(self.listener_name, Rejection(Problem.LOGIN, detail, client.client_id))
         return self._refuse(connection, client, str(error), response, version, correlation_id)
 
     def _refuse(
@@ -287,6 +307,10 @@ class SaslServer:
 
         self._clock.call_later(self._settings.delay_ms, end)
         return Reply()
+
+    def _end_refused(self, client: _Client, refusal: str) -> Rejection:
+        client.state = _State.FAILED
+        return Rejection(Problem.LOGIN, f"{client.mechanism}, {refusal}", client.client_id)
 
     def _expire(self, connection: Connection) -> None:
         client = self._clients.get(connection.id)
