@@ -112,6 +112,8 @@ class ControlledCluster:
         """Whether a restarted broker pauses client requests until the `repeated` functions have run."""
         self.down: dict[int, asyncio.Future[None]] = {}
         """The nodes that a control has stopped or killed. Each future resolves when its node is running again."""
+        self.unsaved_ms = 0
+        """When a node was last stopped without `before_end` having saved what it had recorded."""
         self._start_locks = {node_id: asyncio.Lock() for node_id in self.nodes}
         self._singletons: dict[Callable[[], Any], Any] = {}
 
@@ -181,10 +183,12 @@ class ControlledCluster:
 
     async def _prepare_end(self, node: ControlledNode) -> None:
         self.down.setdefault(node.serving.node_id, asyncio.get_running_loop().create_future())
-        with contextlib.suppress(KafkaError, TimeoutError):  # the node has exited, or hangs
+        try:
             async with asyncio.timeout(_SAVE_S):
                 for save in list(self.before_end.values()) if node.serving.is_broker else ():
                     await save(node)
+        except (KafkaError, TimeoutError):  # the node has exited, or hangs
+            self.unsaved_ms = self.clock.time_ms()
 
     async def start_node(self, node: ControlledNode) -> None:
         """Start a stopped node, and run the `repeated` functions in it. Startup errors propagate.

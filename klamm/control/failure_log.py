@@ -1,4 +1,4 @@
-"""Records the brokers' failed requests, group events and warnings for the report, and keeps them over restarts."""
+"""Records what has failed for clients, group events and warnings for the report, and keeps them over restarts."""
 
 from __future__ import annotations
 
@@ -8,32 +8,33 @@ import logging
 import os
 import threading
 from collections import deque
-from functools import partial
-from typing import TYPE_CHECKING, Final
-from weakref import WeakKeyDictionary
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakKeyDictionary, WeakSet
 
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.kproto.apis import APIS
-from klamm.kproto.errors import KafkaError
-from klamm.kproto.message_summary import errors_in, has_errors
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.message_summary import has_errors
 from klamm.kproto.schema import Message
 from klamm.runtime.io_thread import owner_thread
 from klamm.runtime.reply import Reply
 from klamm.server.network.request_counts import is_node
+from klamm.server.security.node_secret import is_for_nodes
 from klamm.server.topic_listing import ImageNames
 from klamm.system import real_time
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.control.engine_interface import ReportRow
-    from klamm.kproto.message_summary import TopicLookup
+    from klamm.http.message import Request, Response
     from klamm.kproto.request import RequestContext
     from klamm.server.broker import Broker
+    from klamm.server.network.rejections import Rejection
 
 _KEPT: Final = 500
-_ERRORS_MAX: Final = 3
-"""The number of errors that are listed for one response."""
-_KINDS: Final = ("errors", "events", "warnings")
+_KINDS: Final = ("errors", "events", "warnings", "served")
+"""The kinds of rows. "served" has the latest successful HTTP request for each service, method and path."""
 
 
 class _SavedRows:
@@ -64,7 +65,7 @@ async def begin_report(call: ControlCall) -> None:
 
 
 async def recorded_rows(cluster: ControlledCluster, since_ms: int) -> dict[str, list[ReportRow]]:
-    """Return the "errors", "events" and "warnings" after `since_ms` and the last reset, oldest first."""
+    """Return the rows of each kind after `since_ms` and the last reset, oldest first."""
     saved = cluster.singleton(_SavedRows)
     merged = {kind: [row for row in rows if row["time"] > since_ms] for kind, rows in saved.rows.items()}
 
@@ -91,22 +92,12 @@ async def _forget(call: ControlCall) -> None:
     await call.cluster.run_on_running_brokers(_clear_report)
 
 
-def failure_row(
-    time_ms: int, api_key: int, version: int, client_id: str | None, node_id: int, result: Message | Exception,
-    names: TopicLookup,
-) -> ReportRow:  # fmt: skip
-    """Return the report row for a request that failed, or whose response has error codes."""
-    reported = []
-    if isinstance(result, Message):
-        reported = errors_in(result, names, _ERRORS_MAX + 1)
-        words = [f"{each.name}{each.where and ' for '}{each.where[:100]}" for each in reported[:_ERRORS_MAX]]
-        outcome = ", ".join(words + ["and more"] * (len(reported) > _ERRORS_MAX))
-    else:
-        outcome = str(result) if isinstance(result, KafkaError) else f"connection closed: {result}"
-    api = APIS[api_key].name
-    text = f"{api} v{version} from {client_id} at node {node_id}: {outcome}"
-    row = {"time": time_ms, "node": node_id, "api": api, "client_id": client_id, "text": text}
-    return row | {"error_names": [each.name for each in reported]}
+def issuer_refused(cluster: ControlledCluster, request: Request, response: Response) -> None:
+    """Record an error of the OAuth token issuer. It belongs to no node, so its row names the first one."""
+    from klamm.control.failure_rows import http_row
+
+    if row := http_row(cluster.clock.time_ms(), next(iter(cluster.nodes)), "OAuth token issuer", request, response):
+        cluster.singleton(_SavedRows).rows["errors"].append(row)
 
 
 # -- inside a broker --
@@ -146,7 +137,7 @@ _WARNINGS: Final = _Warnings()
 
 
 class _Failures:
-    """Collects a broker's latest client requests that had errors.
+    """Collects a broker's latest client requests and connections that have failed. It is a `ClientWatcher`.
 
     `began_ms` is the time when collecting began. The report omits warnings from before that time.
     """
@@ -154,7 +145,10 @@ class _Failures:
     def __init__(self, broker: Broker) -> None:
         self._broker, self._controllers = broker, broker.config.listeners.controller_names
         self.rows: deque[ReportRow] = deque(maxlen=_KEPT)
+        self.served: dict[tuple[str, str, str], int] = {}
         self.began_ms = real_time.time_ns() // 1_000_000
+        self._noted = WeakSet[Exception]()
+        """The errors that `watch` has seen. The listener reports them again when it closes their connections."""
 
     def watch(self, context: RequestContext, result: object) -> None:
         if isinstance(result, Message):
@@ -166,15 +160,48 @@ class _Failures:
             self._note(context, result)
 
     def _note(self, context: RequestContext, result: Message | Exception) -> None:
+        if isinstance(result, ProtocolError):
+            self._noted.add(result)
         if is_node(context.client_id) or context.listener_name in self._controllers:
             return
         header = context.api_key, context.api_version, context.client_id, self._broker.node_id
-        self.rows.append(failure_row(self._broker.clock.time_ms(), *header, result, ImageNames(self._broker)))
+        names, now_ms = ImageNames(self._broker), self._broker.clock.time_ms()
+        self.rows.append(_rows().failure_row(now_ms, *header, result, names, context.principal))
+
+    def rejected(self, place: str, listener_name: str, rejection: Rejection) -> None:
+        broker = self._broker
+        if listener_name in self._controllers or (listener_name and is_for_nodes(broker.config, listener_name)):
+            return
+        if not is_node(rejection.client_id) and (rejection.error is None or rejection.error not in self._noted):
+            place = place or f"listener {listener_name}"
+            self.rows.append(_rows().rejection_row(broker.clock.time_ms(), broker.node_id, place, rejection))
+
+    def http_response(self, service_title: str, request: Request, response: Response) -> None:
+        if "x-forward" in request.headers:  # the node that has forwarded it records it
+            return
+        now_ms = self._broker.clock.time_ms()
+        if row := _rows().http_row(now_ms, self._broker.node_id, service_title, request, response):
+            self.rows.append(row)
+            return
+        self.served.pop(key := (service_title, request.method, request.path[:200]), None)
+        self.served[key] = now_ms
+        if len(self.served) > _KEPT:
+            del self.served[next(iter(self.served))]
+
+
+@cache
+def _rows() -> Any:
+    """Import the row builders at the first failure, which may be a lack of file descriptors."""
+    with importing():
+        from klamm.control import failure_rows
+
+    return failure_rows
 
 
 @per_engine(lambda engine: engine.begin_report)
 def _begin_report(context: NodeContext) -> None:
-    context.broker.request_counts.watch = context.singleton(_Failures).watch
+    counts, failures = context.broker.request_counts, context.singleton(_Failures)
+    counts.watch, counts.clients = failures.watch, failures
     logging.getLogger("klamm").addHandler(_WARNINGS)
 
 
@@ -182,6 +209,7 @@ def _begin_report(context: NodeContext) -> None:
 def _clear_report(context: NodeContext) -> None:
     failures = context.singleton(_Failures)
     failures.rows.clear()
+    failures.served.clear()
     failures.began_ms = real_time.time_ns() // 1_000_000 + 1
 
 
@@ -197,5 +225,6 @@ def _report_rows(context: NodeContext, since_ms: int) -> dict[str, list[ReportRo
         for event in (context.broker.groups.events.after(0) if context.broker.has_groups else ())
     ]
     warnings = [row for row in list(_WARNINGS.rows.get(owner_thread(), ())) if row["time"] >= failures.began_ms]
-    seen = {"errors": failures.rows, "events": events, "warnings": warnings}
+    served = [{"time": time_ms, "request": key} for key, time_ms in failures.served.items()]
+    seen = {"errors": failures.rows, "events": events, "warnings": warnings, "served": served}
     return {kind: [row for row in rows if row["time"] > since_ms] for kind, rows in seen.items()}

@@ -27,7 +27,7 @@ async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeSta
     if do != "start":
         await call.cluster.end_node(chosen, is_clean=do != "kill")
     if do in ("start", "restart"):
-        cause = _SLOW_START if _has_quorum(call.cluster, [chosen]) else _NO_QUORUM
+        cause = _SLOW_START if has_quorum(call.cluster, [chosen]) else _NO_QUORUM
         call.waits_for(f"node {id} does not serve yet: {cause}")
         await _start(call, [chosen], f"node {id}")
     return {"id": id, "is_running": chosen.is_ready}
@@ -61,7 +61,8 @@ async def _start(call: ControlCall, nodes: Sequence[ControlledNode], subject: st
         raise ControlError(CONFLICT, f"{subject} did not start: {error}") from None
 
 
-def _has_quorum(cluster: ControlledCluster, starting: Container[ControlledNode]) -> bool:
+def has_quorum(cluster: ControlledCluster, starting: Container[ControlledNode]) -> bool:
+    """Return whether a majority of the controllers is running or `starting`."""
     voters = [each for each in cluster.nodes.values() if each.serving.is_controller]
     return not voters or 2 * sum(each.is_ready or each in starting for each in voters) > len(voters)
 
@@ -109,13 +110,13 @@ class NodeStarts:
         """
         own = self._tasks[node]
         try:
-            if not _has_quorum(cluster, self._tasks):
+            if not has_quorum(cluster, self._tasks):
                 await asyncio.wait([own], timeout=_OTHERS_S)
         except BaseException:
             await self._cancel([own])
             raise
         tasks = [own, *(task for task in self._tasks.values() if task in self._left_starting)]
-        if _has_quorum(cluster, self._tasks) or any(task.done() for task in tasks):
+        if has_quorum(cluster, self._tasks) or any(task.done() for task in tasks):
             await self._finish(tasks)
         else:
             self._left_starting = tasks

@@ -47,10 +47,14 @@ class ControlledKafka(ControlledCluster):
     slowness = 3
     retry_ms = RETRY_MS
 
-    def __init__(self, nodes: Sequence[KafkaNode], clock: Clock, *, is_encrypted: bool, has_users: bool) -> None:
+    def __init__(
+        self, nodes: Sequence[KafkaNode], clock: Clock, *, is_encrypted: bool, has_users: bool, mechanism: str
+    ) -> None:
         super().__init__(nodes, clock)
         self.kafka_nodes, self.is_encrypted, self.has_users = nodes, is_encrypted, has_users
         self.fault_proxies = [node.fault_proxy for node in nodes if node.fault_proxy is not None]
+        for proxy in self.fault_proxies:
+            proxy.needs_tls, proxy.mechanism = is_encrypted, mechanism
         self.began_ms = 0
         self.settling = asyncio.Lock()
         for node in nodes:
@@ -91,7 +95,7 @@ class _KafkaCall(ControlCall):
         """
         async with self.cluster.settling:
             for rate in (float(self.cluster.clock.time_ms()), None):
-                self.waits_for("the cluster has no active controller: a majority of the controllers must be running")
+                self.waits_for("no controller has confirmed a change: a majority of the controllers must be running")
                 await self.retry(partial(self.run_on_any_broker, _mark, rate))
                 await self.retry(partial(self.run_on_brokers, _check_mark, rate))
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client.libraries import library_of
 from klamm.control.consumers import NOTED_APIS, ConsumerNotes
 from klamm.control.engine_interface import PartitionReader, ReportRow, RuleMisses
-from klamm.control.failure_log import failure_row
+from klamm.control.failure_rows import failure_row, rejection_row
 from klamm.control.member_tracker import MEMBER_APIS, MEMBERSHIP_APIS, MemberConnections, MemberKey
 from klamm.control.rollback.commit_fence import rejection_of
 from klamm.engine.proxy_log import ProxyLog
@@ -23,6 +23,7 @@ from klamm.proxy.proxy import Proxy
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.network import TcpNetwork
 from klamm.server.config.sources.profiles import DEFAULT_HOST
+from klamm.server.network.rejections import Problem, Rejection, foreign_protocol
 from klamm.server.network.request_counts import is_node
 
 if TYPE_CHECKING:
@@ -67,6 +68,12 @@ class FaultProxy:
         self._log = ProxyLog(names, self._note_sent)
         self.recorder, self.proxy.on_sent = self._log.recorder, self._log.on_sent
         self.failures: deque[ReportRow] = deque(maxlen=_KEPT)
+        self.needs_tls, self.mechanism = False, ""
+        """The security of the broker's client listener. `mechanism` is "" without SASL."""
+        self.is_serving = False
+        """Whether the broker is running. One that stops closes all connections, which is no news."""
+        self._logins: set[int] = set()
+        """The open connections that have begun a SASL login."""
         self.assigned_ms: dict[str, int] = {}
         """Group id -> the last time that a member received an assignment."""
         self.generations: dict[str, int] = {}
@@ -122,12 +129,31 @@ class FaultProxy:
         self._links[link.id] = link
 
     def on_close(self, link: WatchedLink, closed_by: str) -> None:
+        if (rejection := self._rejection_of(link, closed_by)) is not None and not is_node(rejection.client_id):
+            self.failures.append(rejection_row(self._clock.time_ms(), self._node_id, "Kafka", rejection))
+        self._logins.discard(link.id)
         self._links.pop(link.id, None)
         self._log.on_close(link.id)
         self._fetches.pop(link.id, None)
         self._libraries.pop(link.id, None)
         self.auto_created.pop(link.id, None)
         self._members = {member: link_id for member, link_id in self._members.items() if link_id != link.id}
+
+    def _rejection_of(self, link: WatchedLink, closed_by: str) -> Rejection | None:
+        """Return what the unencrypted part of a closed connection shows to be wrong, if anything."""
+        problem = foreign_protocol(link.first_bytes)
+        if problem is not None:
+            return None if self.needs_tls and problem is Problem.UNEXPECTED_TLS else Rejection(problem)
+        if self.needs_tls:
+            return Rejection(Problem.MISSING_TLS) if link.first_bytes else None
+        if closed_by != "server" or not link.pending or (unanswered := link.pending[0]).is_token:
+            return None
+        if self.mechanism and link.id not in self._logins and unanswered.api_key != apis.API_VERSIONS:
+            return Rejection(Problem.NO_LOGIN, f"the listener has {self.mechanism}", unanswered.client_id)
+        if not self.is_serving:
+            return None
+        detail = f"it has not responded to {unanswered.name} version {unanswered.version}"
+        return Rejection(Problem.CLOSED, detail, unanswered.client_id)
 
     def on_note(self, link: WatchedLink, text: str) -> None:
         pass
@@ -142,6 +168,8 @@ class FaultProxy:
                 self._fetches[link.id] = exchange.client_id or "", partitions, exchange.sent_ms
         elif exchange.api_key == apis.METADATA and (request := exchange.decoded_request()) is not None:
             self._note_metadata(link, request)
+        elif exchange.api_key == apis.SASL_HANDSHAKE:
+            self._logins.add(link.id)
         elif exchange.api_key == apis.API_VERSIONS:
             greeting: Any = exchange.decoded_request()
             if greeting is not None:

@@ -130,6 +130,7 @@ class KafkaNode:
         """Start the proxy, so that clients can connect."""
         self.is_open = True
         if self.fault_proxy is not None:
+            self.fault_proxy.is_serving = True
             await self.fault_proxy.proxy.start()
 
     async def _watch(self, process: _Process) -> None:
@@ -170,6 +171,8 @@ class KafkaNode:
 
     def _end_watch(self) -> None:
         self.is_ready = False
+        if self.fault_proxy is not None:
+            self.fault_proxy.is_serving = False
         if self._watching is not None:
             self._watching.cancel()
 

@@ -335,6 +335,10 @@ class KafkaNodeContext(Engine):
     def begin_report(self) -> None:
         """Do nothing: the proxy always records errors."""
 
+    def foreign_addresses(self) -> list[str]:
+        """Return none: each broker advertises its proxy."""
+        return []
+
     def clear_report(self) -> None:
         self._cluster.began_ms = self.clock.time_ms()
 

@@ -85,7 +85,13 @@ class KafkaRunner(Runner):
             preset is not None and preset.files is not None,
             bool(preset and preset.has_scram_users),
         )
-        cluster = ControlledKafka(self._kafka_nodes, self._clock, is_encrypted=is_encrypted, has_users=has_users)
+        cluster = ControlledKafka(
+            self._kafka_nodes,
+            self._clock,
+            is_encrypted=is_encrypted,
+            has_users=has_users,
+            mechanism=preset.mechanism if preset else "",
+        )
         await self._start_nodes()
         self.controlled, cluster.seed, call = cluster, self._seed, cluster.new_call(self.timeout_s)
         cluster.addresses = self.ready

@@ -19,6 +19,7 @@ from klamm.system.collector import collect_periodically, collector_paused
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster
+    from klamm.http.message import Request, Response
     from klamm.launch.node import NodeRunner
     from klamm.launch.plan import ClusterPlan
 
@@ -74,7 +75,7 @@ class Runner:
 
             issuer = await start_issuer(Path(self.plan.spec.secure_dir).absolute(), self.plan.spec.host or DEFAULT_HOST)
             self._resources.push_async_callback(issuer.close)
-            self.preset = self.preset._replace(token_url=issuer.url)
+            self.preset, issuer.on_refusal = self.preset._replace(token_url=issuer.url), self._issuer_refused
         self._resources.enter_context(self.plan.open_directory())
         has_console = self.plan.spec.console is not False or self.plan.spec.http is not False
         for node in self.nodes if self._has_controls or has_console else ():
@@ -102,6 +103,12 @@ class Runner:
             self.controlled.addresses = self.ready
             if self.plan.spec.control is not False:
                 self.control_url = await open_port(self.plan, self.nodes, self.controlled, self._port)
+
+    def _issuer_refused(self, request: Request, response: Response) -> None:
+        if self.controlled is not None:
+            from klamm.control.failure_log import issuer_refused
+
+            issuer_refused(self.controlled, request, response)
 
     async def open_private_port(self) -> str:
         """Open a control port on loopback that is protected by a secret in its URL, and return the URL."""

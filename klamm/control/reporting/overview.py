@@ -11,11 +11,15 @@ from klamm.client import groups, offsets, topics, transactions
 from klamm.client.reading import Reader
 from klamm.control.counting import count_records
 from klamm.control.errors import ControlError, NotYet
+from klamm.control.node_context import per_engine
+from klamm.control.nodes import has_quorum
 from klamm.control.positions import group_offsets
 from klamm.control.timeline import Timeline
 from klamm.control.topics import CreatedTopics, is_automatic
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import LOOPBACK
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
+from klamm.system.addresses import address_text
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -27,9 +31,10 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 _STEP_S: Final = 1.5
-"""How long the report waits for the topics, for the groups, and for the request log."""
-_AT_FAILURE_S: Final = 0.5
-"""The longest time by which taking an overview delays the error of a wait."""
+"""How long the report waits for the topics, for the groups, and for the request log, with the default timeout."""
+_DEFAULT_S: Final = 10.0
+_AT_FAILURE_S, _AT_FAILURE_SHARE = 0.5, 0.2
+"""Taking an overview delays the error of a wait by at most this time, or by this share of the wait if that is more."""
 _TOPICS_MAX, _GROUPS_MAX = 50, 20
 _COUNTED_MAX: Final = 1000
 """The number of offsets up to which records are counted. Beyond it, the offsets themselves are the count."""
@@ -43,6 +48,7 @@ class TopicFacts(NamedTuple):
     records: int
     ranges: Mapping[TopicPartition, tuple[int, int]]
     has_open_transaction: bool
+    is_offline: bool
     is_automatic: bool = False
 
 
@@ -61,6 +67,10 @@ class Overview:
     def __init__(self, time_ms: int) -> None:
         self.time_ms = time_ms
         self.holding_rules: list[str] = []
+        self.stopped: list[int] = []
+        self.has_broker = self.has_quorum = True
+        self.foreign_addresses: list[str] = []
+        """The addresses that brokers advertise, but do not listen on."""
         self.topic_names: list[str] | None = None
         self.group_ids: list[str] | None = None
         self.topics: dict[str, TopicFacts] = {}
@@ -69,6 +79,7 @@ class Overview:
         """The open transactions. They are looked up only if one holds back records."""
 
     async def add_topics(self, call: ControlCall, preferred: Collection[str]) -> None:
+        self.foreign_addresses = [each for own in await call.run_on_brokers(_foreign_addresses) for each in own]
         self.topic_names, described = await call.run_on_any_broker(_topics, preferred)
         self.topics = {each.name: each for each in described}
         unexplained = sorted(self.topics.keys() - call.cluster.singleton(CreatedTopics).names)
@@ -102,6 +113,8 @@ async def take_overview(call: ControlCall) -> Overview:
     """Describe the cluster. The topics and groups that the latest controls have named are described first."""
     cluster = call.cluster
     overview, entries = Overview(cluster.clock.time_ms()), [*cluster.singleton(Timeline).entries][-_TOPICS_MAX:]
+    overview.stopped = [node_id for node_id, node in cluster.nodes.items() if not node.is_ready]
+    overview.has_broker, overview.has_quorum = bool(cluster.running_brokers), has_quorum(cluster, ())
     if "faults" in cluster.repeated:
         from klamm.control.faults import FaultLedger
         from klamm.faults.rules import HOLD
@@ -116,7 +129,10 @@ async def take_overview(call: ControlCall) -> Overview:
 
 
 async def remember_failure(cluster: ControlledCluster, began_ms: int) -> None:
-    overview = await take_overview(cluster.new_call(_AT_FAILURE_S * cluster.slowness))
+    waited_s = (cluster.clock.time_ms() - began_ms) / 1000
+    overview = await take_overview(
+        cluster.new_call(max(_AT_FAILURE_S * cluster.slowness, _AT_FAILURE_SHARE * waited_s))
+    )
     if overview.group_ids is not None:
         failure = cluster.singleton(LastFailure)
         failure.overview, failure.began_ms = overview, began_ms
@@ -125,13 +141,30 @@ async def remember_failure(cluster: ControlledCluster, began_ms: int) -> None:
 
 @contextlib.asynccontextmanager
 async def limited_step(call: ControlCall, limit_s: float = _STEP_S) -> AsyncIterator[None]:
-    """Limit the time of a step, and ignore its failure: a broken cluster needs a report most of all."""
+    """Limit the time of a step, and ignore its failure: a broken cluster needs a report most of all.
+
+    The limit grows with the report's timeout.
+    """
+    limit_s *= max(call.cluster.slowness, call.timeout_s / _DEFAULT_S)
     with contextlib.suppress(TimeoutError, KafkaError, ControlError, NotYet):
-        async with asyncio.timeout(min(limit_s * call.cluster.slowness, max(call.remaining_ms / 1000, 0))):
+        async with asyncio.timeout(min(limit_s, max(call.remaining_ms / 1000, 0))):
             yield
 
 
 # -- inside a broker --
+
+
+@per_engine(lambda engine: engine.foreign_addresses)
+def _foreign_addresses(context: NodeContext) -> list[str]:
+    """Return the broker's advertised addresses whose host or port differs from their listener's."""
+    listeners = context.broker.config.listeners
+    bound = {each.name: each for each in listeners.broker}
+    return [
+        address_text(each.host, each.port) if each.port else each.host
+        for each in listeners.advertised_broker
+        if (own := bound.get(each.name))
+        and (each.port not in (0, own.port) or each.host not in ("", own.host, *LOOPBACK))
+    ]
 
 
 def _topics(context: NodeContext, preferred: Collection[str]) -> Work[tuple[list[str], list[TopicFacts]]]:
@@ -154,7 +187,8 @@ def _describe_topics(chosen: list[topics.Topic]) -> Operation[list[TopicFacts]]:
             starts, ends = ({key: each[side] for key, each in own.items()} for side in (0, 1))
             count = yield from count_records(Reader(starts, ends, is_committed=True))
         is_held_back = any(key in watermarks and watermarks[key].offset > end for key, (_, end) in own.items())
-        described.append(TopicFacts(topic.name, len(topic.partitions), count, own, is_held_back))
+        is_offline = any(row.leader_id < 0 for row in topic.partitions)
+        described.append(TopicFacts(topic.name, len(topic.partitions), count, own, is_held_back, is_offline))
         yield
     return described
 

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.failure_log import recorded_rows
+from klamm.control.failure_rows import ErrorResponse
 from klamm.control.timeline import Entry, Timeline
 from klamm.kproto.errors import name_of
+from klamm.proxy.secrets import redact
+from klamm.server.network.rejections import UNEXPLAINED
 
 if TYPE_CHECKING:
     from klamm.control import results
-    from klamm.control.call import ControlCall
+    from klamm.control.call import ControlCall, ControlledCluster
     from klamm.control.engine_interface import ReportRow
 
 _SHOWN: Final = 20
@@ -46,6 +49,7 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
         entries += [hit for hit in ledger.hits if hit.time > since]
     entries.sort(key=lambda each: each.time)
     errors = [row for row in recorded["errors"] if not _is_normal(row, injected)]
+    warnings = _merged(recorded["warnings"])
     result: results.Report = {
         "causes": [],
         "observations": [],
@@ -54,24 +58,32 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
         "groups": [],
         "errors": _merged(errors)[-_SHOWN:],
         "events": _entries(recorded["events"])[-_SHOWN:],
-        "warnings": _merged(recorded["warnings"])[-_SHOWN:],
+        "warnings": [{**row, "text": redact(row["text"])} for row in warnings[-_SHOWN:]],
         "faults": faults,
         "text": "",
     }
-    has_requests = bool(call.timeout_s) and await _diagnose(call, result, since)
-    lines = list(_lines(result, len(_merged(errors)), len(_merged(recorded["warnings"]))))
+    has_requests = bool(call.timeout_s) and await _diagnose(call, result, since, recorded, injected)
+    lines = list(_lines(result, len(_merged(errors)), len(warnings)))
     if down := [str(node_id) for node_id, node in cluster.nodes.items() if not node.is_ready]:
         lines.append(f"nodes that are not running: {', '.join(down)}")
-    if has_requests or down or entries or result["errors"] or result["warnings"] or faults:
+    if has_requests or down or entries or result["causes"] or result["errors"] or result["warnings"] or faults:
         result["text"] = "\n".join(lines)
     return result
 
 
-async def _diagnose(call: ControlCall, result: results.Report, since_ms: int) -> bool:
+async def _diagnose(
+    call: ControlCall,
+    result: results.Report,
+    since_ms: int,
+    recorded: Mapping[str, list[ReportRow]],
+    injected: set[str],
+) -> bool:
     """Add the topics, groups, causes and observations. Returns whether a client has sent a request after `since_ms`."""
     from klamm.control.reporting.causes import Diagnosis
+    from klamm.control.reporting.client_errors import ClientErrors
     from klamm.control.reporting.observing import observations
     from klamm.control.reporting.overview import LastFailure, limited_step, take_overview
+    from klamm.control.reporting.traffic import Traffic
     from klamm.control.requests.listing import last_request_ms
 
     timeline, overview = call.cluster.singleton(Timeline), await take_overview(call)
@@ -92,12 +104,19 @@ async def _diagnose(call: ControlCall, result: results.Report, since_ms: int) ->
         overview = failure.overview
     is_before_reset = overview.time_ms < timeline.reset_ms  # the reset has cleared the request log
     entries = [each for each in timeline.entries if each.is_after(since_ms if is_before_reset else first_ms)]
-    diagnosis = Diagnosis(call, overview, entries, first_ms)
+    rows, served = ([row for row in recorded[kind] if row["time"] <= overview.time_ms] for kind in ("errors", "served"))
+    expects_refusals = any(each.control == "expire_tokens" for each in entries)
+    errors = ClientErrors(rows, served, injected, expects_refusals=expects_refusals)
+    diagnosis = Diagnosis(errors, overview, entries, Traffic(call, first_ms, overview.time_ms))
+    async with limited_step(call):
+        await diagnosis.check_retries()
     diagnosis.check_state()
     async with limited_step(call):
         has_requests = (await last_request_ms(call) or 0) >= first_ms + 1
         if not is_before_reset:
             await diagnosis.check_requests(has_requests=has_requests)
+            if _is_log_complete(call.cluster, first_ms, served):
+                await diagnosis.check_missing_steps(has_requests=has_requests, has_http=bool(served))
     result["causes"] = diagnosis.causes
     if has_requests:
         async with limited_step(call, _OBSERVING_S):
@@ -105,16 +124,25 @@ async def _diagnose(call: ControlCall, result: results.Report, since_ms: int) ->
     return has_requests
 
 
+def _is_log_complete(cluster: ControlledCluster, since_ms: int, served: Sequence[ReportRow]) -> bool:
+    """Return whether the request log has seen all clients. A crashed broker's log is lost, and REST is not logged."""
+    has_crashed = any(not node.is_ready and node.serving.node_id not in cluster.down for node in cluster.brokers)
+    uses_rest = any(row["request"][0] == "REST API" for row in served)
+    return not has_crashed and not uses_rest and cluster.unsaved_ms <= since_ms
+
+
 def _is_normal(row: ReportRow, injected: set[str]) -> bool:
-    names = row["error_names"]
-    return bool(names) and all(
-        name not in injected and not _NORMAL_ERRORS.isdisjoint((name, f"{row['api']}: {name}")) for name in names
+    if not isinstance(facts := row["facts"], ErrorResponse):
+        return getattr(facts, "problem", None) in UNEXPLAINED
+    return all(
+        name not in injected and not _NORMAL_ERRORS.isdisjoint((name, f"{row['api']}: {name}"))
+        for name, _, _ in facts.errors
     )
 
 
 def _entries(rows: Sequence[ReportRow]) -> list[Any]:
     """Return rows as `ReportEntry`, without the keys that only klamm itself needs."""
-    return [{key: each for key, each in row.items() if key not in ("id", "error_names")} for row in rows]
+    return [{key: each for key, each in row.items() if key not in ("id", "facts", "place")} for row in rows]
 
 
 def _merged(rows: Sequence[ReportRow]) -> list[results.ReportEntry]:

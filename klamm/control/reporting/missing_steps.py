@@ -1,0 +1,119 @@
+"""Says which step of the application klamm has not seen, for a failed wait that has no other cause.
+
+klamm cannot see why a request was not sent, so these sentences give no reason. They are left out if the request log
+may be incomplete.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from klamm.client import groups
+from klamm.control.reporting.traffic import listed
+from klamm.control.timeline import ENDED
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from klamm.control.reporting.overview import Overview
+    from klamm.control.reporting.traffic import Traffic
+    from klamm.control.timeline import Entry
+
+_REBALANCING: Final = ("PreparingRebalance", "CompletingRebalance")
+
+
+def no_client(entries: Sequence[Entry], *, has_http: bool) -> str:
+    seen = "No client has sent a request to this cluster."
+    if has_http:
+        seen = "Clients have used this cluster's HTTP services, but none has sent a Kafka request."
+    if any(each.text.endswith(ENDED) for each in entries):
+        return f"{seen} The application has ended without an error before it has connected."
+    return f"{seen} klamm cannot see why: check the application's output, and the address that it uses."
+
+
+class MissingSteps:
+    """Follows the records from the test to the awaited topics and groups, and describes the first missing step."""
+
+    def __init__(self, traffic: Traffic, overview: Overview, entries: Sequence[Entry]) -> None:
+        self._traffic, self._overview, self._entries = traffic, overview, entries
+
+    async def first(self, topics: Sequence[str], group_ids: Sequence[str]) -> str:
+        steps = [await self._not_connected(), await self._not_fetched(topics)]
+        steps += [await self._not_produced(name) for name in topics]
+        steps += [await self._not_committed(group_id) for group_id in group_ids]
+        return "" if self._traffic.has_dropped else next(filter(None, steps), "")
+
+    async def _not_connected(self) -> str:
+        addresses = self._overview.foreign_addresses
+        if not addresses or await self._traffic.of("Produce", "Fetch", "ListOffsets", "JoinGroup", "*Heartbeat"):
+            return ""
+        return (
+            f"Clients have only looked up the brokers, and were given {listed(addresses)}, which is not an address on "
+            "which a broker listens. If they cannot reach it, correct advertised.listeners."
+        )
+
+    async def _not_fetched(self, awaited: Sequence[str]) -> str:
+        produced = {each.topic for each in self._entries if each.control == "produce" and not each.has_failed}
+        if not (produced := (produced & self._overview.topics.keys()).difference(awaited)):
+            return ""
+        fetched = {name for each in await self._traffic.of("Fetch", "ShareFetch") for name in each["topics"]}
+        if produced & fetched:
+            return ""
+        others = [f"Consumers have fetched only {listed(sorted(fetched))}."] if fetched else self._idle_groups()
+        seen = (
+            f"The test has produced to {listed(sorted(filter(None, produced)))}, but no client has fetched from there."
+        )
+        return " ".join([seen, *others])
+
+    def _idle_groups(self) -> list[str]:
+        sentences = []
+        for group, _ in self._overview.groups.values():
+            if group.state in _REBALANCING:
+                sentences.append(_rebalancing(group))
+            elif group.members and not any(member.partitions for member in group.members):
+                sentences.append(f"The members of group {group.group_id} have no partitions: check their subscription.")
+        return sentences
+
+    async def _not_produced(self, name: str) -> str:
+        if (topic := self._overview.topics.get(name)) and topic.records:
+            return ""
+        sent = await self._traffic.of("Produce")
+        if own := [each for each in sent if name in each["topics"]]:
+            if any(each["response"] or not each["request"]["acks"] for each in own):
+                return ""
+            return f"Client {own[-1]['client_id']} has sent records to topic {name}, but has got no response."
+        if written := sorted({each for request in sent for each in request["topics"]}):
+            return f"No client has sent a record to topic {name}. Clients have sent records to {listed(written)}."
+        return (
+            "No client has sent a record to any topic. klamm cannot see why: if the application has produced one, "
+            "check the result of that call, and what its producer still holds in its buffer."
+        )
+
+    async def _not_committed(self, group_id: str) -> str:
+        if (facts := self._overview.groups.get(group_id)) is None:
+            known = self._overview.group_ids
+            return f"Group {group_id} does not exist, only {listed(known)}." if known and group_id not in known else ""
+        if facts.group.state in _REBALANCING:
+            return _rebalancing(facts.group)
+        if not facts.offsets["lag"]:
+            return ""
+        if not facts.group.members:
+            return f"Group {group_id} has no members, and its committed offsets are behind."
+        commits = await self._traffic.of("OffsetCommit", "TxnOffsetCommit")
+        if any(group_id in each["groups"] for each in commits) or facts.group.type == groups.SHARE:
+            return ""
+        assigned = {partition for member in facts.group.members for partition in member.partitions}
+        if assigned.isdisjoint(key for _, _, key, _ in await self._traffic.deliveries()):
+            return f"The members of group {group_id} have not fetched a record."
+        return (
+            f"The members of group {group_id} have fetched records, but have not sent a commit, and the lag counts "
+            "from the committed offsets. klamm cannot see whether the application has processed them."
+        )
+
+
+def _rebalancing(group: groups.Group) -> str:
+    members = listed(each.client_id for each in group.members)
+    return (
+        f"Group {group.group_id} is still rebalancing, with the members {members}. "
+        "A rebalance waits for every member, even for one that no longer polls or was not closed."
+    )

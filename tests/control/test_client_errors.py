@@ -1,0 +1,302 @@
+"""Mistakes in connecting and configuring. The report must name the error that the client got, and no other cause."""
+
+import asyncio
+import contextlib
+import json
+import logging
+import socket
+import ssl
+from contextlib import closing
+from http.client import HTTPConnection, HTTPException
+from urllib.parse import urlsplit
+
+import pytest
+from aiokafka import AIOKafkaProducer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+
+from compat.harness.waiting import wait_until
+from klamm.control.call import ControlledCluster
+from klamm.presets.certificates import certificates
+from klamm.testing import Cluster, ControlError
+
+QUIET = {"log_level": 0, "client.id": "app"}
+ALICE = {"sasl.username": "alice", "sasl.password": "alice-secret"}
+
+
+@pytest.fixture(autouse=True)
+def complete_reports(monkeypatch):
+    """Raise the report's time limits, so that a slow machine still gets a complete report."""
+    monkeypatch.setattr(ControlledCluster, "slowness", 5)
+
+
+def causes(cluster, **waited):
+    """Fail a wait, and return the report's causes."""
+    with pytest.raises(ControlError):
+        cluster.wait(**waited or {"topic": "orders", "records": 1000}, timeout=0.01)
+    report = cluster.report()
+    assert "mistyped" not in json.dumps(report) and "-secret" not in json.dumps(report)
+    return report["causes"]
+
+
+def only_cause(cluster, **waited):
+    (cause,) = causes(cluster, **waited)
+    return cause
+
+
+def until_error(cluster, step=lambda: None):
+    wait_until(lambda: (step(), cluster.report(timeout=0)["errors"])[1], "an error in the report")
+
+
+@contextlib.contextmanager
+def producer_of(settings):
+    producer = Producer(settings | QUIET)
+    try:
+        yield producer
+    finally:
+        producer.purge()
+        producer.close()
+
+
+def send(cluster, settings, value=b"tea", topic="orders", **record):
+    """Try to produce a record, until the cluster has seen an error."""
+    with producer_of(settings) as producer:
+        producer.produce(topic, value, **record)
+        until_error(cluster, lambda: producer.poll(0.01))
+
+
+def without(settings, *prefixes):
+    return {name: value for name, value in settings.items() if not name.startswith(prefixes)}
+
+
+def http(url, method, path, body=None, **headers):
+    with closing(HTTPConnection(urlsplit(url).netloc, timeout=30)) as connection:
+        connection.request(method, path, body and json.dumps(body), {"Content-Type": "application/json", **headers})
+        return connection.getresponse().status
+
+
+@pytest.fixture(scope="module")
+def foreign(tmp_path_factory):
+    """Certificates of another CA."""
+    return certificates(tmp_path_factory.mktemp("foreign"), "localhost", "admin")
+
+
+@pytest.fixture(scope="module")
+def clusters():
+    with contextlib.ExitStack() as running:
+        started = {}
+
+        def of(secure):
+            if secure not in started:
+                cluster = Cluster(secure=secure, topics=["orders"], registry=True, rest=True)
+                started[secure] = running.enter_context(cluster)
+            started[secure].reset()
+            return started[secure]
+
+        yield of
+
+
+CONNECTIONS = {
+    "password": ("scram,acl", lambda own: own | {"sasl.password": "mistyped"}, "wrong password for the user admin"),
+    "user": ("scram,acl", lambda own: own | {"sasl.username": "mistyped"}, "no such user"),
+    "plain password": ("plain", lambda own: own | {"sasl.password": "mistyped"}, "PLAIN, wrong password"),
+    "mechanism": (
+        "scram,acl",
+        lambda own: without(own, "sasl.mechanism") | {"sasl.mechanism": "PLAIN"},
+        "it has asked for 'PLAIN', and the listener has SCRAM",
+    ),
+    "no login": ("scram,acl", lambda own: without(own, "sasl", "security"), "without a SASL login"),
+    "needless login": (
+        None,
+        lambda own: own | ALICE | {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN"},
+        "does not expect a SASL login",
+    ),
+    "needless TLS": (None, lambda own: own | {"security.protocol": "SSL"}, "this port does not use TLS"),
+    "TLS on SASL": ("plain", lambda own: own | {"security.protocol": "SASL_SSL"}, "this port does not use TLS"),
+    "no TLS": ("mtls", lambda own: without(own, "ssl", "security"), "does not use TLS, but this port requires it"),
+    "no trust": ("mtls", lambda own: without(own, "ssl.ca"), "rejected the server's certificate"),
+    "no certificate": ("mtls", lambda own: without(own, "ssl.cert", "ssl.key"), "has sent no certificate"),
+    "no ACL": ("scram,acl", lambda own: own | ALICE, "as User:alice, failed with TOPIC_AUTHORIZATION_FAILED"),
+    "OAuth secret": (
+        "oauth",
+        lambda own: own | {"sasl.oauthbearer.client.secret": "mistyped"},
+        "The OAuth token issuer has refused POST /token with 401",
+    ),
+    "OAuth token": (
+        "oauth",
+        lambda own: without(own, "sasl.oauthbearer") | {"oauth_cb": lambda _: ("mistyped", 2e9)},
+        "OAUTHBEARER, invalid token",
+    ),
+    "acks": (None, lambda own: own | {"acks": 2}, "failed with INVALID_REQUIRED_ACKS"),
+}
+
+
+@pytest.mark.parametrize("mistake", CONNECTIONS)
+def test_a_wrong_client_setting(clusters, mistake):
+    secure, change, expected = CONNECTIONS[mistake]
+    cluster = clusters(secure)
+    send(cluster, change(cluster.client_config))
+    assert expected in only_cause(cluster)
+
+
+def test_a_refused_client_certificate_is_reported_without_a_failed_wait(clusters, foreign):
+    cluster = clusters("mtls")
+    context = ssl.create_default_context(cafile=cluster.client_config["ssl.ca.location"])
+    context.load_cert_chain(foreign.client, foreign.client_key)
+    host, _, port = cluster.bootstrap_servers.rpartition(":")
+    client = context.wrap_socket(socket.create_connection((host, int(port)), 30), server_hostname=host)
+    with client, pytest.raises(ssl.SSLError):
+        client.recv(1)
+    until_error(cluster)
+    report = cluster.report()
+    assert ["the client's certificate was refused" in each for each in report["causes"]] == [True]
+    assert report["causes"][0] in report["text"]
+
+
+def test_a_handshake_that_is_cut_off_has_no_cause_that_klamm_could_know(clusters, caplog):
+    async def connect():  # asyncio sends no alert
+        producer = AIOKafkaProducer(**cluster.aiokafka_config | {"ssl_context": ssl.create_default_context()})
+        with pytest.raises(Exception, match="bootstrap"):
+            await producer.start()
+        await producer.stop()
+
+    cluster = clusters("mtls")
+    host, _, port = cluster.bootstrap_servers.rpartition(":")
+    socket.create_connection((host, int(port)), 30).close()  # a port check
+    assert only_cause(cluster).startswith("No client has sent a request")
+    caplog.set_level(logging.CRITICAL, "aiokafka")
+    asyncio.run(connect())
+    wait_until(lambda: "closed during the TLS handshake. klamm cannot see why" in only_cause(cluster))
+
+
+def test_the_protocols_of_the_ports_are_mixed_up(clusters):
+    cluster = clusters(None)
+    with pytest.raises((OSError, HTTPException)):
+        http(f"http://{cluster.bootstrap_servers}", "GET", "/subjects")
+    assert "an HTTP request to a Kafka port" in only_cause(cluster)
+    cluster.reset()
+    send(cluster, {"bootstrap.servers": urlsplit(cluster.registry_url).netloc})
+    assert "a Kafka request to an HTTP port" in only_cause(cluster)
+    cluster = clusters("mtls")
+    with pytest.raises((OSError, HTTPException)):
+        http(cluster.registry_url, "GET", "/subjects")
+    until_error(cluster)
+    assert "Schema Registry has failed: the client does not use TLS" in only_cause(cluster)
+
+
+def test_errors_of_the_registry(clusters):
+    cluster, path = clusters(None), "/subjects/orders-value"
+    url, text = cluster.registry_url, {"schema": '"string"'}
+    assert http(url, "POST", path, text) == 404
+    assert "refused POST /subjects/orders-value with 404" in only_cause(cluster)
+    assert http(url, "POST", f"{path}/versions", text) == 200
+    assert only_cause(cluster).startswith("Clients have used this cluster's HTTP services")
+    assert http(url, "POST", f"{path}/versions?password=mistyped", {"schema": '"int"'}) == 409
+    assert "with 409: Schema being registered is incompatible" in only_cause(cluster)
+    cluster = clusters("plain")
+    assert http(cluster.registry_url, "GET", "/subjects") == 401
+    assert "credentials are missing or wrong" in only_cause(cluster)
+
+
+def test_a_rest_client_is_a_client(clusters):
+    cluster = clusters(None)
+    path = f"/v3/clusters/{cluster.nodes[1]._node.serving.cluster_id}/topics/orders/records"
+    assert http(cluster.rest_url, "POST", path, {"value": {"type": "JSON", "data": 1}}) == 200
+    assert causes(cluster) == []
+    cluster.reset()
+    assert http(cluster.rest_url, "POST", path, {"value": {"type": "XML", "data": 1}}) == 200
+    assert "with 400: Bad Request: type XML is not valid" in only_cause(cluster)
+
+
+def test_refused_records(clusters):
+    cluster = clusters(None)
+    send(cluster, cluster.client_config, timestamp=2**50)
+    assert "failed with INVALID_TIMESTAMP" in only_cause(cluster)
+    cluster.reset()
+    send(cluster, cluster.client_config, topic="new orders")
+    assert "for new orders, from client app, failed with INVALID_TOPIC_EXCEPTION" in only_cause(cluster)
+    cluster.reset()
+    cluster.create_topic("prices", config={"cleanup.policy": "compact"})
+    send(cluster, cluster.client_config, topic="prices")
+    assert "Compacted topic cannot accept message without key" in only_cause(cluster)
+
+
+def test_requests_that_close_their_connection():
+    with Cluster(
+        topics={"orders": {"config": {"max.message.bytes": 99}}}, config={"socket.request.max.bytes": 9999}
+    ) as cluster:
+        send(cluster, cluster.client_config, b"x" * 10_000)
+        assert "client app to listener PLAINTEXT has failed" in (cause := only_cause(cluster))
+        assert "socket.request.max.bytes" in cause
+        cluster.reset()
+        send(cluster, cluster.client_config | {"acks": 0}, b"x" * 100)
+        assert "produce with acks=0 failed: MESSAGE_TOO_LARGE" in only_cause(cluster)
+
+
+def test_a_retried_write_is_a_cause_only_until_it_succeeds(clusters):
+    cluster = clusters(None)
+    rule = cluster.fault("error", times=0, api="Produce", error="NOT_ENOUGH_REPLICAS")
+    with producer_of(cluster.client_config | {"retry.backoff.ms": 1}) as producer:
+        producer.produce("orders", b"tea")
+        cluster.wait(fault=rule, hits=3)
+        assert only_cause(cluster).endswith(
+            " Produce requests for topic orders, from client app, failed with NOT_ENOUGH_REPLICAS. "
+            "A fault rule injects that error."
+        )
+        rule.clear()
+        assert producer.flush(30) == 0
+        assert causes(cluster) == []
+
+
+def test_an_expected_error_is_no_cause(clusters):
+    cluster = clusters(None)
+    admin = AdminClient(cluster.client_config | QUIET)
+    for result in (*admin.create_topics([NewTopic("orders", 1)]).values(), *admin.delete_topics(["old"]).values()):
+        with pytest.raises(KafkaException):
+            result.result()
+    assert only_cause(cluster).startswith("No client has sent a record to any topic. klamm cannot see why")
+    with pytest.raises(KafkaException):
+        admin.create_topics([NewTopic("new", 1, 3)])["new"].result()
+    assert "failed with INVALID_REPLICATION_FACTOR" in only_cause(cluster)
+
+
+def test_mistakes_of_a_consumer(clusters):
+    cluster = clusters(None)
+    cluster.produce("orders", "tea")
+    own = cluster.client_config | QUIET | {"group.id": "billing", "fetch.wait.max.ms": 10}
+    with closing(Consumer(own)) as consumer:
+        consumer.assign([TopicPartition("orders", 0, 99)])
+        until_error(cluster, lambda: consumer.poll(0.01))
+        assert "OFFSET_OUT_OF_RANGE for offset 99 of orders-0, which now begins at 0 and ends at 1" in only_cause(
+            cluster
+        )
+        consumer.assign([TopicPartition("orders", 0, 0)])
+        wait_until(lambda: consumer.poll(0.01))
+        assert causes(cluster) == []
+    cluster = clusters("scram,acl")
+    with closing(Consumer(cluster.client_config | QUIET | ALICE | {"group.id": "billing"})) as consumer:
+        until_error(cluster, lambda: consumer.poll(0.01))
+        assert "as User:alice, failed with GROUP_AUTHORIZATION_FAILED" in only_cause(cluster, group="billing")
+
+
+def test_stopped_nodes():
+    with Cluster(brokers=2, controllers=1, topics={"orders": {"partitions": 2, "replication_factor": 1}}) as cluster:
+        cluster.nodes[2].stop()
+        assert cluster.report()["causes"] == [
+            "Node 2 is not running, and topic orders has a partition without a leader."
+        ]
+        cluster.outage()
+        assert only_cause(cluster).startswith("No broker is running")
+
+
+def test_an_advertised_address_that_the_client_cannot_reach():
+    with socket.socket() as unused, socket.socket() as reserved:
+        unused.bind(("127.0.0.1", 0))
+        reserved.bind(("127.0.0.1", 0))
+        wrong, port = f"127.0.0.1:{unused.getsockname()[1]}", reserved.getsockname()[1]
+        reserved.close()
+        with Cluster(port=port, topics=["orders"], config={"advertised.listeners": f"PLAINTEXT://{wrong}"}) as cluster:
+            with producer_of({"bootstrap.servers": f"127.0.0.1:{port}"}) as producer:
+                producer.produce("orders", b"tea")
+                wait_until(lambda: cluster.requests("Metadata"))
+            assert f"were given {wrong}, which is not an address on which a broker listens" in only_cause(cluster)
