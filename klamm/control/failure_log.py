@@ -8,11 +8,12 @@ import logging
 import os
 import threading
 from collections import deque
-from functools import cache, partial
-from typing import TYPE_CHECKING, Any, Final
+from functools import partial
+from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary, WeakSet
 
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+from klamm.control.failure_rows import failure_row, http_row, rejection_row
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.message_summary import has_errors
@@ -23,7 +24,6 @@ from klamm.server.network.request_counts import is_node
 from klamm.server.security.node_secret import is_for_nodes
 from klamm.server.topic_listing import ImageNames
 from klamm.system import real_time
-from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.control.engine_interface import ReportRow
@@ -94,8 +94,6 @@ async def _forget(call: ControlCall) -> None:
 
 def issuer_refused(cluster: ControlledCluster, request: Request, response: Response) -> None:
     """Record an error of the OAuth token issuer. It belongs to no node, so its row names the first one."""
-    from klamm.control.failure_rows import http_row
-
     if row := http_row(cluster.clock.time_ms(), next(iter(cluster.nodes)), "OAuth token issuer", request, response):
         cluster.singleton(_SavedRows).rows["errors"].append(row)
 
@@ -166,7 +164,7 @@ class _Failures:
             return
         header = context.api_key, context.api_version, context.client_id, self._broker.node_id
         names, now_ms = ImageNames(self._broker), self._broker.clock.time_ms()
-        self.rows.append(_rows().failure_row(now_ms, *header, result, names, context.principal))
+        self.rows.append(failure_row(now_ms, *header, result, names, context.principal))
 
     def rejected(self, place: str, listener_name: str, rejection: Rejection) -> None:
         broker = self._broker
@@ -174,28 +172,19 @@ class _Failures:
             return
         if not is_node(rejection.client_id) and (rejection.error is None or rejection.error not in self._noted):
             place = place or f"listener {listener_name}"
-            self.rows.append(_rows().rejection_row(broker.clock.time_ms(), broker.node_id, place, rejection))
+            self.rows.append(rejection_row(broker.clock.time_ms(), broker.node_id, place, rejection))
 
     def http_response(self, service_title: str, request: Request, response: Response) -> None:
         if "x-forward" in request.headers:  # the node that has forwarded it records it
             return
         now_ms = self._broker.clock.time_ms()
-        if row := _rows().http_row(now_ms, self._broker.node_id, service_title, request, response):
+        if row := http_row(now_ms, self._broker.node_id, service_title, request, response):
             self.rows.append(row)
             return
         self.served.pop(key := (service_title, request.method, request.path[:200]), None)
         self.served[key] = now_ms
         if len(self.served) > _KEPT:
             del self.served[next(iter(self.served))]
-
-
-@cache
-def _rows() -> Any:
-    """Import the row builders at the first failure, which may be a lack of file descriptors."""
-    with importing():
-        from klamm.control import failure_rows
-
-    return failure_rows
 
 
 @per_engine(lambda engine: engine.begin_report)

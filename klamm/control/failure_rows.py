@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import re
+from functools import cache
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from klamm.kproto import apis
@@ -13,11 +14,13 @@ from klamm.kproto.errors import KafkaError, name_of
 from klamm.kproto.message_summary import ReportedError, errors_in
 from klamm.kproto.request import ANONYMOUS
 from klamm.kproto.schema import Message
-from klamm.proxy.secrets import may_have_secrets, redact
 from klamm.server.network.rejections import Problem, Rejection
+from klamm.system.descriptors import importing
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from klamm.control.engine_interface import ReportRow
     from klamm.http.message import Request, Response
     from klamm.kproto.message_summary import TopicLookup
@@ -104,11 +107,24 @@ def _row(time_ms: int, node_id: int, api: str, client_id: str | None, text: str,
     return {"time": time_ms, "node": node_id, "api": api, "client_id": client_id, "text": text, "facts": facts}
 
 
+@cache
+def _secret_functions() -> tuple[Callable[[int], bool], Callable[[str], str]]:
+    """Import them on first use, because the errors of a healthy client have no message."""
+    with importing():
+        from klamm.proxy.secrets import may_have_secrets, redact
+
+    return may_have_secrets, redact
+
+
 def _shown(api_key: int, message: str | None) -> str:
     """Return an error message, unless it may quote a secret from the request. Topics have no secret settings."""
-    return "" if may_have_secrets(api_key) and api_key != apis.CREATE_TOPICS else _short(message or "")
+    if not message:
+        return ""
+    may_have_secrets, _ = _secret_functions()
+    return "" if may_have_secrets(api_key) and api_key != apis.CREATE_TOPICS else _short(message)
 
 
 def _short(text: str) -> str:
+    _, redact = _secret_functions()
     text = " ".join(redact(text[: 10 * _MESSAGE_MAX]).split())
     return text if len(text) <= _MESSAGE_MAX else f"{text[:_MESSAGE_MAX]}..."

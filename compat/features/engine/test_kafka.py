@@ -55,3 +55,37 @@ def test_an_installation_with_feature_levels_whose_process_dies():
 def test_a_failed_start_has_the_cause():
     with pytest.raises(ClusterError, match=r"ClassNotFoundException: no\.Such"):
         Cluster(engine="kafka", config={"metric.reporters": "no.Such"}).start()
+
+
+def test_the_first_transaction_waits_for_its_coordinator():
+    with Cluster(engine="kafka") as cluster:
+        assert len(cluster.produce("orders", "tea", transaction="aborted", timeout=120)["records"]) == 1
+
+
+@pytest.mark.parametrize(
+    ("secure", "mistakes"),
+    [
+        (
+            "plain,acl",
+            {
+                "The login was refused": {"sasl.password": "mistyped"},
+                "sasl.mechanism": {"sasl.mechanism": "SCRAM-SHA-256"},
+                "without a SASL login": {"security.protocol": "PLAINTEXT"},
+                "this port does not use TLS": {"security.protocol": "SASL_SSL"},
+                "TOPIC_AUTHORIZATION_FAILED": {"sasl.username": "alice", "sasl.password": "alice-secret"},
+            },
+        ),
+        ("tls", {"does not use TLS, but this port requires it": {"security.protocol": "PLAINTEXT"}}),
+    ],
+)
+def test_the_report_names_mistakes_in_connecting(secure, mistakes):
+    with Cluster(engine="kafka", secure=secure, topics=["orders"]) as cluster:
+        for expected, change in mistakes.items():
+            since = real_time.time_ns() // 1_000_000
+            with Producer(cluster.client_config | change | {"log_level": 0}) as producer:
+                producer.produce("orders", b"tea")
+                causes = wait_until(lambda: cluster.report(since)["causes"], timeout_s=60)  # noqa: B023
+                producer.purge()
+            del producer
+            assert [expected in each for each in causes] == [True], causes
+            cluster.reset()
