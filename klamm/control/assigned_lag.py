@@ -14,17 +14,24 @@ from klamm.control.names import partition_names
 from klamm.control.requests.listing import requests
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable
+
     from klamm.control import results
     from klamm.control.call import ControlCall
     from klamm.kproto.request import TopicPartition
 
 
-async def lag_of_assigned(call: ControlCall, missing: NotYet, allowed: int) -> results.GroupLag | None:
-    """Return the lag without the partitions that the group's consumers never fetched, or None if it is too high.
+async def lag_of_assigned(call: ControlCall, check: Awaitable[results.GroupLag], allowed: int) -> results.GroupLag:
+    """Await a `check` of the lag in all partitions. If it fails, try without those that were never fetched."""
+    try:
+        return await check
+    except NotYet as missing:
+        if missing.saw is None or (own := await _without_unfetched(call, missing.saw, allowed)) is None:
+            raise
+        return own
 
-    `missing` is the wait's last observation, with the lag in all partitions.
-    """
-    state: results.GroupLag = missing.saw
+
+async def _without_unfetched(call: ControlCall, state: results.GroupLag, allowed: int) -> results.GroupLag | None:
     group_id, rows = state["group"], {(row["topic"], row["partition"]): row for row in state["partitions"]}
     committed = {key for key, row in rows.items() if row["offset"] is not None}
     if sum(rows[key]["lag"] for key in committed) > allowed or any(await call.run_on_brokers(former_topics, group_id)):
@@ -33,8 +40,6 @@ async def lag_of_assigned(call: ControlCall, missing: NotYet, allowed: int) -> r
         fetched = await _fetched_without_membership(call, group_id)
     except ControlError:  # the request log is incomplete or not offered
         return None
-    finally:
-        call.missing = missing
     own = [row for key, row in rows.items() if key in committed or key in fetched]
     if not fetched & committed or (lag := sum(row["lag"] for row in own)) > allowed:
         return None

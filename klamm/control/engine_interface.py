@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 ReportRow: TypeAlias = dict[str, Any]
+ProducerKey = tuple[str, int]
+"""A transactional id and a producer epoch. A producer that is initialized again has a new epoch."""
 
 
 class Placement(NamedTuple):
@@ -60,6 +62,24 @@ class RuleMisses(NamedTuple):
     underway: int
     near_misses: list[str]
     others: list[str]
+
+
+class FenceState(NamedTuple):
+    """The state of `rollback/transaction_fence.py`.
+
+    While it is watching, it rejects all transactional offsets for `groups`, and afterwards only those of `producers`.
+    """
+
+    is_watching: bool
+    groups: Collection[str] = ()
+    producers: Collection[ProducerKey] = ()
+
+
+class SeenProducers(NamedTuple):
+    """The producers that have tried to begin a transaction and not ended it, and those that were rejected."""
+
+    begun: set[ProducerKey]
+    rejected: set[ProducerKey]
 
 
 class ConsumerFacts(Protocol):
@@ -103,6 +123,7 @@ class Engine(Protocol):
     def shared(self, group_id: str) -> Work[list[TopicPartition]]: ...
     def expel_members(self, group_id: str, client_id: str) -> Work[list[Member]]: ...
     def fence_commits(self, expelled: Collection[tuple[str, str]]) -> None: ...
+    def fence_transactions(self, state: FenceState) -> SeenProducers: ...
 
     # -- fault rules, the report and the control port --
 

@@ -337,18 +337,17 @@ async def partitions_read(call: ControlCall, group_id: str, topic: str | None) -
 async def _wait_for_lag(
     call: ControlCall, group_id: str, allowed: int, topic: str | None, partition: int | None
 ) -> results.GroupLag:
-    async def attempt() -> results.GroupLag:
-        try:
-            return await _existing(_check_lag(call, group_id, allowed, topic, partition))
-        except NotYet as missing:
-            if topic is None and missing.saw and call.remaining_ms <= 0:
-                from klamm.control.assigned_lag import lag_of_assigned
+    def attempt() -> Awaitable[results.GroupLag]:
+        return _existing(_check_lag(call, group_id, allowed, topic, partition))
 
-                if (own := await lag_of_assigned(call, missing, allowed)) is not None:
-                    return own
+    try:
+        return await call.retry(attempt)
+    except TimeoutError:
+        if topic is not None:
             raise
+    from klamm.control.assigned_lag import lag_of_assigned
 
-    return await call.retry(attempt)
+    return await call.retry(lambda: lag_of_assigned(call, attempt(), allowed))  # the deadline allows one more attempt
 
 
 async def _check_lag(

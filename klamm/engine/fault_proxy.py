@@ -12,6 +12,7 @@ from klamm.control.engine_interface import PartitionReader, ReportRow, RuleMisse
 from klamm.control.failure_rows import failure_row, rejection_row
 from klamm.control.member_tracker import MEMBER_APIS, MEMBERSHIP_APIS, MemberConnections, MemberKey
 from klamm.control.rollback.commit_fence import rejection_of
+from klamm.control.rollback.transaction_fence import TRANSACTION_APIS, TransactionFence
 from klamm.engine.proxy_log import ProxyLog
 from klamm.faults import rules
 from klamm.faults.items import items_of, items_text
@@ -79,6 +80,7 @@ class FaultProxy:
         self.generations: dict[str, int] = {}
         self.consumers = ConsumerNotes()
         self.member_connections = MemberConnections()
+        self.transaction_fence = TransactionFence()
         self.shared: defaultdict[str, set[TopicPartition]] = defaultdict(set)
         """Share group -> the partitions that it has fetched."""
         self.auto_created: defaultdict[int, set[str]] = defaultdict(set)
@@ -176,6 +178,8 @@ class FaultProxy:
                 self._libraries[link.id] = library_of(greeting.client_software_name, greeting.client_software_version)
         elif exchange.api_key == apis.OFFSET_COMMIT and (request := exchange.decoded_request()) is not None:
             self._check_commit(link, exchange, request)
+        elif exchange.api_key in TRANSACTION_APIS and (request := exchange.decoded_request()) is not None:
+            _reject(exchange, self.transaction_fence.rejection_of(link, request))
         if exchange.rule is not None and (exchange.rule.side == rules.REQUEST or not exchange.has_response):
             self._note_closing(exchange, exchange.rule)
         for rule, (near, others) in self._misses.items() if exchange.api is not None else ():
@@ -213,8 +217,7 @@ class FaultProxy:
     def _check_commit(self, link: WatchedLink, exchange: Exchange, request: Any) -> None:
         """Make the proxy reject the commit of a fenced member, instead of applying any other fault rule."""
         library = self._libraries.get(link.id, "")
-        if (rejection := rejection_of(self.member_connections, link, library, request)) is not None:
-            exchange.rule, exchange.item_errors = rejection, None
+        _reject(exchange, rejection_of(self.member_connections, link, library, request))
 
     def _note_metadata(self, link: WatchedLink, request: Any) -> None:
         if request.allow_auto_topic_creation:
@@ -253,3 +256,8 @@ class FaultProxy:
             self.generations[request.group_id] = response.generation_id
         if any(getattr(response, name, None) is not None for name in ("assignment", "active_tasks")):
             self.assigned_ms[request.group_id] = int(self._clock.monotonic_ms())
+
+
+def _reject(exchange: Exchange, rejection: Rule | None) -> None:
+    if rejection is not None:
+        exchange.rule, exchange.item_errors = rejection, None

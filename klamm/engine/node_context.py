@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from klamm.control import results
     from klamm.control.call import ControlledNode
     from klamm.control.consumers import ConsumerNotes
-    from klamm.control.engine_interface import ReportRow
+    from klamm.control.engine_interface import FenceState, ReportRow, SeenProducers
     from klamm.control.member_tracker import MemberKey
     from klamm.engine.fault_proxy import FaultProxy
     from klamm.faults.rules import Rule
@@ -310,6 +310,9 @@ class KafkaNodeContext(Engine):
 
     def fence_commits(self, expelled: Collection[MemberKey]) -> None:
         self._fault_proxy.member_connections.fence_all(expelled)
+
+    def fence_transactions(self, state: FenceState) -> SeenProducers:
+        return self._fault_proxy.transaction_fence.change(state)
 
     # -- fault rules, the report and the control port --
 

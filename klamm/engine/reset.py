@@ -16,6 +16,7 @@ from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.deletion_report import report_deletion
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.reset import held_for_members
+from klamm.control.rollback.transaction_fence import fenced_transactions
 from klamm.control.seed import Seed
 from klamm.control.seeding import create_seed
 from klamm.control.topics import DeletedTopics
@@ -93,7 +94,7 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
     deleted_topics: set[str] = set()
     aborted: set[str] = set()
     expelled: dict[str, list[str]] = {}
-    async with released_at_exit(call):
+    async with released_at_exit(call), fenced_transactions(call) as transactions:
         await hold_requests(call, None)
         await fence_commits(call, ())  # the proxy checks a commit when it arrives, not when the pause ends
         for forget in list(cluster.on_reset.values()):
@@ -114,11 +115,13 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
             await call.wait_for_metadata()
         await _run(call, partial(_dissolve_groups, expelled))
         await fence_commits(call, [(group_id, each) for group_id, ids in expelled.items() for each in ids])
+        await transactions.reject(expelled)
         await hold_requests(call, held_for_members(seed))
         # As with klamm, a member that has not rejoined by this deadline is assumed to be gone or not polling.
         deadline_ms = cluster.clock.monotonic_ms() + _REJOIN_MS
         await _run(call, lambda: _check_back(expelled if cluster.clock.monotonic_ms() < deadline_ms else {}))
         await _run(call, partial(_delete_unused, [group_id for group_id, ids in expelled.items() if ids]))
+        await transactions.end()
         if seed.records:
             await create_seed(seed._replace(topics=()), call)
     return report_deletion(call, "reset", aborted=aborted, topics=deleted_topics, groups=expelled)

@@ -40,8 +40,8 @@ reset_keeps: list[str] = []
 watchers: list[Any] = []
 """The objects that observe all clusters. The pytest plugin registers one.
 
-A cluster calls their methods `started`, `resetting` and `stopping`, `added` for a new fault rule, `launched` for a new
-application, and `lacks` if Kafka lacks a feature that the test needs.
+A cluster calls their methods `started`, `resetting` and `stopping`, `added` for a new fault rule, `inspected` when
+the test gets the hits of rules, `launched` for a new application, and `lacks` if Kafka lacks a feature that it needs.
 """
 trial: Any = None
 """The current repetition of a test under `pytest --klamm-explore`: see `klamm/explore/under_pytest/trial.py`."""

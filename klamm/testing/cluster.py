@@ -721,14 +721,17 @@ class Cluster(Controls["testing.Fault"]):
                 self._explain_blocked_loop(name, error)
             raise error.with_traceback(None) from error.__cause__  # klamm's frames would not help the user
         if name == "fault":
-            self._watch(result["id"])
+            self._watch(result["id"], is_by_name=True)
+        elif name == "clear" or (name == "wait" and arguments.get("fault") is not None):
+            for watcher in testing.watchers:
+                watcher.inspected(self, [rule["id"] for rule in result.get("rules", [result])])
         return result
 
-    def _watch(self, rule_id: int) -> testing.Fault:
+    def _watch(self, rule_id: int, *, is_by_name: bool = False) -> testing.Fault:
         """Return a handle for a rule, which the pytest plugin checks at the end of the test."""
         fault = testing.Fault(self, rule_id)
         for watcher in testing.watchers:
-            watcher.added(fault)
+            watcher.added(fault, is_by_name=is_by_name)
         return fault
 
     def _explain_blocked_loop(self, name: str, error: ControlError) -> None:

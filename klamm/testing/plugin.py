@@ -285,9 +285,13 @@ class _Watcher:
         if not self._plugins.is_registered(self._sections):
             self._plugins.register(self._sections, "klamm-sections")
 
-    def added(self, fault: Fault) -> None:
+    def added(self, fault: Fault, *, is_by_name: bool) -> None:
         if fault.cluster in self._rules:
-            self._rules[fault.cluster].add(fault, is_shared=self._wider_fixtures > 0)
+            self._rules[fault.cluster].add(fault, is_shared=self._wider_fixtures > 0, is_by_name=is_by_name)
+
+    def inspected(self, cluster: Cluster, rule_ids: list[int]) -> None:
+        if cluster in self._rules:
+            self._rules[cluster].inspected(rule_ids)
 
     def launched(self, application: Application) -> None:
         """Arrange for a test's application to stop before the fixtures that it may use are torn down."""
@@ -436,10 +440,7 @@ class _Sections:
         reason = self._watcher.skip_reason
         if reason and call.excinfo is not None and (failure := _failure_before_skip(call.excinfo.value)) is not None:
             failure.add_note(f"klamm would have skipped the test afterwards: {reason}")
-            call.excinfo, reason = (
-                pytest.ExceptionInfo.from_exception(failure),
-                "",
-            )
+            call.excinfo, reason = pytest.ExceptionInfo.from_exception(failure), ""
         report = (yield).get_result()
         # If the skip was raised on another thread, the test has continued without the control, and so may have failed.
         is_failure = report.failed and not self._watcher.is_skipped_elsewhere and not _is_skip(call)

@@ -26,16 +26,24 @@ class RuleChecks:
         self._next_id = 1
         """The first id that `discover` has not looked at. A cluster numbers its rules consecutively."""
         self._known: set[int] = set()
+        self._by_name: set[int] = set()
+        """The rules that were added with `control("fault", ...)`, which returns no `Fault`."""
         self._unchecked: dict[int, Fault] = {}
         """The current test's rules that have not been checked yet."""
         self._removable: dict[int, Fault] = {}
         """The current test's rules, to be removed if it does not pass."""
         self._shared: dict[int, Fault] = {}
 
-    def add(self, fault: Fault, *, is_shared: bool) -> None:
+    def add(self, fault: Fault, *, is_shared: bool, is_by_name: bool = False) -> None:
         self._known.add(fault.id)
+        (self._by_name.add if is_by_name else self._by_name.discard)(fault.id)
         for rules in [self._shared] if is_shared else [self._unchecked, self._removable]:
             rules[fault.id] = fault
+
+    def inspected(self, rule_ids: Iterable[int]) -> None:
+        """Only warn of an unused rule that the test has added by name, because the test has seen its hits."""
+        for rule_id in self._by_name.intersection(rule_ids) & self._unchecked.keys():
+            self._shared[rule_id] = self._unchecked.pop(rule_id)
 
     def discover(self, *, is_shared: bool) -> None:
         """Add the rules that did not come from this process. One that a rule has added belongs to the current test."""

@@ -11,7 +11,7 @@ from klamm.kproto import apis, errors
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.testing import Cluster
 from tests.control.test_advance import CONFIG, world_of
-from tests.control.timer_scenarios import ask, join
+from tests.control.timer_scenarios import accepted, ask, join
 
 
 @pytest.fixture
@@ -153,3 +153,31 @@ def test_a_heartbeat_that_a_loading_coordinator_accepts_does_not_lift_the_fence(
     # franz-go rejoins on another connection, so only its next heartbeat shows that.
     connections.note(current, apis.HEARTBEAT, HeartbeatRequest(group_id="g", member_id="new"), has_failed=False)
     assert not connections.is_fenced(current, "g")
+
+
+def commit_in_transaction(world, producer):
+    """Send offset 1 to a transaction without a generation, as aiokafka does, and return the name of the error code."""
+    wire, identity = world.connect(world.coordinator()), {"transactional_id": "t", "group_id": "t", **producer}
+    accepted(wire, "AddOffsetsToTxn", 0, **identity)
+    rows = [{"name": "t", "partitions": [{"partition_index": 0, "committed_offset": 1}]}]
+    return errors.name_of(ask(wire, "TxnOffsetCommit", 0, **identity, topics=rows).topics[0].partitions[0].error_code)
+
+
+@pytest.mark.parametrize("begins", ["during", "after"])
+@pytest.mark.parametrize("control", ["reset", "restore"])
+def test_only_a_transaction_that_begins_during_the_control_has_old_input(cluster, world, control, begins):
+    producer = world.init_producer()
+    roll_back = cluster.reset if control == "reset" else partial(cluster.restore, cluster.snapshot())
+    (member,) = join(world, "classic", 1)
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(roll_back)  # it cannot end before the member has noticed
+        wait_until(lambda: not world.members())
+        if begins == "during":
+            wire = world.connect(world.coordinator(1))
+            accepted(wire, "AddOffsetsToTxn", 0, transactional_id="t", group_id="t", **producer)
+        wait_until(lambda: member.beat() == "UNKNOWN_MEMBER_ID")
+        member.beat()
+        member.wire.close()
+        running.result(30)
+    assert commit_in_transaction(world, producer) == ("UNKNOWN_MEMBER_ID" if begins == "during" else "NONE")
+    assert commit_in_transaction(world, producer) == "NONE"  # as for the producer's next transaction

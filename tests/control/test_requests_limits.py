@@ -37,7 +37,7 @@ def entries(recorder):
 @pytest.mark.parametrize("process", [False, True])
 def test_a_flood_evicts_only_its_own_kind_and_is_counted(process):
     def total(cluster, api):
-        log = cluster.requests(api, client_id="app")
+        log = cluster.requests(api, client_id="app", complete=False)
         return len(log), log.dropped
 
     big = frame(DescribeGroupsRequest(groups=["g" * 30_000] * 2), 5)
@@ -56,7 +56,7 @@ def test_a_flood_evicts_only_its_own_kind_and_is_counted(process):
         assert total(cluster, "ListGroups") == (1, 0)
         assert 0 < total(cluster, "Produce")[1] < 15_000
         if not process:
-            log = cluster.requests("Produce", since=int(cluster.requests("ListGroups")[0]["time"]))
+            log = cluster.requests("Produce", since=cluster.requests("ListGroups")[0]["time"], complete=False)
             assert (written(log[0]), written(log[-1]), len(log)) == (log.dropped, 29_999, 30_000 - log.dropped)
 
 

@@ -36,13 +36,13 @@ def test_pyfakefs(tmp_path, chosen, count):
 
 def test_gevent_as_the_launcher(tmp_path):
     launcher = ("-m", "gevent.monkey", "--module", "pytest")
-    assert "2 passed" in run(project(tmp_path, "gevent"), "-k", "not each_node", launcher=launcher)
+    assert "3 passed" in run(project(tmp_path, "gevent"), "-k", "not each_node", launcher=launcher)
 
 
 @pytest.mark.soak
 def test_gevent_in_a_conftest(tmp_path):
     (tmp_path / "conftest.py").write_text("from gevent import monkey; monkey.patch_all()")
-    assert "3 passed" in run(project(tmp_path, "gevent"))
+    assert "4 passed" in run(project(tmp_path, "gevent"))
 
 
 @pytest.mark.parametrize(

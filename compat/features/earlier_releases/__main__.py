@@ -25,7 +25,7 @@ from compat.features.earlier_releases.fingerprints import Tree
 from compat.features.earlier_releases.verdict import NOT_RUN, SLOW, UNCHANGED, AllowedFailure, judge, read_exceptions
 from compat.harness.kafka_jars import ROOT
 
-RELEASES = ("74bb4128", "c932d5b", "aa29901")
+RELEASES = ("d0963003", "74bb4128", "c932d5b", "aa29901")
 """The released commits, newest first."""
 _LIST = Path(__file__).with_name("exceptions.toml")
 _PROGRAMS = ("git", "tar", "unshare", "ip", "curl", "jq")

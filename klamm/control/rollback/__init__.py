@@ -7,7 +7,8 @@ Both follow the same steps:
 - The state is replaced.
 - What connected clients remember is copied into the new state, such as sequence numbers (`rollback/sequences.py`) and
   schema ids (`rollback/schema_ids.py`).
-- The held requests continue, but expelled members cannot commit until they rejoin (`rollback/commit_fence.py`).
+- The held requests continue, but expelled members cannot commit until they rejoin (`rollback/commit_fence.py`),
+  and neither can transactions with old input (`rollback/transaction_fence.py`).
 
 Begin with `reset.py`.
 """

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.control.member_tracker import MemberConnections, MemberKey, MemberTracker
 from klamm.control.node_context import per_engine
 from klamm.faults.rules import Rule
+from klamm.kproto import apis
 from klamm.server.network.injected_fault import faults_of
 
 if TYPE_CHECKING:
@@ -60,7 +61,7 @@ def _fence_commits(context: NodeContext, expelled: Collection[MemberKey]) -> Non
 def enforce_fence(broker: Broker) -> None:
     """Make a broker check commits against the fence. If no member was ever fenced, commits keep their fast path."""
     if (connections := member_connections(broker)).may_be_fenced:
-        faults_of(broker).check_commits(partial(_rejection_in_broker, connections))
+        faults_of(broker).check_requests(apis.OFFSET_COMMIT, partial(_rejection_in_broker, connections))
 
 
 def _rejection_in_broker(connections: MemberConnections, connection: Connection, commit: Any) -> Rule | None:

@@ -28,6 +28,7 @@ from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
 from klamm.control.rollback.recreated_topics import remember_topics
 from klamm.control.rollback.schema_ids import reserve_schema_ids
+from klamm.control.rollback.transaction_fence import fenced_transactions
 from klamm.control.seed import Seed
 from klamm.control.seeding import create_seed
 from klamm.control.topics import DeletedTopics
@@ -44,7 +45,7 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
     await call.require_all_brokers(includes_stopped=True)
     await call.run_on_brokers(_check_deletable)
     cluster, seed = call.cluster, call.cluster.seed or Seed()
-    async with released_at_exit(call):
+    async with released_at_exit(call), fenced_transactions(call) as transactions:
         await drain_transactions(call, GRACE_MS, GRACE_MS)
         held_since_ms = cluster.clock.monotonic_ms()
         await hold_requests(call, None)
@@ -56,10 +57,12 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
         aborted = await abort_transactions(call)
         await reserve_schema_ids(call)
         deleted_topics, deleted_groups = await call.uninterrupted(_replace_state(call, seed))
+        await transactions.reject(deleted_groups)
         await hold_requests(call, held_for_members(seed))
         held_ms = cluster.clock.monotonic_ms() - held_since_ms
         await call.retry(lambda: call.run_on_brokers(_check_aware, held_ms))
         await _await_assignments(call)
+        await transactions.end()
         await create_seed(Seed(records=seed.records), call)
         await call.retry(lambda: call.run_on_brokers(_finish))
     await call.wait_for_metadata()

@@ -210,7 +210,7 @@ class FormerMembers:
         - `topics` has the partition counts of the topics that the members read.
         - `groups` has all groups that may have members, including members that are disconnected at the moment.
         """
-        self._intervals_ms, self._topics, self._groups = intervals_ms, dict(topics), groups
+        self._intervals_ms, self._topics, self.groups = intervals_ms, dict(topics), groups
         self._unaware = set(intervals_ms)
 
     @classmethod
@@ -234,7 +234,7 @@ class FormerMembers:
         """
         if self._unaware:
             await _await_coordinators(call, GROUP_METADATA_TOPIC)
-        await call.retry(lambda: call.run_on_brokers(_expel_all, self._groups))
+        await call.retry(lambda: call.run_on_brokers(_expel_all, self.groups))
         if not self._unaware:
             yield
             return

@@ -24,6 +24,7 @@ from klamm.control.rollback.deletion_report import report_deletion
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
 from klamm.control.rollback.schema_ids import reserve_schema_ids
+from klamm.control.rollback.transaction_fence import fenced_transactions
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -112,7 +113,7 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
         await refusing_fetches.enter_async_context(members.expelled(call))
         return known
 
-    async with contextlib.AsyncExitStack() as refusing_fetches:
+    async with contextlib.AsyncExitStack() as refusing_fetches, fenced_transactions(call) as transactions:
         with ClientConnections() as connections:
             async with released_at_exit(call):
                 await (drain_transactions(call, GRACE_MS, GRACE_MS) if stopped else _drain(call))
@@ -123,6 +124,7 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
                 await _await_no_transaction(call, nodes)
                 members = await restore_fixups.FormerMembers.of(call)
                 await restore_fixups.fence_members(call)
+                await transactions.reject(members.groups)
                 await reserve_schema_ids(call)
                 known = await call.uninterrupted(replace_nodes())
         rejoined = await members.await_aware(call)

@@ -122,7 +122,7 @@ class BrokerFaults:
         """
         self._holds_changed = Reply[None]()
         self._has_had_rules = False
-        self._commit_rule: Callable[[Connection, Message], Rule | None] | None = None
+        self._checks: dict[int, Callable[[Connection, Message], Rule | None]] = {}
 
     @property
     def rules(self) -> list[Rule]:
@@ -155,9 +155,12 @@ class BrokerFaults:
             del self._holds[reason]
             self._wake_held()
 
-    def check_commits(self, rule_for: Callable[[Connection, Message], Rule | None]) -> None:
-        """Pass each further OffsetCommit to `rule_for`. A rule that it returns applies instead of all others."""
-        self._commit_rule = rule_for
+    def check_requests(self, api_key: int, rule_for: Callable[[Connection, Message], Rule | None] | None) -> None:
+        """Pass each further request of an API to `rule_for`. A rule that it returns applies instead of all others."""
+        if rule_for is not None:
+            self._checks[api_key] = rule_for
+        elif self._checks.pop(api_key, None) is None:
+            return
         self._publish()
 
     def _wake_held(self) -> None:
@@ -177,7 +180,7 @@ class BrokerFaults:
 
     def _publish(self) -> None:
         """Replace the broker's policies object, which invalidates the cached results of `may_match`."""
-        is_needed = self._has_had_rules or self._holds or self._commit_rule is not None
+        is_needed = self._has_had_rules or self._holds or self._checks
         self.broker.change_policies(faults=self if is_needed else None)
 
     def may_match(self, context: RequestContext) -> bool:
@@ -192,7 +195,7 @@ class BrokerFaults:
                 return False
             return AWAITING_RULES in self._holds or self._may_match_follower(context, follower_id)
         is_needed = context.api_key == apis.SHARE_FETCH and context.connection_id in self._rules.sessions.left_out
-        is_needed |= context.api_key == apis.OFFSET_COMMIT and self._commit_rule is not None
+        is_needed |= context.api_key in self._checks
         for rule, state in self._states.items():
             if rule.matches_header(*header):
                 is_needed = True
@@ -245,7 +248,7 @@ class BrokerFaults:
                 raise ProtocolError(self.lost[connection])
             self.stalled.get(connection, {}).pop(context.api_key, None)
         request = _Request(context.api_key, context.api_version, context.client_id, message)
-        rule_for = self._commit_rule if request.api_key == apis.OFFSET_COMMIT else None
+        rule_for = self._checks.get(request.api_key)
         if rule_for is not None and connection is not None and (rejection := rule_for(connection, message)):
             return InjectedFault(self, [rejection], request, None, connection)
         match = self._rules.match(context.connection_id, request, self.broker.node_id, follower_id)

@@ -7,7 +7,7 @@ import gevent
 import pytest
 from clients import use
 
-from klamm.testing import Cluster, ClusterError
+from klamm.testing import ApplicationError, Cluster, ClusterError
 
 
 def test_the_fixture(klamm_cluster):
@@ -19,6 +19,27 @@ def test_the_fixture(klamm_cluster):
     assert ticks and ticker.successful()
     klamm_cluster.run(gevent.sleep, 3600).stop(5)
     assert asyncio.run(asyncio.to_thread(klamm_cluster.topics)) == ["orders"]
+
+
+def test_functions_that_never_yield(klamm_cluster, monkeypatch):
+    from confluent_kafka import Consumer
+
+    def polls(consumer):
+        consumer.subscribe(["orders"])
+        while True:
+            consumer.poll(0.01)
+
+    def spins():
+        while True:
+            pass
+
+    klamm_cluster.create_topic("orders")
+    with klamm_cluster.run(polls, consumer := Consumer({**klamm_cluster.client_config, "group.id": "g"})):
+        klamm_cluster.wait(group="g", timeout=60)
+    consumer.close()
+    monkeypatch.setattr("klamm.testing.applications.greenlets._HOG_S", 0.1)
+    with pytest.raises(ApplicationError, match=r"has not yielded .* run it as a command"):
+        klamm_cluster.run(spins).wait()
 
 
 def test_not_in_this_process():

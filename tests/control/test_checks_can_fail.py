@@ -1,0 +1,310 @@
+"""Every check can fail: each control, each of its conditions and each key of a fault rule has a case that goes red.
+
+The first tests compare the tables with the declarations, so a new control, argument or key needs a row here.
+"""
+
+import json
+import time
+import warnings
+from typing import get_args
+from urllib.request import urlopen
+
+import pytest
+from confluent_kafka import Consumer, TopicPartition
+
+from compat.harness.waiting import wait_until
+from klamm.cli.main import main
+from klamm.control.declarations import CONTROLS, FaultAction, RuleKeys
+from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
+from klamm.testing import Cluster, ControlError, KlammWarning
+from klamm.testing.wire import WireClient
+from tests.control.members import PROTOCOLS, member
+from tests.control.test_advance import CONFIG, world_of
+from tests.control.test_requests import exchange, frame
+from tests.control.timer_scenarios import KINDS, ask, join
+
+RED = (ControlError, KlammWarning)
+ORDER = {"key": "alice", "value": {"cups": 2}, "headers": {"source": "web"}, "timestamp": 5}
+
+
+@pytest.fixture(autouse=True)
+def strict():
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", KlammWarning)
+        yield
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    """An application has read the one order in orders-0 and not the one in orders-1, and its member is still there."""
+    with Cluster(topics=["orders:2", "invoices"], config=CONFIG, control=True, registry=True) as cluster:
+        cluster.produce("orders", records=[ORDER, {"value": b"null", "partition": 1}], partition=0)
+        cluster.produce("invoices", b"\xff")
+        cluster.seek("audit", "orders", 0, to=1)
+        with member(cluster, "billing", "invoices", **{"client.id": "worker"}):
+            cluster.wait(group="billing", lag=0)
+            cluster.fault("count", api="ListGroups", optional=True)
+            with WireClient(cluster.bootstrap_servers, client_id="admin") as wire:
+                ask(wire, "ListGroups", 4)
+            yield cluster
+
+
+CONDITIONS = {
+    # control, argument: the arguments that hold for the application, and what to change to make them false
+    ("wait", "group"): ({"group": "billing"}, {"group": "audit"}),
+    ("wait", "members"): ({"group": "billing", "members": 1}, {"members": 0}),
+    ("wait", "lag"): ({"group": "audit", "lag": 1}, {"lag": 0}),
+    ("wait", "topic"): ({"group": "billing", "topic": "invoices"}, {"topic": "orders"}),
+    ("wait", "partition"): ({"group": "audit", "lag": 0, "topic": "orders", "partition": 0}, {"partition": 1}),
+    ("wait", "records"): ({"topic": "orders", "partition": 1, "records": 1}, {"records": 2}),
+    ("wait", "fault"): ({"fault": 1}, {"fault": 9999}),
+    ("wait", "hits"): ({"fault": 1, "hits": 1}, {"hits": 2}),
+    ("records", "topic"): ({"topic": "orders", "count": 2}, {"topic": "invoices"}),
+    ("records", "partition"): ({"topic": "orders", "partition": 0, "where": ORDER}, {"partition": 1}),
+    ("records", "count"): ({"topic": "orders", "count": 2}, {"count": 3}),
+    ("records", "where"): ({"topic": "orders", "where": {"value": b"null"}}, {"where": {"value": None}}),
+    ("offsets", "group"): ({"group": "billing"}, {"group": "biling"}),
+    ("offsets", "topic"): ({"group": "billing", "topic": "invoices"}, {"topic": "invoice"}),
+    ("events", "group"): ({"group": "billing"}, {"group": "biling"}),
+    ("requests", "api"): ({"api": "Fetch"}, {"api": "Fetsh"}),
+    ("requests", "topic"): ({"api": "Fetch", "topic": "invoices"}, {"topic": "invoice"}),
+    ("requests", "group"): ({"api": "JoinGroup", "group": "billing"}, {"group": "biling"}),
+    ("requests", "client_id"): ({"api": "JoinGroup", "client_id": "worker"}, {"client_id": "wroker"}),
+    ("requests", "node"): ({"api": "JoinGroup", "node": 1}, {"node": 2}),
+    ("requests", "since"): ({"api": "JoinGroup", "since": 1.5e12}, {"since": time.time_ns()}),
+}
+OPTIONS = {("records", "decode"), ("requests", "complete"), ("report", "since")}
+"""The arguments of the controls that observe, but that state no condition."""
+ACTIONS = {
+    # control: arguments with which it cannot do what the test means
+    "create_topic": {"topic": "orders"},
+    "add_partitions": {"topic": "order", "total": 5},
+    "delete_topic": {"topic": "order"},
+    "delete_records": {"topic": "orders", "partition": 2},
+    "produce": {"topic": "orders", "partition": 2},
+    "end_transaction": {"transactional_id": "nobody"},
+    "seek": {"group": "billing", "to": "earliest"},
+    "fault": {"do": "hold", "api": "Fetch", "group": "billing"},
+    "clear": {"id": 9999},
+    "expel": {"group": "billing", "client_id": "wroker"},
+    "rebalance": {"group": "audit"},
+    "compact": {"topic": "orders"},
+    "move": {"topic": "orders"},
+    "node": {"id": 2, "do": "kill"},
+    "expire_sessions": {},
+    "expire_tokens": {},
+    "restore": {"id": 1},
+}
+WITHOUT_TARGET = {"reset", "note", "outage", "end_outage", "advance", "snapshot"}
+"""The controls that act on the whole cluster, so that there is no name to get wrong."""
+
+
+def test_every_declared_control_and_condition_has_a_case():
+    observing = CONTROLS.keys() - ACTIONS.keys() - WITHOUT_TARGET
+    assert {(name, each.name) for name in observing for each in CONTROLS[name].parameters} == {*CONDITIONS, *OPTIONS}
+    assert {name for name, _ in (*CONDITIONS, *OPTIONS)} == observing
+
+
+@pytest.mark.parametrize(("name", "argument"), CONDITIONS)
+def test_a_condition_can_be_false(cluster, name, argument):
+    holding, change = CONDITIONS[name, argument]
+    assert list(change) == [argument]
+    assert cluster.control(name, **holding)
+    with pytest.raises(RED):
+        cluster.control(name, **holding | change, timeout=0)
+
+
+@pytest.mark.parametrize("name", ACTIONS)
+def test_an_action_that_cannot_take_effect_fails(cluster, name):
+    with pytest.raises(ControlError) as raised:
+        cluster.control(name, **ACTIONS[name])
+    assert raised.value.status in (400, 404, 409)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [{"key": "bob"}, {"key": None}, {"value": {"cups": 3}}, {"value": {"cups": True}}, {"value": {"cup": None}},
+     {"headers": {"source": "app"}}, {"headers": {"source": None}}, {"timestamp": 6}, {"offset": 1}, {"partition": 1}],
+    ids=str,
+)  # fmt: skip
+def test_each_field_of_a_filter_counts(cluster, change):
+    assert len(cluster.records("orders", where=ORDER)) == 1
+    assert cluster.records("orders", where=ORDER | change, count=0) == []
+
+
+@pytest.mark.parametrize(
+    ("name", "arguments", "kind", "message"),
+    [
+        ("wait", {"group": "biling", "members": 0}, ControlError, "did you mean billing, which has members"),
+        ("wait", {"group": "other", "members": 0}, KlammWarning, "only because it does not exist"),
+        ("wait", {"group": "audit", "lag": 0, "partition": 0}, ControlError, "needs a topic"),
+        ("wait", {"group": "audit", "lag": 0, "topic": "orders", "partition": 2}, ControlError, "no partition 2"),
+        ("records", {"where": {}}, KlammWarning, "every record matches"),
+        ("records", {"where": {"value": {}}}, KlammWarning, "every object matches"),
+        ("records", {"where": {"partition": 2}, "count": 0}, ControlError, "partition 2"),
+        ("records", {"where": {"offset": -1}, "count": 0}, ControlError, "negative offset"),
+        ("records", {"where": {"partition": 0}, "partition": 1, "count": 0}, ControlError, "both partition 1 and 0"),
+        ("records", {"topic": "invoices", "where": {"value": {"a": 1}}, "count": 0}, KlammWarning, "no value in"),
+        ("records", {"where": lambda record: (record.key == b"", record.offset == 9)}, TypeError, "all"),
+        ("records", {"where": lambda record: (each == 9 for each in record)}, TypeError, "all"),
+        ("records", {"where": lambda record: record.value.isdigit}, TypeError, "function isdigit"),
+        ("requests", {"api": "Heartbeat", "topic": "orders"}, ControlError, "no Heartbeat request names a topic"),
+        ("requests", {"since": time.time()}, ControlError, r"1000 \* time.time"),
+    ],
+)
+def test_a_condition_that_is_always_or_never_true_is_reported(cluster, name, arguments, kind, message):
+    with pytest.raises(kind, match=message):
+        cluster.control(name, **{"topic": "orders"} | arguments if name == "records" else arguments, timeout=0)
+
+
+def test_an_async_predicate_is_refused(cluster):
+    async def is_paid(record):
+        return False
+
+    with pytest.raises(TypeError, match="async function"):
+        cluster.records("orders", where=is_paid)
+
+
+def test_a_correct_check_for_absence_gets_no_warning(cluster):
+    assert cluster.requests(topic="invoices-dlq") == cluster.requests("Produce", topic="invoice*") == []
+    assert cluster.events("other") == cluster.records("orders", where={"value": {"error": 1}}, count=0) == []
+    assert cluster.wait(group="audit", members=0)["state"] == "Empty"
+
+
+def test_a_warning_reaches_every_kind_of_caller(cluster, capsys):
+    text = "events: group biling has no events; did you mean billing?"
+    with urlopen(f"{cluster.control_url}/control/events", b'{"group": "biling"}') as response:
+        assert (json.load(response), json.loads(response.headers["Klamm-Warnings"])) == ([], [text])
+    assert main(["control", "--url", cluster.control_url, "events", "biling"]) == 0
+    assert capsys.readouterr() == ("[]\n", f"klamm: warning: {text}\n")
+    with warnings.catch_warnings(record=True) as shown:
+        warnings.resetwarnings()
+        warnings.simplefilter("error")  # a correct test must keep passing with this
+        assert cluster.events("biling") == []
+    assert [(str(each.message), each.filename) for each in shown] == [(text, __file__)]
+
+
+# -- evidence that is stale or incomplete --
+
+
+@pytest.mark.parametrize("kind", KINDS[:2])
+def test_a_wait_does_not_accept_a_member_whose_connection_has_closed(kind):
+    with Cluster(config=CONFIG) as cluster, world_of(cluster) as world:
+        (joined,) = join(world, kind, 1)
+        assert cluster.wait(group=world.name, members=1)["state"] == "Stable"
+        joined.wire.close()
+        with pytest.raises(ControlError, match=f"member {joined.id} of group {world.name} is not connected"):
+            cluster.wait(group=world.name, members=1, timeout=0)
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_after_an_outage_a_wait_needs_the_member_to_be_back(protocol):
+    with Cluster(topics=["t"]) as cluster, member(cluster, protocol=protocol):
+        cluster.produce("t", "tea")
+        cluster.wait(group="g", lag=0)
+        with cluster.fault("hold", side="request", times=0, optional=True):
+            cluster.outage()
+            cluster.end_outage()
+            with pytest.raises(ControlError, match="is not connected"):
+                cluster.wait(group="g", timeout=0.1)
+        cluster.wait(group="g", timeout=60)
+
+
+@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_an_incomplete_request_log_does_not_look_complete(process):
+    with Cluster(process=process) as cluster:
+        exchange(cluster, [frame(DescribeGroupsRequest(groups=["g" * 30_000] * 2), 5)] * 50, [1] * 50)
+        with pytest.raises(KlammWarning, match="the list is incomplete"):
+            cluster.requests("DescribeGroups")
+        with pytest.raises(ControlError, match="the list is incomplete"):
+            cluster.requests("DescribeGroups", complete=True)
+        kept = cluster.requests("DescribeGroups", complete=False)
+        later = cluster.requests("DescribeGroups", since=kept[-1]["time"], complete=True)
+        assert (kept.dropped > 0, later.dropped, later) == (True, 0, kept[-1:])
+
+
+@pytest.mark.parametrize("assigned", [[0], [0, 1]], ids=str)
+def test_the_lag_of_a_consumer_that_assigns_itself_partitions(assigned):
+    with Cluster(topics=["t:2"]) as cluster:
+        cluster.produce("t", records=[{"partition": 0}, {"partition": 1}])
+        consumer = Consumer({**cluster.client_config, "group.id": "g", "enable.auto.commit": False})
+        consumer.assign([TopicPartition("t", index, 0) for index in assigned])
+        for _ in assigned:
+            wait_until(lambda: consumer.poll(0.01) is not None)
+        consumer.commit(offsets=[TopicPartition("t", 0, 1)], asynchronous=False)
+        consumer.close()
+        with pytest.raises(ControlError, match="a lag of 1, in t-1"):
+            cluster.wait(group="g", lag=0, topic="t", timeout=0)
+        if assigned == [0]:
+            with pytest.warns(KlammWarning, match="no consumer of group g has read t-1"):
+                assert cluster.wait(group="g", lag=0, timeout=0)["lag"] == 0
+        else:
+            with pytest.raises(ControlError, match="a lag of 1, in t-1"):
+                cluster.wait(group="g", lag=0, timeout=0)
+
+
+# -- fault rules --
+
+SELECTORS = {
+    # key: a value that selects the request of `send`, and one that does not
+    "api": ("TxnOffsetCommit", "OffsetDelete"),
+    "version": (2, 3),
+    "client_id": ("app", "other"),
+    "topic": ("orders", "invoices"),
+    "partition": (1, 0),
+    "group": ("shop", "audit"),
+    "transactional_id": ("tx", "other"),
+    "connection": ("0+", 1 << 30),
+    "nth": (1, 2),
+    "probability": (1, 1e-12),
+}
+REGISTRY_SELECTORS = {"method": ("GET", "POST"), "path": ("/subjects", "/schemas/*")}
+BROKER_SELECTORS = ("node", "follower")
+DETAILS = {"seed", "side", "error", "forward", "whole", "ms", "bytes", "bytes_per_s", "name", "optional", "control"}
+"""The keys that select no requests."""
+NEEDED = {
+    "error": {"error": "NOT_COORDINATOR"}, "delay": {"ms": 1}, "cut": {"bytes": 1}, "garble": {"bytes": 1},
+    "throttle": {"bytes_per_s": 1}, "run": {"control": "events"},
+}  # fmt: skip
+
+
+def send(cluster):
+    rows = [{"name": "orders", "partitions": [{"partition_index": 1}]}]
+    with WireClient(cluster.bootstrap_servers, client_id="app") as wire:
+        ask(wire, "TxnOffsetCommit", 2, transactional_id="tx", group_id="shop", topics=rows)
+    urlopen(f"{cluster.registry_url}/subjects").close()
+
+
+def test_every_key_of_a_rule_has_a_case():
+    assert {*SELECTORS, *REGISTRY_SELECTORS, *BROKER_SELECTORS, *DETAILS} == RuleKeys.__annotations__.keys()
+
+
+@pytest.mark.parametrize("key", [*SELECTORS, *REGISTRY_SELECTORS])
+def test_a_rule_fails_if_the_application_differs_in_one_key(cluster, key):
+    matching, other = (SELECTORS | REGISTRY_SELECTORS)[key]
+    api = "TxnOffsetCommit" if key in SELECTORS else "SchemaRegistry"
+    with cluster.fault("count", **{"api": api, key: matching}):
+        send(cluster)
+    with pytest.raises(AssertionError, match="never applied"), cluster.fault("count", **{"api": api, key: other}):
+        send(cluster)
+
+
+def test_a_rule_fails_if_it_selects_another_broker():
+    with Cluster(brokers=2) as cluster:
+        with (
+            pytest.raises(AssertionError, match="never applied"),
+            cluster.fault("count", node=2),
+            WireClient(cluster.nodes[1].bootstrap_servers) as wire,
+        ):
+            ask(wire, "ListGroups", 4)
+        with (
+            pytest.raises(AssertionError, match="never applied"),
+            cluster.fault("count", follower=2, topic="x"),
+        ):
+            cluster.produce("t", "tea")
+
+
+@pytest.mark.parametrize("do", get_args(FaultAction))
+def test_a_rule_with_any_action_fails_if_it_never_applies(cluster, do):
+    with pytest.raises(AssertionError, match="never applied"), cluster.fault(do, api="EndTxn", **NEEDED.get(do, {})):
+        send(cluster)
