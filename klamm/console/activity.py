@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
@@ -23,6 +24,8 @@ Json = dict[str, Any]
 
 ROUND_MS: Final = 250.0
 _ROWS_PER_ROUND: Final = 50
+_CHANGES_MAX: Final = 10_000
+"""How many metadata changes wait for a page that does not read."""
 _PEERS_EVERY: Final = 4
 
 
@@ -56,7 +59,7 @@ class Activity:
             test=test,
             internal=parameters.flag("internal"),
         )
-        changes: list[Json] = []
+        changes: deque[Json] = deque(maxlen=_CHANGES_MAX)
         watcher = changes.append
         self._watchers.add(watcher)
         self._observer.begin()
@@ -68,7 +71,7 @@ class Activity:
             self._observer.end()
             self._watchers.discard(watcher)
 
-    def _rounds(self, stream: EventStream, tail: Tail, changes: list[Json]) -> Work[None]:
+    def _rounds(self, stream: EventStream, tail: Tail, changes: deque[Json]) -> Work[None]:
         events = self._cluster.broker.groups.events
         last, number = events.last, 0
         seen: dict[int, int] = {}

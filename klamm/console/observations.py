@@ -31,17 +31,18 @@ class Observations:
     def __init__(self, broker: Broker, peers: Peers, own_writes: OwnWrites, started_s: float) -> None:
         self._broker, self._peers, self._own_writes, self._started_s = broker, peers, own_writes, started_s
         self._client = ClusterClient(broker, _CLIENT_ID, _TIMEOUT_MS)
-        self._kept: dict[object, tuple[float, list[Observation]]] = {}
-        """Each user's last result, with its expiry. Users have their own, because a text can show a record's key."""
+        self._kept: dict[object, tuple[float, object, list[Observation]]] = {}
+        """Each user's last result, with its expiry and the ACLs at its time, because a text can show a record's key."""
 
     def page(self, parameters: Parameters) -> Work[dict[str, Any]]:
         """List the observations. With `local`, return this broker's facts for another broker's console instead."""
-        now_s, user = real_time.monotonic(), parameters.request.principal
+        now_s, user = real_time.monotonic(), (parameters.request.principal, parameters.request.peer)
         if parameters.flag("local"):
             return vars((yield from self._local_facts(now_s)))
-        self._kept = {key: kept for key, kept in self._kept.items() if kept[0] > now_s}
+        acls = self._broker.metadata.image.acls
+        self._kept = {key: kept for key, kept in self._kept.items() if kept[0] > now_s and kept[1] is acls}
         if user in self._kept:
-            return {"observations": self._kept[user][1]}
+            return {"observations": self._kept[user][2]}
         parts = [(yield from self._local_facts(now_s))]
         for other in (yield from self._peers.ask("/api/observations", "")):
             parts.append(Facts.from_json(other))
@@ -49,7 +50,7 @@ class Observations:
         if len(parts) < len(self._broker.metadata.image.cluster.brokers):
             parts.append(Facts(real_time.monotonic()))  # the fetches and commits at the other brokers are unknown
         observations = yield from self._client.for_user(parameters.request).run(observe(merged(parts), now_s))
-        self._kept[user] = now_s + _KEPT_FACTOR * (real_time.monotonic() - now_s), observations
+        self._kept[user] = now_s + _KEPT_FACTOR * (real_time.monotonic() - now_s), acls, observations
         return {"observations": observations}
 
     def close(self) -> None:

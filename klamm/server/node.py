@@ -44,7 +44,7 @@ from klamm.server.network.broker_channels import RestartedBrokers
 from klamm.server.network.node_listeners import NodeListeners
 from klamm.server.periodic_work import PeriodicWork
 from klamm.server.quotas.service import ClientQuotaService
-from klamm.server.security.acl_changes import AclChanges
+from klamm.server.security.acl_indexing import AclIndexing
 from klamm.server.security.outgoing import channels_to_brokers, channels_to_controllers
 from klamm.server.start_watch import StartupWatch, no_leader
 from klamm.system.addresses import address_text
@@ -270,7 +270,7 @@ class Node:
             *coordinator_services(broker),
             ShareService(broker),
             ClientQuotaService(broker),
-            AclChanges(broker),
+            AclIndexing(broker),
             RestartedBrokers(broker.channels),
             ClientListeners(broker, listeners),
             CleanerService(

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from klamm.coordinators.runtime.coordinator_log import CoordinatorLog
+from klamm.coordinators.transactions import transitions
 from klamm.coordinators.transactions.transaction import ProducerEpoch, Transaction, TransactionState, record_of
 from klamm.kproto import errors
 from tests.coordinators.transaction_harness import TransactionHarness
@@ -186,3 +187,15 @@ def test_no_producer_ids(harness: TransactionHarness) -> None:
     assert harness.init_code() == errors.COORDINATOR_LOAD_IN_PROGRESS
     harness.no_ids = False
     assert harness.init_code() == NONE
+
+
+@pytest.mark.parametrize("state", [TransactionState.PREPARE_COMMIT, TransactionState.PREPARE_ABORT])
+@pytest.mark.parametrize("version", [0, 2])
+@pytest.mark.parametrize("is_commit", [True, False])
+def test_either_outcome_must_wait_while_markers_are_pending(
+    state: TransactionState, version: int, is_commit: bool
+) -> None:
+    """Kafka 4.4 sends CONCURRENT_TRANSACTIONS for the opposite outcome too, and INVALID_TXN_STATE only afterwards."""
+    ending = Transaction(500, 1, 60000, state)
+    with pytest.raises(errors.KafkaError, match="CONCURRENT_TRANSACTIONS"):
+        transitions.end(ending, ProducerEpoch(500, 0 if version else 1), is_commit, version, 0, lambda: 501)

@@ -132,7 +132,7 @@ def end(
     if client_version >= EPOCH_BUMP_SINCE:
         return _end_with_bump(old, producer, is_commit, client_version, now_ms, new_id)
     _check_producer(old, producer)
-    if old.is_ending:
+    if old.is_ending:  # also for the opposite outcome: in Kafka, the transition to Complete is pending all this time
         raise KafkaError(errors.CONCURRENT_TRANSACTIONS)
     if old.state is TransactionState.ONGOING:
         return _prepare(old, _outcome(is_commit), 0, now_ms, new_id)

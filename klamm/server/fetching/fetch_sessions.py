@@ -64,7 +64,7 @@ class CachedPartition:
 class FetchSession:
     """A fetch session. `epoch` is the epoch expected in the next request, and `replica_id` is -1 for a consumer."""
 
-    __slots__ = ("by_id", "epoch", "id", "last_used_ms", "owner", "replica_id", "wants")
+    __slots__ = ("authorized", "by_id", "epoch", "id", "last_used_ms", "owner", "replica_id", "wants")
 
     def __init__(self, session_id: int, by_id: bool, wants: dict[Key, CachedPartition], now_ms: float) -> None:
         self.id = session_id
@@ -76,6 +76,8 @@ class FetchSession:
         self.replica_id = -1
         self.owner = ""
         """The principal that opened a consumer's session."""
+        self.authorized: tuple[int, str] | None = None
+        """The metadata offset and the client's host for which all of the session's topics were last authorized."""
 
     def new_partition(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> CachedPartition:
         return CachedPartition(topic, requested)
@@ -168,20 +170,12 @@ class FetchSessions:
         existing.epoch = 1 if epoch == _EPOCH_MAX else epoch + 1
         existing.last_used_ms = now_ms
         if not existing.wants:
-            del self._sessions[existing.id]
-            existing.closed()
+            self.end(existing)
             return FetchContext({}, None, True)
         return FetchContext(existing.wants, existing, True)
 
-    def check_owner(self, session_id: int, principal: str) -> None:
-        """Raise KafkaError if the session was opened by a principal other than `principal`.
-
-        Taking over a session would bypass authorization, because the later requests of a session do not name its
-        topics.
-        """
-        session = self._sessions.get(session_id)
-        if session is not None and session.owner != principal:
-            raise KafkaError(errors.FETCH_SESSION_ID_NOT_FOUND)
+    def get(self, session_id: int) -> FetchSession | None:
+        return self._sessions.get(session_id)
 
     def begin_in_parts(self, request: FetchRequest, by_id: bool, now_ms: float) -> Work[FetchContext]:
         """Apply a consumer's Fetch request to its session, yielding to the event loop between chunks of partitions.
@@ -254,11 +248,10 @@ class FetchSessions:
         oldest.closed()
         return True
 
-    def end_consumers(self) -> None:
-        """Close all consumer sessions. The clients then open new ones and list their partitions again."""
-        for session in [session for session in self._sessions.values() if session.replica_id < 0]:
-            del self._sessions[session.id]
-            session.closed()
+    def end(self, session: FetchSession) -> None:
+        """Close a session. Its client then opens a new one, and lists its partitions again."""
+        del self._sessions[session.id]
+        session.closed()
 
     def __len__(self) -> int:
         return len(self._sessions)

@@ -39,7 +39,7 @@ from klamm.server.fetching.waiting_fetch import WaitingFetch
 from klamm.server.replication.partition import Partition
 from klamm.server.replication.preferred_replica import NO_PREFERENCE, preferred_replica
 from klamm.server.replication.replica import Replica
-from klamm.server.security.permissions import authorizer_of
+from klamm.server.security.permissions import Operation, authorizer_of
 
 _logger = logging.getLogger(__name__)
 
@@ -59,7 +59,7 @@ def handle(
         return _refuse(request, by_id, errors.UNKNOWN_SERVER_ERROR)
     sessions, topics = broker.fetch_sessions, request.topics
     if request.session_id and authorizer_of(broker) is not None:
-        sessions.check_owner(request.session_id, context.principal)
+        _authorize_session(broker, context, request)
     if topics and (len(topics) > 1 or len(topics[0].partitions) > large_fetch.LARGE) and large_fetch.is_large(topics):
         new = partial(_ConsumerFetch, broker, context, request)
         return large_fetch.serve(sessions, request, by_id, broker.clock.monotonic_ms(), new)
@@ -75,6 +75,30 @@ def handle(
     if reading.read(fetch.wants.values(), request.max_wait_ms > 0) or not reading.wait(reading.finish):
         return reading.response()
     return reading.reply
+
+
+def _authorize_session(broker: Broker, context: RequestContext, request: FetchRequest) -> None:
+    """Authorize the topics that a session remembers, which the request does not name. Raises KafkaError.
+
+    If one is denied or deleted, the session ends. The client's next request names it, and gets the error.
+    """
+    session, image = broker.fetch_sessions.get(request.session_id), broker.metadata.image
+    if session is None:
+        return
+    if session.owner != context.principal:
+        raise KafkaError(errors.FETCH_SESSION_ID_NOT_FOUND)
+    if request.session_epoch <= 0 or session.authorized == (image.offset, context.client_host):
+        return
+    from klamm.server.security.topic_access import refused_topics
+
+    topics, by_id = {topic for topic, _ in session.wants}, image.topics.by_id
+    names = [
+        each if isinstance(each, str) else by_id[each].name for each in topics if isinstance(each, str) or each in by_id
+    ]
+    if len(names) < len(topics) or refused_topics(broker, context, Operation.READ, names):
+        broker.fetch_sessions.end(session)
+        raise KafkaError(errors.FETCH_SESSION_ID_NOT_FOUND)
+    session.authorized = image.offset, context.client_host
 
 
 def _refuse(request: FetchRequest, by_id: bool, code: int) -> FetchResponse:

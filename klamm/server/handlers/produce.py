@@ -108,8 +108,8 @@ def _in_steps(
         return _respond(acks, _all_failed(request, refused), broker, context)
     now_ms = broker.kafka_clock.time_ms()
     transaction = None if request.transactional_id is None else (request.transactional_id, _operation(version))
-    if transaction is not None and producers and -1 <= acks <= 1:
-        _verify_in_advance(broker, version, transaction[0], by_topic)
+    if transaction and producers and -1 <= acks <= 1 and _verify_in_advance(broker, version, transaction[0], by_topic):
+        transaction = None  # `_append` need not ask again
     waiting: PendingProduce | None = None
     topics: list[Topic] = []
     for (name, topic_id), partitions in by_topic.items():
@@ -134,20 +134,20 @@ def _in_steps(
 
 def _verify_in_advance(
     broker: Broker, version: int, transactional_id: str, by_topic: dict[tuple[str, bytes], dict[int, Requested]]
-) -> None:
-    """Verify a request's transactional batches together if that needs no waiting, so that `_append` need not ask."""
+) -> bool:
+    """Verify a request's transactional batches together if that needs no waiting. Return whether all are verified."""
     if len(by_topic) > _VERIFIED_AT_ONCE or sum(map(len, by_topic.values())) > _VERIFIED_AT_ONCE:
-        return
+        return False
     by_id = version >= _IDS_SINCE
     led = broker.replicas.led(by_id=by_id)
     writes = [
-        (partition, producer_of(data.records))
+        (led.get((topic_id if by_id else name, index)), producer_of(data.records))
         for (name, topic_id), partitions in by_topic.items()
         for index, data in partitions.items()
         if data.records is not None and _attributes(data.records) & records.TRANSACTIONAL
-        if (partition := led.get((topic_id if by_id else name, index)))
     ]
-    broker.verification.verify_now(transactional_id, _operation(version), writes)
+    here = [(partition, producer) for partition, producer in writes if partition is not None]
+    return len(here) == len(writes) and broker.verification.verify_now(transactional_id, _operation(version), here)
 
 
 def _refused_as_a_whole(version: int, transactional_id: str | None, attributes: set[int]) -> int:

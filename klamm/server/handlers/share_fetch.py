@@ -64,7 +64,7 @@ def handle(
         request.max_wait_ms = min(request.max_wait_ms, broker.fetch_max_wait_ms)
         WaitingShareFetch(
             shares, session, request, broker.fetch_max_bytes, broker.clock,
-            lambda fetched: respond({**fetched, **refused}), context.long_poll,
+            lambda fetched: respond({**fetched, **refused}), context.long_poll, _unknown(broker, session),
         )  # fmt: skip
     else:
         respond({})
@@ -82,6 +82,14 @@ def _remove_refused(broker: Broker, context: RequestContext, session: ShareSessi
     for key in denied:
         del session.partitions[key]
     return dict.fromkeys(denied, KafkaError(errors.TOPIC_AUTHORIZATION_FAILED))
+
+
+def _unknown(broker: Broker, session: ShareSession) -> dict[PartitionId, KafkaError]:
+    """Return the errors of the partitions that cannot be authorized, such as the replicas of a topic just deleted."""
+    if authorizer_of(broker) is None:
+        return {}
+    by_id = broker.metadata.image.topics.by_id
+    return {key: KafkaError(errors.UNKNOWN_TOPIC_ID) for key in session.partitions if key[0] not in by_id}
 
 
 def _check(request: ShareFetchRequest) -> None:

@@ -3,6 +3,9 @@
 The first batch waits for the result, and later batches of the same producer queue behind it. Batches of other producers
 are not affected. If this broker is also the coordinator, it can usually confirm all partitions of a request at once,
 and nothing waits.
+
+A confirmation holds only for the request that asked for it. If that request's batch is rejected, the transaction can
+end without a record in the partition, and the producer's next transaction may have the same epoch.
 """
 
 from __future__ import annotations
@@ -130,7 +133,7 @@ class TransactionVerification:
             state = partition.log.producers.begin_verification(
                 producer_id, epoch, sequence, now_ms, begins_at_zero=adds
             )
-            if state is not None and state.verified_epoch != epoch:
+            if state is not None:
                 unverified[partition.topic, partition.index] = state
         if unverified and not self.confirms_here(transactional_id, (producer_id, epoch), frozenset(unverified), adds):
             return False
@@ -154,7 +157,7 @@ class TransactionVerification:
         state = partition.log.producers.begin_verification(
             producer_id, epoch, sequence, self._runtime.kafka_clock.time_ms(), begins_at_zero=adds
         )
-        if state is None or state.verified_epoch == epoch:
+        if state is None:
             return None
         if not adds and not self._settings.broker(self._replicas.image or EMPTY, _ENABLE):
             state.verified_epoch = epoch

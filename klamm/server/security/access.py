@@ -42,6 +42,11 @@ class AccessCheck(NamedTuple):
     """A predicate that selects the requests which need the permission, or None if all do."""
     is_for_new: bool = False
     """Whether the permission is needed only for topics that do not exist yet."""
+    passes_unknown_ids: bool = False
+    """Whether the handler gets topic ids that this node does not know, because it rejects them itself.
+
+    By default they get UNKNOWN_TOPIC_ID here: they cannot be authorized, and the handler may know them a moment later.
+    """
     on_refusal: Callable[[Any], None] | None = None
     """A callback that gets the request if some of its elements are denied, or None."""
     hide: Callable[[Authorizer, RequestContext, Any], None] | None = None

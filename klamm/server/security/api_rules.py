@@ -28,7 +28,7 @@ def _is_from_consumer(broker: Broker, fetch: Any) -> bool:
 
 
 def _without_session(fetch: Any) -> None:
-    """Turn a fetch that has denied topics into a sessionless fetch, so that the client lists all topics every time.
+    """Turn a fetch that has denied or unknown topics into a sessionless fetch, in which the client lists them all.
 
     A fetch session would drop the denied topics, and would never read them again even if access is granted later.
     """
@@ -91,7 +91,10 @@ FETCH: Final[Access] = (
     AccessCheck(Operation.CLUSTER_ACTION, _CLUSTER, when=_is_from_follower),
     AccessCheck(Operation.READ, _TOPIC, "topics", when=_is_from_consumer, on_refusal=_without_session),
 )
-SHARE_FETCH: Final[Access] = (*on_group(Operation.READ), *on_topics(Operation.READ))
+SHARE_FETCH: Final[Access] = (
+    *on_group(Operation.READ),
+    AccessCheck(Operation.READ, _TOPIC, "topics", passes_unknown_ids=True),  # the session must keep them
+)
 METADATA: Final[Access] = (
     *on_topics(Operation.DESCRIBE, listed="topics"),
     AccessCheck(

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from copy import copy
 from functools import cache
 from types import GeneratorType
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.kproto import errors
+from klamm.kproto import apis, errors
 from klamm.kproto.codec import decode_in_steps, encode_in_steps
-from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.errors import CodeOnlyError, KafkaError, ProtocolError
 from klamm.kproto.uuids import ZERO
 from klamm.metadata.image.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from klamm.runtime.steps import Work, in_parts
@@ -51,7 +51,7 @@ class _Refused(NamedTuple):
     """The index in the outer array if the array is nested, and 0 if not."""
     rest: Struct
     """A copy of the request, or of the outer element, that contains only the denied elements."""
-    type: ResourceType
+    code: int
     is_all: bool
 
 
@@ -113,7 +113,7 @@ class Authorization:
         for check in self._route.row.access:
             if check.type is ResourceType.TOPIC and topic is not None:
                 name = self._topic_name(topic) if isinstance(topic, bytes) else topic
-                if name is not None and self._is_refused(check.operation, Resource(check.type, name)):
+                if name is None or self._is_refused(check.operation, Resource(check.type, name)):
                     return False
         return True
 
@@ -171,10 +171,12 @@ class Authorization:
     def _require(self, operation: Operation, resource: Resource) -> None:
         if self._is_refused(operation, resource):
             log_denial(self._context, operation, resource)
-            raise self._refusal(resource.type)
+            raise self._refusal(_ERRORS[resource.type])
 
-    def _refusal(self, kind: ResourceType) -> KafkaError:
-        return refusal(self._context.api_key, self._context.api_version, _ERRORS[kind])
+    def _refusal(self, code: int) -> KafkaError:
+        if code == errors.UNKNOWN_TOPIC_ID:
+            return KafkaError(code) if self._context.api_key == apis.DELETE_TOPICS else CodeOnlyError(code)
+        return refusal(self._context.api_key, self._context.api_version, code)
 
     # -- the request
 
@@ -196,7 +198,7 @@ class Authorization:
 
     def _check_elements(self, check: AccessCheck, outer_index: int, holder: Any, name: str) -> Work[None]:
         allowed: list[Any] = []
-        refused: dict[ResourceType, list[Any]] = {}
+        refused: dict[int, list[Any]] = {}
         for part in in_parts(getattr(holder, name), _ELEMENTS_PER_STEP):
             resources = [self._resource_of(check, element) for element in part]
             named = {resource for resource in resources if resource is not None}
@@ -205,7 +207,9 @@ class Authorization:
                 log_denial(self._context, check.operation, denied)
             for element, resource in zip(part, resources, strict=True):
                 if resource is not None and resource in denied_resources:
-                    refused.setdefault(resource.type, []).append(element)
+                    refused.setdefault(_ERRORS[resource.type], []).append(element)
+                elif resource is None and not check.passes_unknown_ids and self._has_unknown_id(element):
+                    refused.setdefault(errors.UNKNOWN_TOPIC_ID, []).append(element)
                 else:
                     allowed.append(element)
             if len(part) == _ELEMENTS_PER_STEP:
@@ -214,10 +218,10 @@ class Authorization:
             return
         if check.on_refusal is not None:
             check.on_refusal(holder)
-        for kind, elements in refused.items():
+        for code, elements in refused.items():
             rest = copy(holder)
             setattr(rest, name, elements)
-            self._refused.append(_Refused(check, outer_index, rest, kind, not allowed))
+            self._refused.append(_Refused(check, outer_index, rest, code, not allowed))
         setattr(holder, name, allowed)
 
     def _resource_of(self, check: AccessCheck, element: Any) -> Resource | None:
@@ -238,6 +242,10 @@ class Authorization:
             return self._topic_name(topic_id)
         return next((getattr(element, name) for name in _NAMES if hasattr(element, name)), None)
 
+    def _has_unknown_id(self, element: Any) -> bool:
+        topic_id = getattr(element, "topic_id", ZERO)
+        return topic_id != ZERO and self._topic_name(topic_id) is None
+
     def _topic_name(self, topic_id: bytes) -> str | None:
         topic = self._broker.metadata.image.topics.by_id.get(topic_id)
         return None if topic is None else topic.name
@@ -255,10 +263,14 @@ class Authorization:
             named = {row: self._resource_of(check, part[row]) for row in range(len(part))}
             resources = {resource for resource in named.values() if resource is not None}
             refused = self._authorizer.refused(self._context, check.operation, resources) if resources else ()
-            visible += [part[row] for row, resource in named.items() if resource is None or resource not in refused]
+            visible += [part[row] for row, resource in named.items() if self._is_visible(part[row], resource, refused)]
             yield
         setattr(holder, name, visible)
         return response
+
+    def _is_visible(self, row: Any, resource: Resource | None, refused: Collection[Resource]) -> bool:
+        """Return whether a listing may show a row. A topic that was deleted meanwhile cannot be authorized."""
+        return not self._has_unknown_id(row) if resource is None else resource not in refused
 
     def _limit_operations(self, fields: _OperationFields, response: Any) -> Work[Any]:
         """Clear the denied operations from the response's bit masks.
@@ -290,7 +302,7 @@ class Authorization:
         for refused in self._refused:
             outer = refused.check.field.rpartition(".")[0]
             holder = getattr(response, outer)[refused.place] if outer else response
-            error = self._refusal(refused.type)
+            error = self._refusal(refused.code)
             name, rows = yield from error_rows(type(holder), self._context.api_version, error, refused.rest)
             results.append((holder, name, rows))
             if refused.is_all:  # the handler got an empty array, which some APIs take to mean everything

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from klamm.runtime.network import TlsContext
     from klamm.server.broker import Broker
     from klamm.server.http_services import HttpService
-    from klamm.server.security.sasl.exchange import Mechanism
+    from klamm.server.security.sasl.exchange import Identity, Mechanism
 
 _PLAIN: Final = "PLAIN"
 _TOKENS: Final = "OAUTHBEARER"
@@ -138,7 +138,7 @@ class HttpAccess:
     def _authenticate(self, request: Request) -> str | Reply[str | None] | None:
         scheme, _, value = request.headers.get("authorization", "").partition(" ")
         if scheme.lower() == "bearer" and _TOKENS in self._mechanisms:
-            return _exchange(self._mechanisms[_TOKENS], f"n,,\x01auth=Bearer {value.strip()}\x01\x01".encode())
+            return mapped(self._token_identity(value), _principal)
         if scheme.lower() != "basic":
             return None
         try:
@@ -146,11 +146,14 @@ class HttpAccess:
         except (binascii.Error, UnicodeDecodeError):
             return None
         if _PLAIN in self._mechanisms:
-            principal = _exchange(self._mechanisms[_PLAIN], f"\0{name}\0{password}".encode())
+            principal = mapped(_exchange(self._mechanisms[_PLAIN], f"\0{name}\0{password}".encode()), _principal)
             if principal is not None:
                 return principal
         assert self._passwords is not None
         return self._passwords.check(name, password)
+
+    def _token_identity(self, token: str) -> Identity | Reply[Identity | None] | None:
+        return _exchange(self._mechanisms[_TOKENS], f"n,,\x01auth=Bearer {token.strip()}\x01\x01".encode())
 
     # -- authorization
 
@@ -198,15 +201,26 @@ class HttpAccess:
             return self._missing_permission(service, request)
 
         def begin(body: StreamedBody) -> None:
-            expire = partial(body.fail, "the session has expired (connections.max.reauth.ms): send the request again")
-            timer = self._broker.clock.call_later(self._session_ms, expire) if self._session_ms else None
+            clock, timers = self._broker.clock, []
+            if self._session_ms:
+                reason = "the session has expired (connections.max.reauth.ms): send the request again"
+                timers.append(clock.call_later(self._session_ms, partial(body.fail, reason)))
+
+            def end_with_token(identity: Identity | None) -> None:
+                expires_ms = 0 if identity is None else identity.expires_ms
+                if expires_ms is not None and body.is_open:
+                    expire = partial(body.fail, "the token has expired: send the request again with a new one")
+                    timers.append(clock.call_later(max(0, expires_ms - clock.time_ms()), expire))
 
             def forget() -> None:
                 del self._streams[body]
-                if timer is not None:
-                    timer.cancel()
+                while timers:
+                    timers.pop().cancel()
 
             self._streams[body], body.on_closed = refusal, forget
+            scheme, _, token = request.headers.get("authorization", "").partition(" ")
+            if scheme.lower() == "bearer" and _TOKENS in self._mechanisms and not self._is_from_node(request):
+                mapped(self._token_identity(token), end_with_token)
             write(body)
 
         return response._replace(stream=begin)
@@ -224,18 +238,18 @@ def _own_login(broker: Broker, listener: str, mechanisms: Iterable[str]) -> dict
     return {}
 
 
-def _exchange(mechanism: Mechanism, message: bytes) -> str | Reply[str | None] | None:
-    """Run a one-message SASL exchange. Return the principal, or None if authentication fails."""
+def _exchange(mechanism: Mechanism, message: bytes) -> Identity | Reply[Identity | None] | None:
+    """Run a one-message SASL exchange. Return the identity, or None if authentication fails."""
     exchange = mechanism()
-
-    def principal(_: object) -> str | None:
-        return None if exchange.identity is None else exchange.identity.principal
-
     try:
         result = exchange.respond(message)
     except AuthenticationError:
         return None
-    return result.map(principal) if isinstance(result, Reply) else principal(None)
+    return mapped(result, lambda _: exchange.identity)
+
+
+def _principal(identity: Identity | None) -> str | None:
+    return None if identity is None else identity.principal
 
 
 class Passwords:

@@ -42,6 +42,7 @@ class WaitingShareFetch:
         clock: Clock,
         done: Callable[[Results], None],
         poll: LongPoll | None = None,
+        failed: dict[PartitionId, KafkaError] | None = None,
     ) -> None:
         self._poll = poll = poll if request.min_bytes <= 1 else None
         self._shares, self._session, self._member, self._done = shares, session, session.member, done
@@ -52,7 +53,7 @@ class WaitingShareFetch:
             request.max_records, request.batch_size, is_strict, max_bytes, min_one=True
         )
         self._watched: dict[SharePartition, None] = {}
-        self._failed: dict[PartitionId, KafkaError] = {}
+        self._failed = failed or {}
         """The partitions that have failed. They are not retried during this fetch."""
         self._timer: Timer | None = None
         self._is_busy = False
