@@ -71,7 +71,7 @@ docs: $(STAMP) ## build the manual as build/docs/site/index.html; fails on a bro
 wheel: $(STAMP) ## build the wheel, install it with the lowest versions of its dependencies, and use them all
 	$(BIN)/python -m pytest tools/release -p no:cacheprovider
 
-wheels: $(STAMP) ## the pure wheel in dist/, and each native one that can be loaded here; see docs/reference/platforms.md
+wheels: $(STAMP) ## the sdist and the pure wheel in dist/, and each native wheel that can be loaded here; see docs/reference/platforms.md
 	$(BIN)/python -m tools.release.wheels
 
 archive: ## this machine's archive with Python in dist/; needs only Python

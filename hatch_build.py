@@ -7,12 +7,16 @@ KLAMM_PLATFORM.
 
 The hook also adds a dependency that pyproject.toml cannot express: `lz4` has Linux wheels for glibc but not for musl,
 and no environment marker distinguishes the two.
+
+A second hook supplies the README. PyPI cannot follow its relative links, so for a release, KLAMM_REPOSITORY names the
+repository on GitHub to which they lead.
 """
 
 from __future__ import annotations
 
 import os
 import platform
+import re
 import shlex
 import shutil
 import subprocess
@@ -23,6 +27,7 @@ from pathlib import Path
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+from hatchling.metadata.plugin.interface import MetadataHookInterface
 
 SOURCES = sorted(Path(__file__).parent.glob("klamm/native/*.c"))
 EXTENSION = "klamm/native/_native.abi3.so"
@@ -52,6 +57,23 @@ class NativePart(BuildHookInterface[Any]):
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         shutil.rmtree(Path(self.directory) / "native", ignore_errors=True)
+
+
+class Readme(MetadataHookInterface):
+    def update(self, metadata: dict[str, Any]) -> None:
+        text = Path(self.root, "README.md").read_text("utf-8")
+        if repository := os.environ.get("KLAMM_REPOSITORY"):
+            text = with_absolute_links(text, repository, f"v{metadata['version']}")
+        metadata["readme"] = {"content-type": "text/markdown", "text": text}
+
+
+def with_absolute_links(text: str, repository: str, tag: str) -> str:
+    """Make the relative links and pictures of a Markdown text lead to a tag of a repository on GitHub."""
+
+    def absolute(link: re.Match[str]) -> str:
+        return f"{link[1]}{link[2]}({repository}/{'raw' if link[1] else 'blob'}/{tag}/{link[3]})"
+
+    return re.sub(r"(!?)(\[[^\]]*\])\((?!\w+:|#)([\w./#-]+)\)", absolute, text)
 
 
 def include(build_data: dict[str, Any], module: Path, platform_tag: str) -> None:

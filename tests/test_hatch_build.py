@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib.util
+import re
 from pathlib import Path
 from typing import Any
 
@@ -76,3 +77,13 @@ def test_only_a_wheel_for_glibc_gets_lz4(hook, tmp_path, monkeypatch, libc, vari
     monkeypatch.setattr(hook.platform, "libc_ver", lambda: (libc, ""))
     monkeypatch.setattr(hook, "compilers", list)
     assert run(hook, tmp_path)[0]["dependencies"] == [hook.LZ4] * has_lz4
+
+
+def test_the_readme_of_a_release_has_no_relative_link(hook: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("KLAMM_REPOSITORY", "https://example.com/klamm")
+    metadata: dict[str, Any] = {"version": "1.2.3"}
+    hook.Readme(str(ROOT), {}).update(metadata)
+    text = metadata["readme"]["text"]
+    assert [link for link in re.findall(r"\]\(([^)]*)\)", text) if not link.startswith(("https://", "#"))] == []
+    assert "](https://example.com/klamm/blob/v1.2.3/docs/quickstart.md)" in text
+    assert re.search(r"!\[.*\]\(https://example.com/klamm/raw/v1.2.3/docs/", text)

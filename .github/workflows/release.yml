@@ -1,15 +1,17 @@
 # Builds each artifact once, runs each archive on its own platform, and then publishes what is chosen.
-# CONTRIBUTING.md lists what must be set up first.
+# A version's tag publishes everything. CONTRIBUTING.md lists what must be set up first.
 name: release
 
 on:
+  push:
+    tags: ["v[0-9]*"]
   workflow_dispatch:
     inputs:
       pypi:
-        description: Publish the wheels (secret PYPI_TOKEN)
+        description: Publish the wheels and the sdist (secret PYPI_TOKEN)
         type: boolean
       npm:
-        description: Publish the npm packages (secret NPM_TOKEN)
+        description: Publish the npm packages (as their trusted publisher)
         type: boolean
       maven:
         description: Upload the jars to Maven Central (secrets MAVEN_USER, MAVEN_PASSWORD, GPG_KEY, GPG_PASSPHRASE)
@@ -25,8 +27,35 @@ defaults:
   run:
     shell: bash
 
+env:
+  KLAMM_REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
+
 jobs:
+  # A native wheel is only kept if it can be loaded, and only a Mac can load these.
+  mac-wheels:
+    strategy:
+      matrix:
+        os: [macos-15-intel, macos-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - name: Check that the tag is the version
+        if: github.event_name == 'push'
+        run: test "$GITHUB_REF_NAME" = "v$(python -c 'import klamm; print(klamm.__version__)')"
+      - run: python -m pip install --only-binary ":all:" --editable ".[test]"
+      - run: python -m tools.release.wheels
+      - uses: actions/upload-artifact@v7
+        with:
+          name: wheel-${{ matrix.os }}
+          path: dist/*macosx*.whl
+          if-no-files-found: error
+
   build:
+    needs: mac-wheels
     runs-on: ubuntu-latest
     container:
       image: debian:12
@@ -39,7 +68,13 @@ jobs:
           apt-get update && apt-get install -y
           bzip2 ca-certificates curl default-jdk-headless gcc git gnupg make maven procps python3-dev python3-venv unzip
       - uses: actions/checkout@v5
-      - uses: mamba-org/setup-micromamba@v2
+      - run: git config --global --add safe.directory "$PWD" # the container's user does not own the checkout
+      - uses: actions/download-artifact@v8
+        with:
+          pattern: wheel-*
+          merge-multiple: true
+          path: dist
+      - uses: mamba-org/setup-micromamba@v3
       - uses: actions/setup-go@v6
         with:
           go-version: stable
@@ -54,7 +89,7 @@ jobs:
           clients/node/pack.js --registry
           mvn -B --strict-checksums -f clients/jvm -Prelease -DskipTests -Dmaven.install.skip deploy \
             -DaltDeploymentRepository="dist::file://$PWD/dist/maven"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist
           path: dist
@@ -91,7 +126,7 @@ jobs:
         with:
           distribution: temurin
           java-version: 17
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: dist
           path: release
@@ -104,22 +139,26 @@ jobs:
 
   publish:
     needs: trial
-    if: inputs.pypi || inputs.npm || inputs.maven || inputs.archives
+    if: inputs.pypi || inputs.npm || inputs.maven || inputs.archives || github.event_name == 'push'
     runs-on: ubuntu-latest
     timeout-minutes: 30
     permissions:
       contents: write
+      id-token: write # npm's trusted publishing
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
-      - uses: actions/download-artifact@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24 # trusted publishing needs npm 11.5.1
+      - uses: actions/download-artifact@v8
         with:
           name: dist
           path: dist
       # Central comes first: its upload can still be dropped if a later step fails.
-      - if: inputs.maven
+      - if: inputs.maven || github.event_name == 'push'
         env:
           GPG_KEY: ${{ secrets.GPG_KEY }}
           GPG_PASSPHRASE: ${{ secrets.GPG_PASSPHRASE }}
@@ -129,18 +168,14 @@ jobs:
           python -m tools.release.central dist/maven bundle.zip
           curl --fail-with-body --header "Authorization: Bearer $(printf %s "$LOGIN" | base64 -w 0)" \
             --form bundle=@bundle.zip "https://central.sonatype.com/api/v1/publisher/upload?publishingType=USER_MANAGED"
-      - if: inputs.pypi
+      - if: inputs.pypi || github.event_name == 'push'
         env:
           UV_PUBLISH_TOKEN: ${{ secrets.PYPI_TOKEN }}
-        run: python -m pip install -r tools/release/pinned/uv.txt && python -m uv publish dist/*.whl
-      - if: inputs.npm
-        env:
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
+        run: python -m pip install -r tools/release/pinned/uv.txt && python -m uv publish dist/*.whl dist/*.tar.gz
+      - if: inputs.npm || github.event_name == 'push'
         # The platforms' packages come first, because `klamm` depends on them.
-        run: |
-          npm config set "$(npm config get registry | sed 's/^https://'):_authToken" "$NODE_AUTH_TOKEN"
-          for file in dist/klamm-{linux,macos,windows}-*.tgz dist/klamm-[0-9]*.tgz; do npm publish "./$file"; done
-      - if: inputs.archives
+        run: for file in dist/klamm-{linux,macos,windows}-*.tgz dist/klamm-[0-9]*.tgz; do npm publish "./$file"; done
+      - if: inputs.archives || github.event_name == 'push'
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}

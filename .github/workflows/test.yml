@@ -1,4 +1,4 @@
-# `make test` on the systems that `.ci/run` cannot reach.
+# `make test` on the systems that `.ci/run` cannot reach, and the Java package with the oldest and the newest JDK.
 name: test
 
 on:
@@ -25,3 +25,22 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: python -m pip install --only-binary ":all:" --editable ".[test]"
       - run: python -m tests
+
+  java:
+    strategy:
+      fail-fast: false
+      matrix:
+        java: [17, 25]
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: ${{ matrix.java }}
+      - run: make .venv/.installed
+      - run: clients/jvm/check

@@ -156,7 +156,7 @@ def _instant(name: str, value: object) -> float:
     if not isinstance(number, float):
         return _timestamp(name, number, "milliseconds since the epoch")
     if not _SECONDS_MAX < number < _INT_MAX:
-        raise _refused(name, "milliseconds since the epoch, such as 1000 * time.time()", value)
+        raise _refused(name, "milliseconds since the epoch rather than seconds", value)
     return number
 
 

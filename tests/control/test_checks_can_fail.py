@@ -149,7 +149,7 @@ def test_each_field_of_a_filter_counts(cluster, change):
         ("records", {"where": lambda record: (each == 9 for each in record)}, TypeError, "all"),
         ("records", {"where": lambda record: record.value.isdigit}, TypeError, "function isdigit"),
         ("requests", {"api": "Heartbeat", "topic": "orders"}, ControlError, "no Heartbeat request names a topic"),
-        ("requests", {"since": time.time()}, ControlError, r"1000 \* time.time"),
+        ("requests", {"since": time.time()}, ControlError, "rather than seconds"),
     ],
 )
 def test_a_condition_that_is_always_or_never_true_is_reported(cluster, name, arguments, kind, message):

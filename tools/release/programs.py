@@ -86,7 +86,9 @@ def pip() -> tuple[str | Path, ...]:
 
 
 def uv(*arguments: str | Path, env: Mapping[str, str] = {}, text: str = "") -> str:
-    settings = {"UV_PYTHON": sys.executable, "UV_PYTHON_DOWNLOADS": "never", "UV_NO_CONFIG": "1", **env}
+    """Run uv. Like pip, it trusts the system's certificates, which include those of a company's proxy."""
+    settings = {"UV_PYTHON": sys.executable, "UV_PYTHON_DOWNLOADS": "never", "UV_NO_CONFIG": "1"}
+    settings |= {"UV_SYSTEM_CERTS": os.environ.get("UV_SYSTEM_CERTS", "1"), **env}
     if find_spec("uv"):
         return run(sys.executable, "-m", "uv", "--quiet", *arguments, env=settings, text=text)
     return run_tool("uv", "-m", "uv", "--quiet", *arguments, env=settings, text=text)

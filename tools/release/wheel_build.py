@@ -1,4 +1,4 @@
-"""Builds one wheel with the pinned hatchling, and checks its native code."""
+"""Builds one wheel or the sdist with the pinned hatchling, and checks its native code."""
 
 from __future__ import annotations
 
@@ -34,6 +34,11 @@ def pure_wheel(folder: Path) -> Path:
         return Path(shutil.copy(_build(Path(work), {"KLAMM_PURE_PYTHON": "1"}), folder))
 
 
+def sdist(folder: Path) -> Path:
+    with tempfile.TemporaryDirectory() as work:
+        return Path(shutil.copy(_build(Path(work), {}, "sdist"), folder))
+
+
 def wheel_with(module: Path, platform: Platform, python: Sequence[str | Path], folder: Path) -> Path:
     """Build a native wheel. It only reaches `folder` after `python` has checked records with it. Raises Failed."""
     with tempfile.TemporaryDirectory() as name:
@@ -46,8 +51,8 @@ def wheel_with(module: Path, platform: Platform, python: Sequence[str | Path], f
         return Path(shutil.copy(wheel, folder))
 
 
-def _build(work: Path, variables: Mapping[str, str]) -> Path:
-    run_tool("hatchling", "-m", "hatchling", "build", "-t", "wheel", "-d", work / "dist", cwd=ROOT,
+def _build(work: Path, variables: Mapping[str, str], target: str = "wheel") -> Path:
+    run_tool("hatchling", "-m", "hatchling", "build", "-t", target, "-d", work / "dist", cwd=ROOT,
              env={"KLAMM_MODULE": "", "KLAMM_REQUIRE_NATIVE": "", **variables})  # fmt: skip
-    (wheel,) = (work / "dist").glob("*.whl")
-    return wheel
+    (built,) = (work / "dist").glob("klamm-*")
+    return built

@@ -1,4 +1,4 @@
-"""Builds the pure wheel, and a native one for each platform whose Python can load it on this machine.
+"""Builds the sdist, the pure wheel, and a native wheel for each platform whose Python can load it on this machine.
 
 python -m tools.release.wheels [FOLDER]    # `make wheels`; the default is dist/
 """
@@ -14,7 +14,7 @@ import hatch_build
 from tools.release.platforms import MACOS, PLATFORMS, WINDOWS, Platform
 from tools.release.programs import ROOT, Failed, zig
 from tools.release.pythons import NoPython, Python, python
-from tools.release.wheel_build import pure_wheel, wheel_with
+from tools.release.wheel_build import pure_wheel, sdist, wheel_with
 
 _MEMCPY: Final = """
 void *memcpy(void *to, const void *from, __SIZE_TYPE__ size) {
@@ -80,6 +80,7 @@ def _compile(platform: Platform, include: Path, work: Path) -> Path:
 
 if __name__ == "__main__":
     try:
-        build_all(Path(sys.argv[1]) if sys.argv[1:] else ROOT / "dist")
+        build_all(into := Path(sys.argv[1]) if sys.argv[1:] else ROOT / "dist")
+        print(f"built {sdist(into).name}")
     except Failed as error:
         sys.exit(str(error))

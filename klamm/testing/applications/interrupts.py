@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ctypes
-import signal
 import sys
 import threading
 from collections.abc import Callable
@@ -17,6 +16,7 @@ from functools import partial
 from types import FrameType
 from typing import Final
 
+_SIGINT: Final = 2
 _BLOCKED_S: Final = 1.0
 """The time after which an event loop that runs no callback counts as blocked, as by a loop that never awaits."""
 
@@ -64,7 +64,7 @@ def _call_in(loop: asyncio.AbstractEventLoop, interrupt: Callable[[], object]) -
 def _interrupt_main_task(runner: asyncio.Runner, task: asyncio.Task[object]) -> None:
     """Cancel the main task. The runner's own handler also makes `asyncio.run` raise KeyboardInterrupt afterwards."""
     if hasattr(runner, "_on_sigint"):
-        runner._on_sigint(signal.SIGINT, None, task)
+        runner._on_sigint(_SIGINT, None, task)
     else:
         task.cancel()
 
