@@ -6,6 +6,7 @@ import json
 import logging
 import socket
 import ssl
+import struct
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 from urllib.parse import urlsplit
@@ -14,11 +15,20 @@ import pytest
 from aiokafka import AIOKafkaProducer
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.schema_registry import SchemaRegistryClient
+from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
+from confluent_kafka.serialization import MessageField, SerializationContext
 
 from compat.harness.waiting import wait_until
+from klamm.client import quotas
+from klamm.client.blocking import Client
 from klamm.control.call import ControlledCluster
+from klamm.kproto.messages.leave_group import LeaveGroupRequest
 from klamm.presets.certificates import certificates
+from klamm.system import real_time
 from klamm.testing import Cluster, ControlError
+from klamm.testing.wire import WireClient
+from tests.proxy.test_item_errors import ask, produce
 
 QUIET = {"log_level": 0, "client.id": "app"}
 ALICE = {"sasl.username": "alice", "sasl.password": "alice-secret"}
@@ -300,3 +310,32 @@ def test_an_advertised_address_that_the_client_cannot_reach():
                 producer.produce("orders", b"tea")
                 wait_until(lambda: cluster.requests("Metadata"))
             assert f"were given {wrong}, which is not an address on which a broker listens" in only_cause(cluster)
+
+
+def test_a_healthy_serializer_has_no_cause(clusters):
+    cluster, context = clusters(None), SerializationContext("orders", MessageField.VALUE)
+    with SchemaRegistryClient({"url": cluster.registry_url}) as client:
+        data = AvroSerializer(client, '"string"')("tea", context)
+        assert AvroDeserializer(client)(data, context) == "tea"
+    report = cluster.report()
+    assert (report["causes"], report["errors"]) == ([], [])
+
+
+def test_a_quota_a_slow_poll_and_an_old_version(clusters):
+    cluster = clusters(None)
+    with Client([cluster.bootstrap_servers], real_time) as admin:
+        admin.run(quotas.alter_quotas({quotas.CLIENT_ID: "app"}, {"producer_byte_rate": 1.0}))
+    with WireClient(cluster.bootstrap_servers, client_id="app") as client:
+        ask(client, produce(("orders", 0)), 12)
+        assert only_cause(cluster).startswith("Client app has exceeded a quota")
+    cluster.reset()
+    with WireClient(cluster.bootstrap_servers, client_id="app") as client:
+        member = LeaveGroupRequest.MemberIdentity(member_id="m", reason="consumer poll timeout has expired.")
+        ask(client, LeaveGroupRequest(group_id="billing", members=[member]), 5)
+        assert only_cause(cluster).endswith("raise max.poll.interval.ms.")
+    cluster.reset()
+    host, _, port = cluster.bootstrap_servers.rpartition(":")
+    with socket.create_connection((host, int(port)), 30) as old:
+        old.sendall(struct.pack(">ihhih", 10, 0, 2, 1, -1))
+        assert old.recv(1) == b""
+        assert "Produce version 2 is not served" in only_cause(cluster)

@@ -9,6 +9,7 @@ The order is that of the evidence's strength:
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
 
 _REPEATS_MIN: Final = 5
+_UNEXPLAINED_MIN: Final = 3
+"""How many connections must end without a reason, if other clients work. A healthy test can have one or two."""
 
 
 class Diagnosis:
@@ -76,10 +79,10 @@ class Diagnosis:
             self.causes += await self._unknown_topics()
             self.causes += await self._started_at_latest()
             if self._has_failed and not self.causes:
-                self.causes += [*await self._repeated_fetches(), *await self._throttled()]
+                self.causes += [*await self._repeated_fetches(), *await self._slow_polls(), *await self._throttled()]
         if not self.causes:
             has_working_client = has_requests and bool(await self._traffic.of("Metadata"))
-            self.causes += self._errors.unexplained(has_working_client=has_working_client)
+            self.causes += self._errors.unexplained(least=_UNEXPLAINED_MIN if has_working_client else 1)
         if self._has_failed and not self.causes:
             self.causes += filter(None, map(_idle_members, self._overview.groups.values()))
 
@@ -94,7 +97,7 @@ class Diagnosis:
             step = no_client(self._entries, has_http=has_http)
         if step and self._overview.stopped:  # it may be the only one that the client knows
             step += f" Node {listed(map(str, self._overview.stopped))} is not running."
-        self.causes += filter(None, [step])
+        self.causes += [*self._errors.unexplained(least=1), *filter(None, [step])]
 
     # -- nodes --
 
@@ -172,7 +175,7 @@ class Diagnosis:
             if each["response"]
         }
         return [
-            f"Client {client_id} is throttled for {delay_ms} ms, by a quota or a fault rule."
+            f"Client {client_id} has exceeded a quota, and is throttled for {delay_ms} ms."
             for client_id, delay_ms in delays.items()
             if delay_ms
         ]
@@ -207,6 +210,17 @@ class Diagnosis:
             "that were already there. Set auto.offset.reset to earliest, or call wait(group=...) before producing."
             for client_id, offsets in skipped.items()
         ]
+
+    async def _slow_polls(self) -> list[str]:
+        """Quote the consumers that have given their poll interval as the reason for leaving (KIP-800)."""
+        causes = [
+            f"Consumer {each['client_id']} has left group {each['request']['group_id']}, with the reason "
+            f"{reason[:200]!r}. Poll more often, or raise max.poll.interval.ms."
+            for each in await self._traffic.of("LeaveGroup")
+            for member in each["request"].get("members", ())
+            if re.search(r"poll.(timeout|interval)", reason := member.get("reason") or "")
+        ]
+        return list(dict.fromkeys(causes))
 
     async def _repeated_fetches(self) -> list[str]:
         return [

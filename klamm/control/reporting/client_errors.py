@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from klamm.control.reporting.traffic import Traffic
     from klamm.control.results import LoggedRequest
 
-_UNEXPLAINED_MIN: Final = 3
 _RECONNECTS: Final = frozenset({Problem.SESSION_EXPIRED, Problem.IDLE, Problem.CLOSED})
 """Problems after which a healthy client connects again."""
 _CAUSES_MAX: Final = 5
@@ -116,9 +115,8 @@ class ClientErrors:
                     causes.append(self._error_text(error))
         return causes[:_CAUSES_MAX]
 
-    def unexplained(self, *, has_working_client: bool) -> list[str]:
-        """Describe the connections that ended without a reason, unless a healthy test could have had as many."""
-        least = _UNEXPLAINED_MIN if has_working_client else 1
+    def unexplained(self, *, least: int) -> list[str]:
+        """Describe the connections that ended without a reason, if `least` of them have ended in the same way."""
         return [
             _rejection_text(rows)
             for rows in self._rejections

@@ -100,7 +100,7 @@ class OAuthBearerExchange:
         Authentication fails only after the client has acknowledged this challenge.
         """
         log.info("a token is refused: %s", error)
-        self.refusal = f"invalid token: {error}"
+        self.refusal = f"invalid token ({error})"
         status = "invalid_token" if error.scope is None else "insufficient_scope"
         scope = "" if error.scope is None else f', "scope":"{error.scope}"'
         self._refusal = f'{{"status":"{status}"{scope}}}'
