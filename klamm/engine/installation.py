@@ -43,7 +43,8 @@ class Installation:
             raise ValueError(f"{home} is not an installation of Kafka: it has no kafka_2.13-VERSION.jar, also in libs/")
         if len(versions) > 1:
             raise ValueError(f"{home} has the jars of several releases of Kafka: {', '.join(versions)}")
-        return cls(versions[0], tuple(jars), java_for(versions[0]))
+        version = releases.apache_version(versions[0])
+        return cls(version, tuple(jars), java_for(version))
 
     @classmethod
     def of_release(cls, release: str = KAFKA_VERSION) -> Installation:

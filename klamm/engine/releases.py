@@ -30,7 +30,23 @@ def version_of(release: str) -> str:
         raise ValueError(f"invalid release of Kafka {release!r}: write it like {KAFKA_RELEASE} or {KAFKA_VERSION}")
     if numbers_of(release) < _OLDEST:
         raise ValueError(f"Kafka {release} needs ZooKeeper: choose 3.3 or later")
+    if numbers_of(release)[0] in (7, 8):
+        apache = apache_version(f"{release}-ccs").removesuffix(".0")
+        raise ValueError(f"there is no Kafka {release}: for Confluent Platform {release}, name Kafka {apache}")
     return VERSIONS.get(release) or (release if release.count(".") == 2 else f"{release}.0")
+
+
+def apache_version(version: str) -> str:
+    """Return the version of Apache Kafka in a jar. Confluent numbers its builds differently: 7.6.0-ccs is Kafka 3.6.0.
+
+    The patch numbers do not correspond, so the result has 0.
+    """
+    if not version.endswith("-ccs"):
+        return version
+    major, minor = numbers_of(version)
+    if major >= 7:
+        return f"{major - 4}.{minor}.0"
+    return f"2.{minor + 6 if major == 6 else minor}.0"  # 5.4 is 2.4, and 6.0 is 2.6
 
 
 def numbers_of(version: str) -> tuple[int, int]:

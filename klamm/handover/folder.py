@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -64,8 +64,8 @@ def node_of(
     )
 
 
-def write(target: TargetCluster, options: HandOverOptions) -> None:
-    """Write the hand-over directory. Raises ValueError or OSError.
+def write(target: TargetCluster, options: HandOverOptions, old_servers: Iterable[str] = ()) -> None:
+    """Write the hand-over directory. `old_servers` are the cluster's addresses so far. Raises ValueError or OSError.
 
     If the process is killed while writing, a later `read` finds either all nodes or none.
     """
@@ -78,6 +78,7 @@ def write(target: TargetCluster, options: HandOverOptions) -> None:
         "registry_ports": {node.node_id: node.registry_port for node in target.nodes if node.registry_port},
         "client_listener": target.client_listener,
         "old_controllers": target.old_controllers,
+        "old_servers": sorted(set(old_servers)),
     }
     options.directory.mkdir(parents=True, exist_ok=True)
     # The first index claims the directory. The nodes only exist once the second index lists them.
@@ -171,6 +172,11 @@ def _index(options: HandOverOptions) -> dict[str, Any]:
     if not index.keys() >= {"cluster_id", "engine", "nodes", "client_listener", "old_controllers"}:
         raise ValueError(f"{options.directory} is not the folder of a hand-over, and not empty: choose another --dir")
     return index
+
+
+def old_servers(options: HandOverOptions) -> list[str]:
+    """Return the addresses at which the cluster was reached before the hand-over. Older releases did not store them."""
+    return list(_index(options).get("old_servers", ()))
 
 
 def cluster_of(options: HandOverOptions) -> str:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client import configs, topics
 from klamm.client.cluster import BROKER, ClusterState
 from klamm.client.operation import FindLeaders, Operation, Send, check
+from klamm.engine.releases import numbers_of
 from klamm.handover import local_nodes, members, throttle
 from klamm.handover.cordons import CORDONED
 from klamm.handover.members import counted, nodes_text
@@ -85,13 +86,14 @@ def _feature_levels(plan: Plan, options: HandOverOptions) -> Iterator[str]:
         return
     if options.release is None:
         return
+    if numbers_of(options.release) < numbers_of(_FIRST_RELEASE):
+        yield f"a hand-over needs Kafka {_FIRST_RELEASE} or newer, not {options.release}"
+        return
     try:
         highest = features.default_levels(features.metadata_version_of(options.release))
     except ValueError:
         return  # a release newer than klamm knows, which supports all known levels
-    if highest[features.METADATA_VERSION] < features.metadata_version_of(_FIRST_RELEASE):
-        yield f"a hand-over needs Kafka {_FIRST_RELEASE} or newer, not {options.release}"
-    elif level > highest[features.METADATA_VERSION]:
+    if level > highest[features.METADATA_VERSION]:
         yield (
             f"metadata.version is {features.level_name(level)}, which cannot be lowered to that of Kafka "
             f"{options.release}: use Kafka {members.release_of(level)} or newer. A cluster for an older release begins "

@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from klamm.client import configs, membership, topics
-from klamm.client.blocking import BlockingClock, Refused, failure_text
+from klamm.client.blocking import BlockingClock, Refused, Unreachable, failure_text
 from klamm.client.cluster import BROKER, ClusterState, QuorumReplica, describe_cluster
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.handover import cordons, folder, members, new_nodes, preflight, throttle
@@ -111,6 +111,24 @@ class HandOver:
             self._client = self._connect(self._servers)
             self._client.uses_advertised = bool(self._nodes or self.addresses)
         return self._client
+
+    def require_named_cluster(self, servers: Sequence[str]) -> None:
+        """Make sure that the brokers that the user has named belong to the hand-over that this run would resume.
+
+        If they do not respond, the run goes on with the new nodes, because the old ones exit in the last step. That is
+        only right for addresses that the hand-over knows.
+        """
+        if not self._nodes or {*folder.old_servers(self._options), *(one.address for one in self._nodes)} >= {*servers}:
+            return
+        try:
+            with self._connect(servers) as client:
+                new_nodes.read(self._options, client.run(describe_cluster()).cluster_id)
+        except Unreachable as error:
+            own = ",".join(node.address for node in self._nodes if node.address)
+            raise ValueError(
+                f"no broker responds: {error}. {self._options.directory} has a hand-over of cluster "
+                f"{folder.cluster_of(self._options)}: to continue that one, use -b {own}"
+            ) from None
 
     def check(self, *, is_dry: bool) -> list[str]:
         """Make the plan, and return the obstacles that prevent it.

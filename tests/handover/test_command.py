@@ -5,6 +5,7 @@ import io
 import json
 import os
 import signal
+import socket
 import sys
 import time
 from pathlib import Path
@@ -388,7 +389,7 @@ def test_obstacles_of_the_moment(klamm):
 
 def test_a_topic_created_during_the_check_is_no_obstacle(klamm, monkeypatch):
     real = plan.replica_sizes
-    monkeypatch.setattr(plan, "replica_sizes", lambda state: cluster.create_topic("late") or real(state))
+    monkeypatch.setattr(plan, "replica_sizes", lambda state: (cluster.create_topic("late"), real(state))[1])
     with Cluster() as cluster:
         assert "Nothing is in the way" in klamm(cluster.bootstrap_servers, "hand-over", "--dry-run")
 
@@ -410,6 +411,36 @@ def test_nodes_that_never_join(klamm, three):
     assert output.count("kafka-storage.sh format --config") == output.count("kafka-server-start.sh") == 3
     assert "(--timeout): waiting for nodes 4, 5, 6 to join" in output
     assert os.listdir() == ["hand-over-to-kafka"]
+
+
+def test_a_paused_hand_over_does_not_go_on_for_another_address(klamm, three):
+    with Cluster(topics=["orders"], config=QUICK, features={"kraft.version": 1}) as cluster, socket.socket() as down:
+        server = cluster.bootstrap_servers
+        klamm(server, "hand-over", "--yes", until="to join")
+        down.bind(("127.0.0.1", 0))
+        assert "to continue that one, use -b" in klamm(
+            f"127.0.0.1:{down.getsockname()[1]}", "hand-over", "--dry-run", status=2
+        )
+        assert "belongs to cluster" in klamm(three.bootstrap_servers, "hand-over", "--dry-run", status=2)
+        assert "Nothing is in the way" in klamm(server.replace("127.0.0.1", "localhost"), "hand-over", "--dry-run")
+
+
+@pytest.mark.parametrize(
+    ("jar", "kafka"), [("7.6.0-ccs", "3.6.0"), ("8.0.1-ccs", "4.0.0"), ("6.2.0-ccs", "2.8.0"), ("3.1.0", "3.1.0")]
+)
+def test_obstacle_of_old_jars(klamm, three, tmp_path, monkeypatch, jar, kafka):
+    monkeypatch.setattr("klamm.engine.installation.java_for", lambda version: "java")
+    (tmp_path / f"kafka_2.13-{jar}.jar").touch()
+    output = klamm(
+        three.bootstrap_servers, "hand-over", "--dry-run", "--start", "--kafka-home", str(tmp_path), status=1
+    )
+    assert f"needs Kafka 4.1 or newer, not {kafka}" in output
+
+
+def test_a_release_of_confluent_platform_is_not_taken_for_a_future_kafka(klamm, three):
+    assert "name Kafka 3.6" in klamm(
+        three.bootstrap_servers, "hand-over", "--dry-run", "--kafka-release", "7.6", status=2
+    )
 
 
 def test_no_is_the_default_answer(klamm, three, monkeypatch):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import re
 import sys
 import time
@@ -11,7 +12,17 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.cluster import new_node_options
-from klamm.cli.connecting import access_of, add_server_argument, open_client, parse_bootstrap, plain, report, seconds
+from klamm.cli.connecting import (
+    DEFAULT_SERVER,
+    SERVER_VARIABLE,
+    access_of,
+    add_server_argument,
+    open_client,
+    parse_bootstrap,
+    plain,
+    report,
+    seconds,
+)
 from klamm.client.blocking import Client, Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.addresses import address_text
@@ -45,6 +56,7 @@ examples:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog = _EPILOG
     add_server_argument(parser)
+    parser.set_defaults(bootstrap_server=os.environ.get(SERVER_VARIABLE) or None)  # None: no cluster is named
     add = parser.add_argument
     add("--to", type=str.lower, choices=["kafka", "klamm"], default="kafka", help="the target (default: kafka)")
     add("--dry-run", action="store_true", help="only show the plan and any obstacles")
@@ -105,10 +117,12 @@ def run(args: argparse.Namespace) -> int:
     output, hand_over = _Output(is_json=args.json), None
     try:
         access, options = access_of(args), new_node_options.options_from(args)
-        servers = [address_text(*server) for server in parse_bootstrap(args.bootstrap_server)]
+        servers = _servers(args)
         hand_over = HandOver(
             connect, servers, options, time, output.waiting, rate=args.throttle, timeout_s=args.timeout
         )
+        if args.bootstrap_server is not None:
+            hand_over.require_named_cluster(servers)
         return _hand_over(hand_over, options, args, output)
     except Stopped as stopped:
         output.tell("stopped", [], reasons=stopped.reasons)
@@ -130,6 +144,11 @@ def run(args: argparse.Namespace) -> int:
     finally:
         if hand_over is not None:
             hand_over.close()
+
+
+def _servers(args: argparse.Namespace) -> list[str]:
+    text = DEFAULT_SERVER if args.bootstrap_server is None else args.bootstrap_server
+    return [address_text(*server) for server in parse_bootstrap(text)]
 
 
 def _hand_over(hand_over: HandOver, options: HandOverOptions, args: argparse.Namespace, output: _Output) -> int:
@@ -157,7 +176,7 @@ def _hand_over(hand_over: HandOver, options: HandOverOptions, args: argparse.Nam
         output.tell("begin", ["", f"{step}:"])
         if step == JOIN:
             if plan.target.nodes:
-                new_nodes.write(plan.target, options)
+                new_nodes.write(plan.target, options, [*_servers(args), *(node.address for node in plan.state.nodes)])
             output.tell("files", messages.starting(plan, options), files=[str(node.config) for node in plan.nodes])
         hand_over.run(step)
         took_s, servers = round(time.monotonic() - began_s, 1), ",".join(hand_over.addresses)
