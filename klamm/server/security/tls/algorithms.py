@@ -6,7 +6,8 @@ import ssl
 import sys
 from typing import TYPE_CHECKING, Any, Final
 
-from asn1crypto.x509 import Certificate
+from asn1crypto import pem
+from asn1crypto.x509 import Certificate, CertificateAux
 
 from klamm.server.config.values import ConfigError
 
@@ -31,7 +32,10 @@ class _Checked:
             raise ssl.SSLError(0, f"the cipher suite {self.cipher()[0]} is not in {_SUITES}")
         if self.context.verify_mode is not ssl.CERT_NONE:
             # The method is public since Python 3.13.
-            _check_strength([each.public_bytes() for each in self._sslobj.get_verified_chain() or ()])
+            chain = [each.public_bytes() for each in self._sslobj.get_verified_chain() or ()]
+            _check_strength(chain)
+            if self.server_side and len(chain) > 1:
+                _check_may_sign(chain[0])
 
 
 class _CheckedObject(_Checked, ssl.SSLObject):
@@ -101,6 +105,28 @@ def openssl_name(suite: str) -> str:
         name = name.replace(f"AES_{bits}_CBC_", f"AES{bits}_").replace(f"AES_{bits}_", f"AES{bits}_")
     name = name.replace("CHACHA20_POLY1305_SHA256", "CHACHA20_POLY1305")
     return name.removeprefix("RSA_").replace("_", "-")
+
+
+def for_any_purpose(der: bytes) -> bytes | None:
+    """Return a trusted certificate in OpenSSL's PEM form with trust settings, or None if it needs none.
+
+    Java ignores the extended key usage of a certificate in the trust store, whether it is a CA or the peer's own.
+    OpenSSL does so only if the certificate's trust settings name the purpose.
+    """
+    try:
+        if Certificate.load(der).extended_key_usage_value is None:
+            return None
+    except ValueError:  # OpenSSL decides whether it is damaged
+        return None
+    trust = CertificateAux({"trust": ["client_auth", "server_auth"]})
+    return bytes(pem.armor("TRUSTED CERTIFICATE", der + trust.dump()))
+
+
+def _check_may_sign(text: str) -> None:
+    """Check a client's key usage. Unlike Java, OpenSSL also accepts a key that is only for key agreement."""
+    certificate = Certificate.load(ssl.PEM_cert_to_DER_cert(text))
+    if certificate.key_usage_value is not None and "digital_signature" not in certificate.key_usage_value.native:
+        raise ssl.SSLError(0, f"the certificate of {certificate.subject.human_friendly!r} lacks digitalSignature")
 
 
 def _check_strength(chain: list[str]) -> None:

@@ -6,14 +6,15 @@ import logging
 import os
 import ssl
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from klamm.server.config.definitions import BROKER, definitions
 from klamm.server.config.listener_settings import CLIENT_AUTH, STORE_KEYS
 from klamm.server.config.values import ConfigError
-from klamm.server.security.tls.algorithms import JavaContext
+from klamm.server.security.tls.algorithms import JavaContext, for_any_purpose
 from klamm.server.security.tls.stores import KeyWithChain, StoreSettings, read_identity, read_trusted
 from klamm.tuples import NamedTuple
 
@@ -75,7 +76,11 @@ class Stores(NamedTuple):
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Java, trusting an intermediate CA suffices
         for number, certificate in enumerate(self.trusted, 1):
             try:
-                context.load_verify_locations(cadata=certificate)
+                if (text := for_any_purpose(certificate)) is None:
+                    context.load_verify_locations(cadata=certificate)
+                else:  # `cadata` would drop the trust settings
+                    with _as_file(text) as path:
+                        context.load_verify_locations(path)
             except ssl.SSLError:
                 raise ConfigError(name, None, f"a trust store: certificate {number} is damaged") from None
         return context
@@ -85,15 +90,21 @@ class Stores(NamedTuple):
         from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
         key = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-        parent = _MEMORY if os.name == "posix" and os.access(_MEMORY, os.W_OK) else None
-        with tempfile.TemporaryDirectory(prefix="klamm-", dir=parent) as folder:
-            path = Path(folder, "identity.pem")
-            path.write_bytes(key + b"".join(each.public_bytes(Encoding.PEM) for each in identity.chain))
+        with _as_file(key + b"".join(each.public_bytes(Encoding.PEM) for each in identity.chain)) as path:
             try:
                 context.load_cert_chain(path)
             except ssl.SSLError as error:
                 name = self.settings.name(_KEY_STORE if self.settings.text(_KEY_STORE) else "ssl.keystore.key")
                 raise ConfigError(name, None, f"a key and certificates that OpenSSL accepts: {error}") from None
+
+
+@contextmanager
+def _as_file(content: bytes) -> Iterator[Path]:
+    parent = _MEMORY if os.name == "posix" and os.access(_MEMORY, os.W_OK) else None
+    with tempfile.TemporaryDirectory(prefix="klamm-", dir=parent) as folder:
+        path = Path(folder, "content.pem")
+        path.write_bytes(content)
+        yield path
 
 
 def client_context(settings: StoreSettings) -> ssl.SSLContext:
