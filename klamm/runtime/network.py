@@ -96,14 +96,37 @@ class TcpNetwork:
         return listening
 
     async def connect(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> None:
-        tls, loop = self.tls, asyncio.get_running_loop()
-        name = None if tls is None else host
+        loop = asyncio.get_running_loop()
         try:
-            transport, _ = await loop.create_connection(factory, host, port, ssl=tls, server_hostname=name)
+            transport, _ = await loop.create_connection(factory if self.tls is None else asyncio.Protocol, host, port)
+            if not transport.is_closing():
+                keep_from_forks(transport.get_extra_info("socket"))
+            if self.tls is not None:
+                await _encrypt(transport, factory, self.tls, host)
         except UnicodeError:
             raise not_a_host(host) from None
+
+
+async def _encrypt(
+    transport: asyncio.Transport, factory: Callable[[], asyncio.BaseProtocol], tls: ssl.SSLContext, host: str
+) -> None:
+    """Do the TLS handshake on a new connection, and then give it a protocol. Raises OSError.
+
+    This is a step of its own because uvloop's `create_connection(ssl=...)`, if it is cancelled just as the handshake
+    fails, logs the failure with a traceback.
+    """
+    encrypted = None
+    try:
         if not transport.is_closing():
-            keep_from_forks(transport.get_extra_info("socket"))
+            loop = asyncio.get_running_loop()
+            encrypted = await loop.start_tls(transport, asyncio.Protocol(), tls, server_hostname=host)
+        if encrypted is None or encrypted.is_closing():
+            raise ConnectionResetError("the connection was closed during the TLS handshake")
+    except BaseException:
+        transport.abort()
+        raise
+    encrypted.set_protocol(protocol := factory())
+    protocol.connection_made(encrypted)
 
 
 def can_outlive_listener(transport: asyncio.BaseTransport | None) -> bool:
