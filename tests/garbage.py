@@ -75,7 +75,8 @@ def collect():
         found.update(_described(_on_cycles(gc.garbage)))
         gc.garbage.clear()
         gc.collect()
-    return dict(found)
+    # Without uvloop, each closed socket is a cycle inside asyncio. The periodic collection frees it.
+    return {name: count for name, count in found.items() if "_SelectorSocketTransport" not in name}
 
 
 class Probed:

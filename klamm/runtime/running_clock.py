@@ -55,10 +55,17 @@ class _Timer:
 
     def cancel(self) -> None:
         self._timer.cancel()
+        self._callback = _nothing  # its owner usually holds this timer, which would be a reference cycle
 
     def _fire(self) -> None:
         left_ms = self._due_ms - self._clock.monotonic_ms()
         if left_ms > 2:  # event loops round to milliseconds
             self._timer = self._real.call_later(left_ms, self._fire)
         else:
-            self._callback()
+            callback = self._callback
+            self.cancel()  # so that the event loop's handle drops `_fire`
+            callback()
+
+
+def _nothing() -> None:
+    pass

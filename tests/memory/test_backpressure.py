@@ -6,16 +6,25 @@ SASL connections are those of the Kafka listener, and the control port is an `Ht
 import asyncio
 import socket
 import ssl
+import struct
 from contextlib import asynccontextmanager
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import h11
 import pytest
 
 from compat.harness.waiting import eventually
+from klamm.faults.rules import parse_rule
 from klamm.http.message import Response
 from klamm.http.server import HttpServer
+from klamm.kproto import apis
+from klamm.kproto.message_summary import TopicNames
+from klamm.kproto.messages.list_offsets import ListOffsetsRequest
+from klamm.proxy.faults import Faults
+from klamm.proxy.proxy import Proxy
 from klamm.runtime.clock import SystemClock
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.network import TcpNetwork
 from klamm.runtime.reply import Reply
 from klamm.server.network.event_loop import new_event_loop
@@ -126,3 +135,31 @@ def test_http_requests_wait_for_the_client_in_its_socket(new_loop, is_tls, size,
                 assert await reader.read(1 << 20)
 
     _run(new_loop, main)
+
+
+@pytest.mark.parametrize("is_own", [False, True], ids=["the server's responses", "the proxy's own responses"])
+async def test_the_proxy_stops_reading(is_own):
+    """The topic's name is long, so that an error response from a fault rule is large too."""
+    rows = [ListOffsetsRequest.ListOffsetsTopic.ListOffsetsPartition()]
+    body = ListOffsetsRequest(topics=[ListOffsetsRequest.ListOffsetsTopic(name="t" * 30_000, partitions=rows)]).encode(
+        1
+    )
+    request = frame(struct.pack(">hhih", apis.LIST_OFFSETS, 1, 1, -1) + body)
+    rules = [parse_rule("api=ListOffsets,do=error,error=NOT_LEADER_OR_FOLLOWER,times=0")] * is_own
+    seen, watcher, names = [], MagicMock(), TopicNames()
+    watcher.on_request = lambda *_: seen.append(None)
+    async with listening(FakeServer()) as (_, port):
+        proxy = Proxy(
+            ("127.0.0.1", 0), ("127.0.0.1", port), network=TcpNetwork(), clock=SystemClock(asyncio.get_running_loop()),
+            watcher=watcher, faults=Faults(rules, SeededEntropy(1), names), names=names,
+        )  # fmt: skip
+        await proxy.start()
+        try:
+            async with _client(int(proxy.address.rpartition(":")[2]), is_tls=False) as (reader, writer):
+                writer.write(request * 2000)
+                count = await _settled(seen.__len__)
+                assert count * len(request) < 8 * WRITE_BUFFER_BYTES
+                while len(seen) == count:
+                    assert await reader.read(1 << 20)
+        finally:
+            await proxy.stop()

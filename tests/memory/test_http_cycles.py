@@ -19,6 +19,8 @@ from klamm.rest.api import _OPERATIONS as REST_ROUTES
 from klamm.testing.wire import WireClient
 from tests.garbage import probed
 
+pytestmark = pytest.mark.posix("the cycles inside its event loop have not been examined")
+
 SCHEMAS = {
     "AVRO": '{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}',
     "JSON": '{"type": "object", "properties": {"id": {"type": "integer"}}}',

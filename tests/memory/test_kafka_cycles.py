@@ -26,6 +26,8 @@ from tests.garbage import ROOT, Probed, probed
 from tests.kit.test_kafka_responses import QUICK
 from tests.server.network.test_every_version import sample
 
+pytestmark = pytest.mark.posix("the cycles inside its event loop have not been examined")
+
 START = ["start", "--memory", "--port", "0", "--topic", "t", "--control", "0", "--log-level", "error"]
 
 
@@ -119,6 +121,32 @@ def test_the_proxy(node, tmp_path):
     to = node.ready["bootstrap_servers"]
     with probed(tmp_path, "proxy", "--listen", "127.0.0.1:0", "--to", to, "--show", "none") as proxy:
         proxy.check(partial(_come_and_go, proxy.ready["bootstrap_servers"], Access()))
+
+
+@pytest.mark.parametrize("secure", [None, pytest.param("tls,plain", marks=pytest.mark.soak)])
+def test_three_brokers(secure):
+    """Replication, the quorum, remote coordinators and moving leaders. All nodes share this interpreter."""
+    code = f"""
+import gc
+from klamm.testing import Cluster
+from tests.garbage import collect
+gc.disable()
+with Cluster(brokers=3, secure={secure!r}, process=False) as cluster:
+    cluster.create_topic("t", 3, replication_factor=3)
+    for _ in range(2):
+        collect()
+        cluster.create_topic("new", 3, replication_factor=3)
+        for topic, outcome in ("t", "committed"), ("new", "aborted"):
+            cluster.produce(topic, records=[dict(value="v", partition=each) for each in range(3)], transaction=outcome)
+        cluster.seek("g", "t", to="latest")
+        for node in 1, 2, 3:
+            cluster.move("t", 0, to=node)
+        cluster.delete_topic("new")
+        cluster.records("t")
+    print(collect())
+"""
+    done = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.stdout.strip() == "{}", done.stdout + done.stderr
 
 
 @pytest.mark.soak
