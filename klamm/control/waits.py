@@ -18,6 +18,7 @@ from klamm.control import results
 from klamm.control.call import ControlCall
 from klamm.control.consumers import former_topics
 from klamm.control.counting import committed_reader, count_records, held_back
+from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ClusterError, ControlError, NotYet
 from klamm.control.fetches import fetched_since, watch_fetches
@@ -328,7 +329,7 @@ async def partitions_read(call: ControlCall, group_id: str, topic: str | None) -
     """Return the partitions of `topic`, or of all topics that the group reads or has read."""
     if topic is None:
         topics = set[str]().union(*await call.run_on_brokers(former_topics, group_id))
-        topics |= await on_coordinator(call, group_id, _topics_read)
+        topics |= {name for name, _ in await on_coordinator(call, group_id, _partitions_in_use)}
     else:
         topics = {topic}
     return await _partitions_anywhere(call, topics)
@@ -353,20 +354,24 @@ async def _wait_for_lag(
 async def _check_lag(
     call: ControlCall, group_id: str, allowed: int, topic: str | None, partition: int | None
 ) -> results.GroupLag:
-    if partitions := await partitions_read(call, group_id, topic):
+    if topic is None and is_earlier("lag"):
+        partitions = await on_coordinator(call, group_id, _partitions_in_use)
+    else:
+        partitions = await partitions_read(call, group_id, topic)
+    if partitions:
         if partition is not None and not (partitions := {each for each in partitions if each[1] == partition}):
             raise NotYet(f"topic {topic} has no partition {partition}")
         return await on_coordinator(call, group_id, _lag, allowed, partitions)
-    await on_coordinator(call, group_id, _topics_read)  # report a missing group rather than a missing topic
+    await on_coordinator(call, group_id, _partitions_in_use)  # report a missing group rather than a missing topic
     lack = f"group {group_id} has neither offsets nor a subscription to a topic that exists"
     raise NotYet(lack if topic is None else f"topic {topic} does not exist")
 
 
-def _topics_read(context: NodeContext, group_id: str) -> Work[set[str]]:
-    """Return the topics in which a group has offsets, or to which its members subscribe."""
+def _partitions_in_use(context: NodeContext, group_id: str) -> Work[set[TopicPartition]]:
+    """Return the partitions in which a group has offsets, or to which its members subscribe."""
     kind = yield from _group_type(context, group_id)
     committed = yield from context.run(groups.committed_offsets(group_id, kind))
-    return {name for name, _ in (*committed, *(yield from _subscribed(context, group_id)))}
+    return {*committed, *(yield from _subscribed(context, group_id))}
 
 
 def group_lags(

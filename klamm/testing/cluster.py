@@ -15,6 +15,7 @@ from weakref import WeakKeyDictionary
 
 from klamm import testing
 from klamm.control.declarations import Controls, Duration, Settings
+from klamm.control.earlier_behaviour import earlier_behaviours
 from klamm.control.errors import NOT_OFFERED, TIMED_OUT, Warned
 from klamm.control.errors import ClusterError as ClusterError
 from klamm.control.errors import ControlError as ControlError
@@ -27,7 +28,6 @@ from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files
 from klamm.testing.cluster_thread import ClusterThread, NodeStatus
-from klamm.testing.doubts import warn
 from klamm.testing.imports import when_imported
 from klamm.testing.logs import THREAD_NAME
 from klamm.testing.threads import in_background, is_in_event_loop, on_cancel, patched_by_greenlets
@@ -297,7 +297,8 @@ class Cluster(Controls["testing.Fault"]):
                 from klamm.launch.initial_topics import initial_seed
 
                 initial_seed(self._spec, {})
-        except (ValueError, OSError) as error:
+            self._earlier = earlier_behaviours()
+        except (ValueError, OSError, ControlError) as error:
             raise InvalidArgumentError(str(error)) from None
         self._spec = self._spec._replace(features=dict(self._spec.features))  # a plain dict, so that it can be pickled
         self._process = process
@@ -719,6 +720,8 @@ class Cluster(Controls["testing.Fault"]):
         except ControlError as error:
             if error.status == TIMED_OUT and is_in_event_loop():
                 self._explain_blocked_loop(name, error)
+            if isinstance(error, TimeoutError) and "timeouts" in self._earlier:
+                raise ControlError(error.status, error.message, error.saw) from None
             raise error.with_traceback(None) from error.__cause__  # klamm's frames would not help the user
         if name == "fault":
             self._watch(result["id"], is_by_name=True)
@@ -761,6 +764,8 @@ class Cluster(Controls["testing.Fault"]):
                 raise
         if not isinstance(result, Warned):
             return result
+        from klamm.testing.doubts import warn
+
         for text in result.warnings:
             warn(text)
         return result.result

@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from klamm import testing
+from klamm.control.earlier_behaviour import is_earlier
 from klamm.runtime.io_thread import owner_thread
 
 THREAD_NAME: Final = "klamm-cluster"
@@ -63,7 +64,7 @@ def separate_log(started: threading.Event) -> Iterator[None]:
     thread = threading.current_thread()  # a later call returns another object if gevent has patched `threading`
     with _lock:
         _started[thread] = started
-        _KLAMM.parent = _PARENT
+        _KLAMM.parent = logging.root if is_earlier("log") else _PARENT
         logging.getLogger("asyncio").addFilter(_divert_asyncio)
     try:
         yield

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.failure_log import recorded_rows
 from klamm.control.failure_rows import ErrorResponse
 from klamm.control.timeline import Entry, Timeline
@@ -66,7 +67,8 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     lines = list(_lines(result, len(_merged(errors)), len(warnings)))
     if down := [str(node_id) for node_id, node in cluster.nodes.items() if not node.is_ready]:
         lines.append(f"nodes that are not running: {', '.join(down)}")
-    if has_requests or down or entries or result["causes"] or result["errors"] or result["warnings"] or faults:
+    has_activity = bool(recorded["events"] if is_earlier("report") else has_requests or entries)
+    if has_activity or down or result["causes"] or result["errors"] or result["warnings"] or faults:
         result["text"] = "\n".join(lines)
     return result
 
