@@ -37,6 +37,7 @@ type launch struct {
 	interrupt  func()
 	process    *process // nil for a function
 	isStopping atomic.Bool
+	isEnding   atomic.Bool // the application has returned or exited, but its outcome may not be recorded yet
 	ended      chan struct{}
 }
 
@@ -58,7 +59,8 @@ func (c *Cluster) Run(function func(context.Context) error) *Application {
 		return func() error {
 			defer cancel()
 			err := callFunction(ctx, function)
-			if l.isStopping.Load() && errors.Is(err, context.Canceled) {
+			l.isEnding.Store(true)
+			if l.isStopping.Load() && isOnlyCancellation(err) {
 				return nil
 			}
 			return err
@@ -70,6 +72,18 @@ func (c *Cluster) Run(function func(context.Context) error) *Application {
 		a.current.Store(never)
 	}
 	return a
+}
+
+// isOnlyCancellation reports whether an error is caused by a canceled context, and has no other failure joined to it,
+// as in errors.Join(ctx.Err(), consumer.Close()). The several %w of one fmt.Errorf describe a single failure.
+func isOnlyCancellation(err error) bool {
+	for cause := err; cause != nil; cause = errors.Unwrap(cause) {
+		if reflect.TypeOf(cause) == reflect.TypeOf(errors.Join(cause)) {
+			parts := cause.(interface{ Unwrap() []error }).Unwrap()
+			return !slices.ContainsFunc(parts, func(part error) bool { return !isOnlyCancellation(part) })
+		}
+	}
+	return errors.Is(err, context.Canceled)
 }
 
 // callFunction returns the function's error, or an error for its panic.
@@ -130,7 +144,8 @@ func (a *Application) start() error {
 	return nil
 }
 
-// crashWith gives an error to the running waits, or keeps it if there are none. It ignores nil.
+// crashWith gives an error to the running waits. It keeps the error if there are none, or if Stop is about to
+// return it. It ignores nil.
 func (a *Application) crashWith(err error) {
 	if err == nil {
 		return
@@ -138,8 +153,9 @@ func (a *Application) crashWith(err error) {
 	c := a.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.waits) == 0 {
+	if l := a.current.Load(); len(c.waits) == 0 || (l != nil && l.isStopping.Load()) {
 		a.crash = err
+		return
 	}
 	for _, w := range c.waits {
 		w.crash = errors.Join(w.crash, err)
@@ -171,6 +187,7 @@ func (a *Application) IsRunning() bool {
 
 // Stop cancels a function's context, or sends SIGTERM to a command and its children, and waits until they have ended.
 // It waits until the context's deadline, or else for 10 s, and then kills a command and returns an error.
+// A failure during the shutdown is a crash. A command may exit with 0 or 143, or die from the SIGTERM.
 func (a *Application) Stop(ctx context.Context) error {
 	l := a.current.Load()
 	if a.IsRunning() && l.isStopping.CompareAndSwap(false, true) {
@@ -285,10 +302,25 @@ func (c *Cluster) takeCrashes() (crashes error) {
 	return crashes
 }
 
-// stopApplications stops the applications that are due, latest first, and returns the crashes of all applications.
-func (c *Cluster) stopApplications(isDue func(*Application) bool) error {
+// crashes returns the crashes that nothing has returned yet, including those that are just being recorded.
+func (c *Cluster) crashes() error {
 	c.mu.Lock()
-	all, failures := slices.Clone(c.applications), c.takeCrashes()
+	all := slices.Clone(c.applications)
+	c.mu.Unlock()
+	for _, a := range all {
+		if l := a.current.Load(); l.isEnding.Load() && !l.isStopping.Load() {
+			<-l.ended
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.takeCrashes()
+}
+
+// stopApplications stops the applications that are due, latest first, and returns their crashes.
+func (c *Cluster) stopApplications(isDue func(*Application) bool) (failures error) {
+	c.mu.Lock()
+	all := slices.Clone(c.applications)
 	c.applications = slices.DeleteFunc(c.applications, isDue)
 	c.mu.Unlock()
 	slices.Reverse(all)

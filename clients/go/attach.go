@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -41,7 +40,7 @@ func Connect(ctx context.Context, controlURL string) (*Cluster, error) {
 		controlURL = "http://" + controlURL
 	}
 	controlURL = strings.TrimSuffix(strings.TrimRight(controlURL, "/"), "/control")
-	ctx, cancel := context.WithTimeout(ctx, responseTime)
+	ctx, cancel := withDefaultTimeout(ctx, responseTime)
 	defer cancel()
 	// The errors name only the host, because the URL can have a secret.
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, controlURL+"/cluster", nil)
@@ -52,7 +51,7 @@ func Connect(ctx context.Context, controlURL string) (*Cluster, error) {
 	if err := c.describe(request); err != nil {
 		return nil, fmt.Errorf("klamm: cannot attach to %s: %w", request.URL.Host, err)
 	}
-	c.ready.Control, c.end = controlURL, c.detach
+	c.ready.Control, c.end = controlURL, func() error { return nil }
 	return c, nil
 }
 
@@ -72,17 +71,6 @@ func (c *Cluster) describe(request *http.Request) error {
 		return &ControlError{Status: response.StatusCode, Message: c.ready.Error}
 	} else if err != nil || c.ready.BootstrapServers == "" {
 		return errors.New("it is not a control port, or its klamm is older than this package")
-	}
-	return nil
-}
-
-// detach clears the rules that were added through c, because they would strike the cluster's other users.
-func (c *Cluster) detach() error {
-	c.mu.Lock()
-	ids := slices.Clone(c.addedRules)
-	c.mu.Unlock()
-	for _, id := range ids {
-		_, _ = c.Clear(context.Background(), id) // the rule or the cluster may be gone
 	}
 	return nil
 }

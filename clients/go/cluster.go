@@ -41,7 +41,6 @@ type Cluster struct {
 	mu           sync.Mutex
 	watches      []*watch // the tests that are running
 	rules        []rule   // those that have not been checked
-	addedRules   []FaultID
 	applications []*Application
 	waits        []*wait
 	isClosed     bool
@@ -106,7 +105,12 @@ func Launch(ctx context.Context, options Options) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(options.StartTimeout, startTimeout))
+	if options.StartTimeout != 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, options.StartTimeout)
+		defer cancel()
+	}
+	ctx, cancel := withDefaultTimeout(ctx, startTimeout)
 	defer cancel()
 	c := newCluster()
 	if c.ready, c.end, err = startCluster(ctx, program, spec, options.OwnProcess); err != nil {
@@ -116,6 +120,14 @@ func Launch(ctx context.Context, options Options) (*Cluster, error) {
 		c.added(FaultID(i + 1))
 	}
 	return c, nil
+}
+
+// withDefaultTimeout limits a context that has no deadline.
+func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if _, hasDeadline := ctx.Deadline(); hasDeadline {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, timeout)
 }
 
 func newCluster() *Cluster {
@@ -158,7 +170,7 @@ func (c *Cluster) Close() (err error) {
 		due := c.take(func(rule) bool { return true })
 		c.isClosed = true
 		c.mu.Unlock()
-		err = errors.Join(c.check(due), c.stopApplications(func(*Application) bool { return true }), c.end())
+		err = errors.Join(c.check(due), c.crashes(), c.stopApplications(func(*Application) bool { return true }), c.end())
 	})
 	return err
 }
@@ -175,7 +187,6 @@ func (c *Cluster) added(id FaultID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.rules = append(c.rules, rule{id, len(c.watches) > 0})
-	c.addedRules = append(c.addedRules, id)
 }
 
 // take removes the rules that are due. The caller holds the lock.
@@ -189,15 +200,21 @@ func (c *Cluster) take(isDue func(rule) bool) (due []FaultID) {
 	return due
 }
 
-// check returns an error for the rules that never applied, or whose control has failed.
+// check removes rules, so that they cannot affect a later test. It returns an error for those that never applied, or
+// whose control has failed.
 func (c *Cluster) check(ids []FaultID) (failures error) {
 	for _, id := range ids {
-		state, err := c.WaitForFault(context.Background(), id, 0)
-		isMissed := state.Hits+state.HitsBeforeReset == 0 && !state.IsOptional
-		if err == nil && (isMissed || state.Failure != "") {
-			failures = errors.Join(failures, errors.New(state.Text))
-			_, _ = c.Clear(context.Background(), id) // or it would strike the next test
+		cleared, err := call[struct{ Rules []RuleState }](context.Background(), c, "clear", Args{"id": id})
+		if err != nil { // the test may have killed the cluster on purpose
+			warn("cannot check whether fault %d has applied: %v", id, err)
+		}
+		for _, state := range cleared.Rules {
+			if (state.Hits+state.HitsBeforeReset == 0 && !state.IsOptional) || state.Failure != "" {
+				failures = errors.Join(failures, errors.New(state.Text))
+			}
 		}
 	}
 	return failures
 }
+
+func warn(format string, args ...any) { fmt.Fprintf(os.Stderr, "klamm: "+format+"\n", args...) }

@@ -67,7 +67,7 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 			return nil, fmt.Errorf("klamm: cannot run %s: %w", words[0], err)
 		}
 		l.process, l.interrupt = p, p.tree.terminate
-		return func() error { return p.await(&l.isStopping) }, nil
+		return func() error { return p.await(l) }, nil
 	})
 	if err := a.start(); err != nil {
 		return nil, err
@@ -171,16 +171,19 @@ func (p *process) kill() {
 }
 
 // await blocks until the command has exited, kills the processes that it has left, and returns its crash.
-func (p *process) await(isStopping *atomic.Bool) error {
+func (p *process) await(l *launch) error {
 	err := p.cmd.Wait()
-	wasStopping := isStopping.Load()
+	l.isEnding.Store(true)
+	wasStopping, wasKilled := l.isStopping.Load(), p.isKilled.Load()
 	// A wrapper script may exit before the application has shut down. The output ends when both have.
 	for wasStopping && !p.isKilled.Load() && p.tree.hasProcesses() && !p.awaitOutput(pollInterval) {
 	}
 	p.tree.close()
 	p.awaitOutput(outputTime)
-	if err == nil || wasStopping {
+	if err == nil || wasKilled || (wasStopping && isTerminated(p.cmd.ProcessState)) {
 		return nil
+	} else if wasStopping {
+		err = fmt.Errorf("%w after SIGTERM", err)
 	}
 	if last := p.lastLines(); last != "" {
 		return fmt.Errorf("the command has ended with %w. Its last output:\n%s", err, last)

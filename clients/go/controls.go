@@ -67,18 +67,47 @@ func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time
 	all := Args{"timeout": timeout.Seconds()}
 	maps.Copy(all, args)
 	// The request outlives the deadline, because its response explains the timeout.
-	longer, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout+responseTime)
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
+	// A timeout among the arguments can have units, which only klamm reads. It applies unless there is a deadline.
+	if _, hasDeadline := ctx.Deadline(); hasDeadline || args["timeout"] == nil {
+		longer, cancel = context.WithTimeout(longer, timeout+responseTime)
+		defer cancel()
+	}
 	defer context.AfterFunc(ctx, func() {
 		if errors.Is(ctx.Err(), context.Canceled) {
 			cancel()
 		}
 	})()
-	err := c.post(longer, name, all, result)
+	var body json.RawMessage
+	err := c.post(longer, name, all, &body)
 	if failure := (*url.Error)(nil); errors.As(err, &failure) {
 		return fmt.Errorf("klamm: %s got no response: %w", name, failure.Err) // the URL has a secret
+	} else if err != nil {
+		return err
 	}
-	return err
+	c.observe(name, args, body)
+	if result == nil {
+		return nil
+	}
+	return json.Unmarshal(body, result)
+}
+
+// observe handles the results that matter whichever method has run the control: a new rule, and an incomplete log.
+func (c *Cluster) observe(name string, args Args, body []byte) {
+	var result struct {
+		ID      FaultID
+		Dropped int
+	}
+	if (name != "fault" && name != "requests") || json.Unmarshal(body, &result) != nil {
+		return
+	}
+	if name == "fault" {
+		c.added(result.ID)
+	} else if result.Dropped > 0 && args["complete"] == nil {
+		warn("the request log is incomplete: %d older requests may have matched, but are no longer kept. "+
+			"Narrow the query with Since, or set Complete to make this an error", result.Dropped)
+	}
 }
 
 func (c *Cluster) post(ctx context.Context, name string, args Args, result any) error {
@@ -100,9 +129,6 @@ func (c *Cluster) post(ctx context.Context, name string, args Args, result any) 
 		failure := &ControlError{Status: response.StatusCode, Message: response.Status}
 		_ = json.NewDecoder(response.Body).Decode(failure)
 		return failure
-	}
-	if result == nil {
-		return nil
 	}
 	return json.NewDecoder(response.Body).Decode(result)
 }
@@ -259,17 +285,14 @@ func (c *Cluster) NoteWith(ctx context.Context, text string, options NoteOptions
 	return c.Control(ctx, "note", Args{"text": text, "is_cause": options.IsCause, "topic": unless(options.Topic, "")}, nil)
 }
 
-// Fault adds a rule. The test or [Cluster.Close] fails if the rule never applies and is not optional,
-// or if its control fails.
+// Fault adds a rule, which ends with its test. The test or [Cluster.Close] fails if the rule never applies and is not
+// optional, or if its control fails.
 func (c *Cluster) Fault(ctx context.Context, rule Rule) (FaultID, error) {
 	args, err := rule.args()
 	if err != nil {
 		return 0, err
 	}
 	result, err := call[RuleState](ctx, c, "fault", args)
-	if err == nil {
-		c.added(result.ID)
-	}
 	return result.ID, err
 }
 

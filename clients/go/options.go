@@ -54,7 +54,7 @@ type Options struct {
 	// Control is a port or "host:port" for the controls of other programs. The methods of Cluster do not need it.
 	Control string `json:"control,omitempty"`
 
-	// StartTimeout is two minutes by default.
+	// StartTimeout limits the start. The default is the deadline of the context of [Launch], or else two minutes.
 	StartTimeout time.Duration `json:"-"`
 	// OwnProcess gives the cluster a new process, for a test that needs another core or measures the process.
 	OwnProcess bool `json:"-"`

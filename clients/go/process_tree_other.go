@@ -25,6 +25,9 @@ func startTree(cmd *exec.Cmd) (*processTree, error) {
 
 func (t *processTree) terminate() { t.kill() }
 
+// isTerminated accepts any exit status, because terminate kills.
+func isTerminated(*os.ProcessState) bool { return true }
+
 func (t *processTree) kill() {
 	if !t.isClosed.Load() {
 		_ = exec.Command("taskkill", "/T", "/F", "/PID", strconv.Itoa(t.root.Pid)).Run()

@@ -4,6 +4,7 @@ package klamm
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"sync/atomic"
 	"syscall"
@@ -38,6 +39,12 @@ func startTree(cmd *exec.Cmd) (*processTree, error) {
 }
 
 func (t *processTree) terminate() { t.signal(syscall.SIGTERM) }
+
+// isTerminated reports whether SIGTERM has ended a process. A JVM or a shell then exits with 128 plus the signal's number.
+func isTerminated(state *os.ProcessState) bool {
+	status, ok := state.Sys().(syscall.WaitStatus)
+	return ok && (status.Signal() == syscall.SIGTERM || status.ExitStatus() == 128+int(syscall.SIGTERM))
+}
 
 func (t *processTree) kill() { t.signal(syscall.SIGKILL) }
 

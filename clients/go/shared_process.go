@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -58,7 +59,7 @@ func startCluster(ctx context.Context, program string, spec []byte, ownProcess b
 	shared.Lock()
 	isOlder := slices.Contains(shared.older, program)
 	shared.Unlock()
-	if ownProcess || isOlder || os.Getenv("KLAMM_OWN_PROCESS") == "1" {
+	if ownProcess || isOlder || os.Getenv("KLAMM_OWN_PROCESS") == "1" || isInSynctestBubble() {
 		return startInOwnProcess(ctx, program, spec)
 	}
 	cluster, stop, err := startInSharedProcess(ctx, program, spec)
@@ -70,10 +71,18 @@ func startCluster(ctx context.Context, program string, spec []byte, ownProcess b
 		defer shared.Unlock()
 		if !slices.Contains(shared.older, program) {
 			shared.older = append(shared.older, program)
-			fmt.Fprintf(os.Stderr, "klamm: %s is older than this package, so each cluster needs a new process: upgrade it\n", program)
+			warn("%s is older than this package, so each cluster needs a new process: upgrade it", program)
 		}
 	}
 	return cluster, stop, err
+}
+
+// isInSynctestBubble reports whether the caller runs inside testing/synctest. The channels of a bubble must not be
+// used outside it, so its clusters cannot share a process. Only the first line of a stack trace names the bubble.
+func isInSynctestBubble() bool {
+	trace := make([]byte, 256)
+	header, _, _ := strings.Cut(string(trace[:runtime.Stack(trace, false)]), "\n")
+	return strings.Contains(header, "synctest")
 }
 
 func startInSharedProcess(ctx context.Context, program string, spec []byte) (ready, func() error, error) {
@@ -221,7 +230,7 @@ func (p *sharedProcess) read() {
 			clear(p.waiting)
 		case !p.isGreeted:
 			if p.isGreeted = true; isBefore(result.Version, Version) {
-				fmt.Fprintf(os.Stderr, "klamm: %s has version %s, but this package needs %s: upgrade it\n", p.program, result.Version, Version)
+				warn("%s has version %s, but this package needs %s: upgrade it", p.program, result.Version, Version)
 			}
 		case p.waiting[result.ID] != nil:
 			p.waiting[result.ID] <- result

@@ -22,7 +22,7 @@ type watch struct {
 	report, beforeReset string
 }
 
-// Watch is for a test that shares a cluster. When the test ends, the applications that it has started are stopped.
+// Watch is for a test that shares a cluster. When the test ends, so do the rules and applications that it has added.
 // It fails if an application has crashed unnoticed, a rule never applied, or a rule's control has failed.
 // The log of a failed test gets the report for the time since this call.
 func (c *Cluster) Watch(t testing.TB) {
@@ -63,6 +63,11 @@ func (c *Cluster) settle(w *watch, isLast bool) {
 		}
 	}
 	takeReport() // while the applications are still in their groups
+	// A skipped test cannot fail, so it leaves the crash of a shared application to a later test, or to Close.
+	if (isLast || c.isInnermost(w)) && !w.t.Skipped() {
+		w.failures = errors.Join(w.failures, c.crashes())
+		takeReport()
+	}
 	if !isLast {
 		return
 	}
@@ -73,6 +78,15 @@ func (c *Cluster) settle(w *watch, isLast bool) {
 	takeReport()
 	w.failures = errors.Join(w.failures, c.stopApplications(func(a *Application) bool { return a.isOfTest }))
 	takeReport()
+}
+
+// isInnermost reports whether all other running tests are parents of this one.
+func (c *Cluster) isInnermost(w *watch) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !slices.ContainsFunc(c.watches, func(other *watch) bool {
+		return other != w && !strings.HasPrefix(w.t.Name(), other.t.Name()+"/")
+	})
 }
 
 // beforeReset saves the reports of failed tests, which a reset or restore would empty.

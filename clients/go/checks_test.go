@@ -1,0 +1,170 @@
+package klamm_test
+
+// In these tests the application is wrong, so the user's test must fail.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	klamm "klamm.dev/klamm/clients/go"
+)
+
+// failuresOf runs a user's test on a shared cluster, and returns why it has failed.
+func failuresOf(t *testing.T, c *klamm.Cluster, body func()) string {
+	test := &recorder{TB: t}
+	c.Watch(test)
+	body()
+	failures, _, _ := strings.Cut(test.end(), "what klamm saw")
+	return failures
+}
+
+func launch(t *testing.T, options klamm.Options) *klamm.Cluster {
+	c := must(klamm.Launch(context.Background(), options))
+	t.Cleanup(func() { equal(t, c.Close(), nil) })
+	return c
+}
+
+func TestEachConditionCanFail(t *testing.T) {
+	t.Parallel()
+	c, ctx := klamm.Start(t, klamm.Options{Topics: []string{"orders:2", "empty"}}), within(t, 5*time.Minute)
+	must(c.Produce(ctx, "orders", klamm.Message{Key: "alice", Value: `{"cups":2}`, Partition: klamm.Partition(0)}))
+	must(c.Seek(ctx, "billing", "orders", klamm.Earliest))
+	must(c.Seek(ctx, "billing", "empty", klamm.Earliest))
+	rule := must(c.Fault(ctx, klamm.Rule{Do: klamm.Count, ClientID: "t"}))
+	ping(c)
+	find := func(ctx context.Context, query klamm.Query, predicates ...func(klamm.Record) bool) error {
+		_, err := c.FindRecords(ctx, "orders", query, predicates...)
+		return err
+	}
+	// Each condition holds for 0, and does not hold for 1.
+	for name, condition := range map[string]func(ctx context.Context, n int) error{
+		"wait.group wait.members": func(ctx context.Context, n int) error {
+			_, err := c.WaitForGroup(ctx, "billing", n)
+			return err
+		},
+		"wait.lag": func(ctx context.Context, n int) error { return c.WaitForLag(ctx, "billing", 1-n) },
+		"wait.topic": func(ctx context.Context, n int) error {
+			return c.WaitForTopicLag(ctx, "billing", []string{"empty", "orders"}[n], 0)
+		},
+		"wait.records": func(ctx context.Context, n int) error { return c.WaitForRecords(ctx, "orders", 1+n) },
+		"wait.fault wait.hits": func(ctx context.Context, n int) error {
+			_, err := c.WaitForFault(ctx, rule, 1+n)
+			return err
+		},
+		"records.topic records.count": func(ctx context.Context, n int) error { return find(ctx, klamm.Query{Count: 1 + n}) },
+		"records.partition": func(ctx context.Context, n int) error {
+			return find(ctx, klamm.Query{Count: 1, Partition: klamm.Partition(n)})
+		},
+		"records.where": func(ctx context.Context, n int) error {
+			return find(ctx, klamm.Query{Where: klamm.Args{"key": []any{"alice", nil}[n]}})
+		},
+		"records.decode": func(ctx context.Context, n int) error {
+			_, err := c.FindJSONRecords(ctx, "orders", klamm.Query{Where: klamm.Args{"value": klamm.Args{"cups": 2 + n}}})
+			return err
+		},
+		"a second predicate": func(ctx context.Context, n int) error {
+			return find(ctx, klamm.Query{}, func(klamm.Record) bool { return true }, func(r klamm.Record) bool { return r.Partition == n })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			equal(t, condition(ctx, 0), nil)
+			equal(t, status(nil, condition(within(t, 100*time.Millisecond), 1)), 408)
+		})
+	}
+}
+
+func TestEachRequestFilterCanFail(t *testing.T) {
+	t.Parallel()
+	c, ctx := klamm.Start(t, klamm.Options{Brokers: 2}), within(t, 5*time.Minute)
+	ping(c)
+	equal(t, len(must(c.Requests(ctx, klamm.RequestQuery{API: "ApiVersions", ClientID: "t", Node: 1})).Requests), 1)
+	for name, query := range map[string]klamm.RequestQuery{
+		"requests.api": {API: "Produce"}, "requests.topic": {Topic: "orders"}, "requests.group": {Group: "billing"},
+		"requests.client_id": {ClientID: "other"}, "requests.node": {Node: 2}, "requests.since": {Since: time.Now().Add(time.Second)},
+	} {
+		t.Run(name, func(t *testing.T) { equal(t, len(must(c.Requests(ctx, query)).Requests), 0) })
+	}
+}
+
+func TestAnUnusedRuleFailsItsOwnTest(t *testing.T) {
+	t.Parallel()
+	c, ctx := launch(t, klamm.Options{}), within(t, 5*time.Minute)
+	for name, rule := range map[string]klamm.Rule{
+		"fault.error": {Do: klamm.Fail, Error: "NOT_ENOUGH_REPLICAS"}, "fault.lose_request": {Do: klamm.LoseRequest},
+		"fault.lose_response": {Do: klamm.LoseResponse}, "fault.delay": {Do: klamm.Delay, Delay: time.Second},
+		"fault.hold": {Do: klamm.Hold}, "fault.count": {Do: klamm.Count}, "fault.drop": {Do: klamm.Drop},
+		"fault.close": {Do: klamm.Close}, "fault.cut": {Do: klamm.Cut, Bytes: 1}, "fault.garble": {Do: klamm.Garble, Bytes: 1},
+		"fault.throttle": {Do: klamm.Throttle, BytesPerS: 1}, "fault.run": {Do: klamm.Run, Control: "note x"},
+	} {
+		rule.API, rule.Name = "Produce", name
+		contains(t, failuresOf(t, c, func() { must(c.Fault(ctx, rule)) }), "("+name+") never applied")
+	}
+	contains(t, failuresOf(t, c, func() { ok(c.Control(ctx, "fault", klamm.Args{"do": "hold"}, nil)) }), "never applied")
+
+	equal(t, failuresOf(t, c, func() {
+		must(c.Fault(ctx, klamm.Rule{Do: klamm.Hold, API: "Produce", Optional: true}))
+		must(c.Fault(ctx, klamm.Rule{Do: klamm.Count}))
+		ping(c)
+	}), "")
+	var left struct{ Rules []klamm.RuleState }
+	ok(c.Control(ctx, "clear", nil, &left))
+	equal(t, left.Rules, []klamm.RuleState{})
+
+	test := &recorder{TB: t}
+	klamm.Start(test, klamm.Options{Rules: []klamm.Rule{{Do: klamm.Hold, Name: "startup"}}})
+	contains(t, test.end(), "(startup) never applied")
+}
+
+func TestAFailureDuringShutdownFailsTheTest(t *testing.T) {
+	t.Parallel()
+	c, lost := launch(t, klamm.Options{}), errors.New("the last commit has failed")
+	for action, want := range map[string]string{
+		"'exit 1'": "exit status 1 after SIGTERM", "'kill -KILL $$'": "killed after SIGTERM", "'exit 0'": "", "'exit 143'": "", "-": "",
+	} {
+		failures := failuresOf(t, c, func() {
+			awaitOutput(t, must(c.RunCommand(shell("trap "+action+" TERM; (echo ready; exec sleep 300) & wait"))), "ready")
+		})
+		equal(t, failures == "", want == "")
+		contains(t, failures, want)
+	}
+	for err, isFailure := range map[error]bool{
+		lost: true, fmt.Errorf("serve: %w", errors.Join(context.Canceled, lost)): true,
+		errors.Join(context.Canceled, nil): false, fmt.Errorf("%w: %w", errors.New("stopped"), context.Canceled): false,
+	} {
+		failures := failuresOf(t, c, func() { c.Run(func(ctx context.Context) error { <-ctx.Done(); return err }) })
+		equal(t, strings.Contains(failures, "has crashed"), isFailure)
+	}
+}
+
+type skipped struct{ *recorder }
+
+func (skipped) Skipped() bool { return true }
+
+func TestASharedApplicationFailsTheTestDuringWhichItCrashed(t *testing.T) {
+	t.Parallel()
+	c, crash := launch(t, klamm.Options{}), make(chan error)
+	shared := c.Run(func(context.Context) error { return <-crash })
+	breakIt := func() {
+		crash <- errors.New("broken")
+		for shared.IsRunning() {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	contains(t, failuresOf(t, c, breakIt), "has crashed: broken")
+
+	ok(shared.Restart(context.Background()))
+	equal(t, failuresOf(t, c, func() {
+		t.Run("subtest", func(t *testing.T) { contains(t, failuresOf(t, c, breakIt), "has crashed: broken") })
+	}), "")
+
+	ok(shared.Restart(context.Background()))
+	test := skipped{&recorder{TB: t}}
+	c.Watch(test)
+	breakIt()
+	equal(t, test.end(), "")
+	contains(t, failuresOf(t, c, func() {}), "has crashed: broken")
+}
