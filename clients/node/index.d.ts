@@ -186,7 +186,10 @@ export interface Cluster extends AsyncDisposable {
   report(options?: { since?: number } & Timeout): Promise<Report>;
   /** Adds a line to the report's timeline. `topic` names a topic whose records the test has waited for in vain. */
   note(text: string, options?: { isCause?: boolean; topic?: string } & Timeout): Promise<TimelineEntry>;
-  /** Adds a fault rule. The test or `stop()` fails if it never applies and is not optional, or if its control fails. */
+  /**
+   * Adds a fault rule, which ends with its test.
+   * The test or `stop()` fails if the rule never applies and is not optional, or if its control fails.
+   */
   fault(action: Action, keys?: RuleKeys & Timeout): Promise<Fault>;
   /** Removes a rule, or all, and releases what they hold. */
   clear(fault?: Fault | number, options?: Timeout): Promise<{ hits: number; rules: RuleState[] }>;
@@ -240,7 +243,10 @@ export interface Application<Result = unknown> extends AsyncDisposable {
   readonly output: string;
   /** The process id of a command's latest start. */
   readonly pid: number | undefined;
-  /** Aborts a function's signal, or sends SIGTERM to a command and its children, and waits until they have ended. */
+  /**
+   * Aborts a function's signal, or sends SIGTERM to a command and its children, and waits until they have ended.
+   * A failure during the shutdown is a crash. A command may exit with 0 or 143, or die from the SIGTERM.
+   */
   stop(options?: Timeout): Promise<void>;
   /** Sends SIGKILL to a command and its children. A function cannot be killed. */
   kill(): Promise<void>;

@@ -7,6 +7,7 @@ const { ControlError, describe, post } = require("./lib/control-port.js");
 const { embed } = require("./lib/embedded.js");
 const { ApplicationError } = require("./lib/launches.js");
 const { matchingRecords } = require("./lib/record-waits.js");
+const { warn } = require("./lib/warnings.js");
 const { watcherOf } = require("./lib/watcher.js");
 const { camelCase, isObject, toArguments, toRecord, toSpec } = require("./lib/wire.js");
 
@@ -31,7 +32,6 @@ async function attach(controlUrl = process.env.KLAMM_CONTROL) {
 class Cluster {
   #url;
   #isStopped = false;
-  #faultIds = [];
   #end;
   #stopping;
   #supervisor = new Supervisor(this);
@@ -40,7 +40,7 @@ class Cluster {
   constructor({ ready: { control, ...ready }, stop }) {
     Object.assign(this, camelCase(ready), { brokers: ready.bootstrap_servers.split(",") });
     this.#url = control;
-    this.#end = stop ?? this.#detach;
+    this.#end = stop ?? (() => this.#supervisor.endWaits());
     watcherOf().started(this, this.#supervisor);
   }
 
@@ -53,7 +53,16 @@ class Cluster {
     const [url, body] = [this.#url, toArguments({ ...args })];
     if (name === "reset" || name === "restore") await watcherOf().resetting();
     const send = (signal, timeout) => post(url, name, timeout ? { ...body, ...toArguments({ timeout }) } : body, signal);
-    return camelCase(await (isWait(name, body) ? this.#supervisor.guard(send) : send()));
+    if (name === "records") warnOfUndefined(args.where, "where");
+    const result = await (isWait(name, body) ? this.#supervisor.guard(send) : send());
+    if (name === "fault") watcherOf().added(this, result.id);
+    if (name === "requests" && result.dropped > 0 && body.complete === undefined) {
+      warn(
+        `klamm: the request log is incomplete: ${result.dropped} older requests may have matched, but are no longer kept. ` +
+          "Narrow the query with `since`, or pass `complete: true` to make this an error",
+      );
+    }
+    return camelCase(result);
   }
 
   run(application, options) {
@@ -129,8 +138,6 @@ class Cluster {
 
   async fault(action, keys) {
     const { id } = await this.control("fault", { do: action, ...keys });
-    watcherOf().added(this, id);
-    this.#faultIds.push(id);
     const clear = async () => (await this.clear(id)).hits;
     return { id, clear, hits: async () => (await this.wait({ fault: id, hits: 0 })).hits, [DISPOSE]: clear };
   }
@@ -202,16 +209,18 @@ class Cluster {
     await this.#end();
     if (failures.length > 0) throw new Error(failures.join("\n"));
   }
-
-  /** Clears the rules that were added through this object, because they would strike the cluster's other users. */
-  async #detach() {
-    this.#supervisor.endWaits();
-    for (const id of this.#faultIds) await post(this.#url, "clear", { id }).catch(() => {}); // it may be gone
-  }
 }
 
 function idOf(handle) {
   return handle?.id ?? handle;
+}
+
+/** JSON omits a field that is undefined, for example after a typo, so that the filter no longer checks it. */
+function warnOfUndefined(filter, path) {
+  for (const [name, value] of isObject(filter) ? Object.entries(filter) : []) {
+    if (value === undefined) warn(`klamm: ${path}.${name} is undefined, so it matches every record`);
+    warnOfUndefined(value, `${path}.${name}`);
+  }
 }
 
 /** Returns whether a control waits for the application. With 0 hits, `wait` only reads the state of a rule. */

@@ -16,7 +16,8 @@ module.exports = class KlammEnvironment extends TestEnvironment {
     prepare();
   }
 
-  async handleTestEvent({ name, test }) {
+  async handleTestEvent({ name, test }, state) {
+    if (name === "run_finish") state.unhandledErrors.push(...(await watcherOf(this.global).stopAll()));
     if (name === "test_start") {
       this.#passed.delete(test); // it may be a retry
       const outcome = () => (test.errors.length > 0 ? "failed" : this.#passed.has(test) ? "passed" : undefined);
@@ -31,7 +32,7 @@ module.exports = class KlammEnvironment extends TestEnvironment {
     }
   }
 
-  /** A worker of Jest goes on with other files. */
+  /** A worker of Jest goes on with other files, even if this one has failed to load. */
   async teardown() {
     await watcherOf(this.global).stopAll();
     await super.teardown();

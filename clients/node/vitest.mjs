@@ -1,9 +1,12 @@
 // For Vitest: `setupFiles: ["klamm/vitest"]`, or `import "klamm/vitest"` in a file of tests.
-import { beforeEach } from "vitest";
+import { afterAll, beforeEach } from "vitest";
 import { prepare } from "./lib/command.js";
 import { watcherOf } from "./lib/watcher.js";
 
 prepare();
+
+// Vitest's workers end without an exit event. By default, this hook runs after those of the test file.
+afterAll(() => watcherOf().warnOfUncheckedRules());
 
 beforeEach(({ task, onTestFinished }) => {
   const outcome = () => ({ pass: "passed", fail: "failed" })[task.result?.state];

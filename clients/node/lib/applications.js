@@ -25,6 +25,8 @@ class Supervisor {
   #crashes = new Map();
   /** For each running wait: the function that ends it with an error, and the function that runs it. */
   #waits = new Map();
+  /** The waits that an earlier test has left running. Nothing may be listening to them. */
+  #abandoned = new WeakSet();
   #isClosed = false;
 
   constructor(cluster) {
@@ -47,9 +49,26 @@ class Supervisor {
     await this.#cluster.note(wellFormed(text), { isCause }).catch(() => {}); // the cluster has stopped
   }
 
-  crashed(application, error) {
-    if (this.#waits.size === 0) this.#crashes.set(application, error);
-    for (const fail of [...this.#waits.keys()]) fail(error);
+  /** Gives a crash to the running waits. It is kept if there are none, or if `stop` is about to throw it. */
+  crashed(application, error, isStopping) {
+    const waits = isStopping ? [] : [...this.#waits.keys()].filter((fail) => !this.#abandoned.has(fail));
+    if (waits.length === 0) this.#crashes.set(application, error);
+    for (const fail of waits) fail(error);
+  }
+
+  /** Returns the texts of the crashes that nothing has reported, including those that are just being recorded. */
+  async takeCrashes() {
+    for (const application of [...this.#applications]) await application.untilRecorded();
+    const crashes = [...this.#crashes];
+    this.#crashes.clear();
+    return crashes.map(([application, error]) => failureText(application, error));
+  }
+
+  /** Keeps the running waits from taking the crashes of later tests. Returns whether there are new ones. */
+  abandonWaits() {
+    const waits = [...this.#waits.keys()].filter((fail) => !this.#abandoned.has(fail));
+    for (const fail of waits) this.#abandoned.add(fail);
+    return waits.length > 0;
   }
 
   throwCrash(application) {
@@ -95,7 +114,7 @@ class Supervisor {
     return outputs.length === 0 ? error : new ControlError([error.message, ...outputs].join("\n"), 408, error.saw);
   }
 
-  /** Stops the applications that tests have started. Returns the texts of all failures that nothing has reported. */
+  /** Stops the applications that tests have started. Returns the texts of their failures that nothing has reported. */
   endTest() {
     return this.#stop((application) => application.isOfTest);
   }
@@ -116,9 +135,8 @@ class Supervisor {
     for (const application of [...this.#applications].reverse()) {
       try {
         if (isDue(application) && this.#applications.delete(application)) await application.stop();
-        this.throwCrash(application);
       } catch (error) {
-        failures.push(`${application.name} has failed: ${error instanceof ApplicationError ? error.message : error.stack}`);
+        failures.push(failureText(application, error));
       }
     }
     return failures;
@@ -155,6 +173,11 @@ class Application {
   lastOutput() {
     const lines = this.#isRunning && this.#launch.lastLines?.();
     return lines ? `The last output of ${this.name}:\n${lines}` : "";
+  }
+
+  /** If the application has ended by itself, resolves when the supervisor knows how. */
+  async untilRecorded() {
+    if (this.#launch?.isEnding && !this.#launch.isStopping) await resolvesWithin(this.#ended, Infinity);
   }
 
   async stop(options) {
@@ -203,7 +226,7 @@ class Application {
       const [first, ...others] = String(error.message).split("\n");
       const summary = error instanceof ApplicationError ? [first, ...others.slice(-1)].join(" ") : `${error.name}: ${first}`;
       await this.#supervisor.note(`T${this.name.slice(1)} has crashed: ${summary}`, true);
-      this.#supervisor.crashed(this, error);
+      this.#supervisor.crashed(this, error, launch.isStopping);
     } else if (!launch.isStopping) {
       await this.#supervisor.note(`${this.name} has ended without an error`);
     }
@@ -232,6 +255,10 @@ class Application {
     await resolvesWithin(this.#ended, Infinity);
     await this.#supervisor.note(`the test has killed ${this.name}`);
   }
+}
+
+function failureText(application, error) {
+  return `${application.name} has failed: ${error instanceof ApplicationError ? error.message : error.stack}`;
 }
 
 function ofFunction(main, options) {

@@ -8,6 +8,7 @@ const { version } = require("../package.json");
 const { command } = require("./command.js");
 const { sharedProcesses } = require("./shared-process.js");
 const { resolvesWithin } = require("./time.js");
+const { warn } = require("./warnings.js");
 const { camelCaseText, parsed, toJson } = require("./wire.js");
 
 const STOP_MS = 35_000;
@@ -148,10 +149,6 @@ function notStarted(error) {
 
 function notReady(timeoutMs) {
   return `klamm was not ready after ${timeoutMs} ms (startTimeout)`;
-}
-
-function warn(text) {
-  process.stderr.write(`${text}\n`);
 }
 
 module.exports = { embed };

@@ -1,5 +1,6 @@
 // One run of an application: an async function, or a command with the processes that it starts.
 // A launch has `interrupt()`, which asks it to stop, and `outcome`, which resolves to { result } or { error }.
+// Its `isEnding` is true as soon as the function has returned or the command has exited.
 "use strict";
 
 const { spawn, spawnSync } = require("node:child_process");
@@ -16,6 +17,8 @@ const SHOWN_LINES = 20;
 const POLL_MS = 10;
 /** How long to wait for a command's last output. A process that has left the group may keep the pipe open. */
 const OUTPUT_MS = 1000;
+/** The exit status of a JVM or a shell that SIGTERM has ended. */
+const TERMINATED = 143;
 
 class ApplicationError extends Error {
   name = "ApplicationError";
@@ -24,6 +27,7 @@ class ApplicationError extends Error {
 class FunctionLaunch {
   hint = "it must return when its signal is aborted";
   isStopping = false;
+  isEnding = false;
   #controller = new AbortController();
 
   constructor(main) {
@@ -42,6 +46,8 @@ class FunctionLaunch {
       if (signal.aborted && (error?.name === "AbortError" || error?.cause === signal.reason)) return {};
       const isError = types.isNativeError(error) || typeof error?.stack === "string";
       return { error: isError ? error : new ApplicationError(`the application has thrown ${inspect(error)}`) };
+    } finally {
+      this.isEnding = true;
     }
   }
 }
@@ -49,6 +55,7 @@ class FunctionLaunch {
 class CommandLaunch {
   hint = "it has not exited after SIGTERM, and was killed";
   isStopping = false;
+  isEnding = false;
   #child;
   #output = "";
   #isKilled = false;
@@ -102,7 +109,9 @@ class CommandLaunch {
     const child = this.#child;
     const closed = new Promise((resolve) => child.on("close", resolve));
     const [status, signal] = await once(child, "exit");
+    this.isEnding = true;
     const wasStopping = this.isStopping;
+    const isAsRequested = this.#isKilled || (wasStopping && (IS_WINDOWS || signal === "SIGTERM" || status === TERMINATED));
     this.#isOver = IS_WINDOWS;
     // A wrapper script may exit before the application has shut down. The output ends when both have.
     while (wasStopping && !this.#isKilled && this.#signal(0) && !(await resolvesWithin(closed, POLL_MS)));
@@ -110,10 +119,11 @@ class CommandLaunch {
     this.#isOver = true; // afterwards, another process may get the id
     watchdog?.kill("SIGKILL");
     await resolvesWithin(closed, OUTPUT_MS);
-    if (status === 0 || wasStopping) return { result: status };
+    if (status === 0 || isAsRequested) return { result: status };
     const lines = this.lastLines();
     const ending = lines ? `. Its last output:\n${lines}` : ", and has printed nothing";
-    return { result: status, error: new ApplicationError(`the command has exited with ${signal ?? `status ${status}`}${ending}`) };
+    const how = `${signal ?? `status ${status}`}${wasStopping ? " after SIGTERM" : ""}`;
+    return { result: status, error: new ApplicationError(`the command has exited with ${how}${ending}`) };
   }
 
   /** Signals the process group, and returns whether it has a process. Windows has no signals, and can only kill. */

@@ -2,6 +2,7 @@
 "use strict";
 
 const { now } = require("./time.js");
+const { warn } = require("./warnings.js");
 
 const KEY = Symbol.for("klamm.watcher");
 
@@ -11,6 +12,7 @@ class Watcher {
   #tests = new Set();
   /** The rules that have not been checked yet. */
   #rules = [];
+  #warnsAtExit = false;
 
   get isInTest() {
     return this.#tests.size > 0;
@@ -22,6 +24,15 @@ class Watcher {
 
   added(cluster, id) {
     this.#rules.push({ cluster, id, isOfTest: this.isInTest });
+    if (!this.#warnsAtExit) process.once("exit", () => this.warnOfUncheckedRules());
+    this.#warnsAtExit = true;
+  }
+
+  /** Only `stop()` checks the rules that were added outside a test, such as those of a global setup. */
+  warnOfUncheckedRules() {
+    for (const { bootstrapServers } of new Set(this.#rules.map((rule) => rule.cluster))) {
+      warn(`klamm: the fault rules of the cluster ${bootstrapServers} have not been checked: call its stop() after the tests`);
+    }
   }
 
   /**
@@ -68,8 +79,10 @@ class Watcher {
     return { error, report: text && `what klamm saw\n${text}` };
   }
 
+  /** Stops all clusters, and returns their errors. */
   async stopAll() {
-    await Promise.allSettled([...this.#clusters.keys()].map((cluster) => cluster.stop()));
+    const outcomes = await Promise.allSettled([...this.#clusters.keys()].map((cluster) => cluster.stop()));
+    return outcomes.filter((outcome) => outcome.status === "rejected").map((outcome) => outcome.reason);
   }
 
   /** Checks a test's rules, stops its applications, and takes its reports. Unless `isLast`, another test may own them. */
@@ -78,34 +91,50 @@ class Watcher {
       if (outcome === "skipped" || (outcome === "passed" && test.failures.length === 0)) return;
       for (const [cluster, supervisor] of [...this.#clusters]) await this.#addReport(test, cluster, supervisor);
     };
+    const supervisors = [...this.#clusters.values()];
+    await addReports(); // while the rules still hold requests
     if (isLast) test.failures.push(...(await this.#check((rule) => rule.isOfTest)));
+    // A skipped test cannot fail, so it leaves the crash of a shared application to a later test, or to `stop()`.
+    if (outcome !== "skipped" && (isLast || this.#isInnermost(test))) {
+      for (const supervisor of supervisors) test.failures.push(...(await supervisor.takeCrashes()));
+    }
     await addReports(); // while the applications are still in their groups
     if (!isLast) return;
-    for (const supervisor of [...this.#clusters.values()]) test.failures.push(...(await supervisor.endTest()));
+    for (const supervisor of supervisors) {
+      test.failures.push(...(await supervisor.endTest()));
+      if (supervisor.abandonWaits() && outcome === "passed") warn("klamm: a test has passed while a wait was still running: is an await missing?");
+    }
     await addReports();
+  }
+
+  /** Returns whether all other running tests are parents of this one. */
+  #isInnermost(test) {
+    return [...this.#tests].every((other) => other === test || test.name.startsWith(`${other.name} > `));
   }
 
   /** Gives a test the report of a cluster, unless it has that already. Several objects can be attached to one cluster. */
   async #addReport(test, cluster, supervisor, timeout) {
     if (test.reports.has(cluster.controlUrl)) return;
     // Beside a test that is not its parent, the running waits may belong to that one.
-    const isAlone = [...this.#tests].every((other) => other === test || test.name.startsWith(`${other.name} > `));
-    if (test.outcome() === "failed" && isAlone) {
+    if (test.outcome() === "failed" && this.#isInnermost(test)) {
       await Promise.all([...new Set([supervisor, ...this.#clusters.values()])].map((each) => each.reportWaits(cluster.controlUrl)));
     }
     const { text } = await cluster.control("report", { since: test.since, timeout }).catch((error) => ({ text: error.message }));
     test.reports.set(cluster.controlUrl, text && `cluster ${cluster.bootstrapServers}\n${text}`);
   }
 
+  /** Removes rules, so that they cannot affect a later test. Returns the texts of those that fail their test. */
   async #check(isDue) {
     const due = this.#rules.filter(isDue);
     this.#rules = this.#rules.filter((rule) => !isDue(rule));
     const failures = [];
     for (const { cluster, id } of due) {
-      const rule = await cluster.control("wait", { fault: id, hits: 0 }).catch(() => undefined); // it has crashed
-      if (!rule || (!rule.failure && (rule.hits || rule.hitsBeforeReset || rule.isOptional))) continue;
-      failures.push(rule.text);
-      await cluster.control("clear", { id }).catch(() => undefined); // or it would strike the next test
+      try {
+        const [rule] = (await cluster.control("clear", { id })).rules;
+        if (rule.failure || !(rule.hits || rule.hitsBeforeReset || rule.isOptional)) failures.push(rule.text);
+      } catch (error) {
+        warn(`klamm: cannot check whether fault ${id} has applied: ${error.message}`); // the test may have killed the cluster
+      }
     }
     return failures;
   }

@@ -1,0 +1,171 @@
+// In these tests the application is wrong, so the user's test must fail.
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { once } from "node:events";
+import net from "node:net";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { start } from "klamm";
+import { watcherOf } from "../lib/watcher.js";
+
+const slow = { timeout: 60_000 };
+const cluster = await start({ brokers: 2, topics: ["orders:2", "empty"], startTimeout: 300_000 });
+after(() => cluster.stop());
+
+/** Runs a user's test as the runners' integrations do, and resolves to why it has failed, or "". */
+async function failuresOf(body, name = "", outcome = "passed") {
+  const running = watcherOf().begin(() => undefined, name);
+  await body();
+  return (await watcherOf().end(running, outcome)).error?.message ?? "";
+}
+
+/** Sends an ApiVersions request with the client id "t", and waits for the response. */
+async function ping() {
+  const [host, port] = cluster.brokers[0].split(":");
+  const socket = net.connect(Number(port), host);
+  socket.write(Buffer.from("0000000b0012000000000001000174", "hex"));
+  await once(socket, "data");
+  socket.destroy();
+}
+
+async function until(holds) {
+  while (!holds()) await sleep(1);
+}
+
+async function warningsOf(t, body) {
+  const { mock } = t.mock.method(process.stderr, "write", () => true);
+  await body();
+  const text = mock.calls.map((call) => call.arguments[0]).join("");
+  mock.restore();
+  return text;
+}
+
+test("each condition can fail", async () => {
+  await cluster.produce("orders", { key: "alice", value: { cups: 2 }, partition: 0, ...slow });
+  for (const topic of ["orders", "empty"]) await cluster.seek("billing", { topic, to: "earliest", ...slow });
+  const fault = await cluster.fault("count", { clientId: "t", ...slow });
+  await ping();
+  // Each condition holds for 0, and does not hold for 1.
+  const conditions = {
+    "wait.group wait.members": (n, timeout) => cluster.wait({ group: "billing", members: n, timeout }),
+    "wait.lag": (n, timeout) => cluster.wait({ group: "billing", lag: 1 - n, timeout }),
+    "wait.topic": (n, timeout) => cluster.wait({ group: "billing", topic: ["empty", "orders"][n], lag: 0, timeout }),
+    "wait.records": (n, timeout) => cluster.wait({ topic: "orders", records: 1 + n, timeout }),
+    "wait.fault wait.hits": (n, timeout) => cluster.wait({ fault, hits: 1 + n, timeout }),
+    "records.topic records.count": (n, timeout) => cluster.records("orders", { count: 1 + n, timeout }),
+    "records.partition": (n, timeout) => cluster.records("orders", { count: 1, partition: n, timeout }),
+    "records.where": (n, timeout) => cluster.records("orders", { where: { key: ["alice", null][n] }, timeout }),
+    "records.decode": (n, timeout) => cluster.records("orders", { decode: "json", where: { value: { cups: 2 + n } }, timeout }),
+    "an async predicate": (n, timeout) => cluster.records("orders", { where: async (record) => record.partition === n, timeout }),
+  };
+  for (const [name, condition] of Object.entries(conditions)) {
+    await condition(0, slow.timeout);
+    await assert.rejects(condition(1, 100), { status: 408 }, name);
+  }
+  await fault.clear();
+});
+
+test("each request filter can fail", async () => {
+  await ping();
+  assert.notEqual((await cluster.requests("ApiVersions", { clientId: "t", node: 1, ...slow })).requests.length, 0);
+  const filters = {
+    "requests.api": { api: "Produce" },
+    "requests.topic": { topic: "orders" },
+    "requests.group": { group: "billing" },
+    "requests.client_id": { clientId: "other" },
+    "requests.node": { node: 2 },
+    "requests.since": { since: Date.now() + 1000 },
+  };
+  for (const [name, { api, ...filter }] of Object.entries(filters)) {
+    assert.deepEqual((await cluster.requests(api, { ...filter, ...slow })).requests, [], name);
+  }
+});
+
+test("a filter warns of a field that is undefined", async (t) => {
+  const where = { value: { cups: undefined } };
+  assert.match(await warningsOf(t, () => cluster.records("orders", { where, count: 0, ...slow })), /where.value.cups is undefined/);
+});
+
+test("an unused rule fails its own test, and no rule outlives its test", async () => {
+  const rules = {
+    "fault.error": { error: "NOT_ENOUGH_REPLICAS" },
+    "fault.lose_request": {},
+    "fault.lose_response": {},
+    "fault.delay": { ms: 1000 },
+    "fault.hold": {},
+    "fault.count": {},
+    "fault.drop": {},
+    "fault.close": {},
+    "fault.cut": { bytes: 1 },
+    "fault.garble": { bytes: 1 },
+    "fault.throttle": { bytesPerS: 1 },
+    "fault.run": { control: "note x" },
+  };
+  for (const [name, keys] of Object.entries(rules)) {
+    const failures = await failuresOf(() => cluster.fault(name.split(".")[1], { api: "Produce", name, ...keys, ...slow }));
+    assert.ok(failures.includes(`(${name}) never applied`), failures);
+  }
+  assert.match(await failuresOf(() => cluster.control("fault", { do: "hold", ...slow })), /never applied/);
+  const correct = async () => {
+    await cluster.fault("hold", { api: "Produce", optional: true, ...slow });
+    await cluster.fault("count", slow);
+    await ping();
+  };
+  assert.equal(await failuresOf(correct), "");
+  assert.deepEqual((await cluster.clear(undefined, slow)).rules, []);
+});
+
+test("a failure during shutdown fails the test", async () => {
+  const expected = {
+    "'exit 1'": /status 1 after SIGTERM/,
+    "'kill -KILL $$'": /SIGKILL after SIGTERM/,
+    "'exit 0'": /^$/,
+    "'exit 143'": /^$/,
+    "-": /^$/,
+  };
+  for (const [action, failures] of Object.entries(expected)) {
+    const body = async () => {
+      const application = await cluster.run(["sh", "-c", `trap ${action} TERM; (echo ready; exec sleep 300) & wait`]);
+      await until(() => application.output);
+    };
+    assert.match(await failuresOf(body), failures);
+  }
+  const main = (signal) => once(signal, "abort").then(() => assert.fail("the last commit has failed"));
+  assert.match(await failuresOf(() => cluster.run(main)), /the last commit has failed/);
+});
+
+test("a shared application fails the test during which it crashed", async (t) => {
+  let crash;
+  const shared = await cluster.run(() => new Promise((_, reject) => (crash = () => reject(new Error("broken")))));
+  assert.match(await failuresOf(crash), /broken/);
+
+  await shared.restart();
+  const parent = async () => assert.match(await failuresOf(crash, "parent > child"), /broken/);
+  assert.equal(await failuresOf(parent, "parent"), "");
+
+  await shared.restart();
+  assert.equal(await failuresOf(() => (crash(), until(() => !shared.isRunning)), "", "skipped"), "");
+  assert.match(await failuresOf(() => {}), /broken/);
+
+  await shared.restart();
+  let abandoned;
+  const forgetful = () => void (abandoned = cluster.wait({ topic: "empty", ...slow }).catch(() => {}));
+  assert.match(await warningsOf(t, () => failuresOf(forgetful)), /is an await missing/);
+  assert.match(await failuresOf(crash), /broken/);
+  await cluster.produce("empty", "tea");
+  await abandoned;
+});
+
+test("the startup rule of a cluster that nothing stops fails a file in Jest, and gets a warning elsewhere", () => {
+  const config = { testEnvironment: "./jest.js", testMatch: ["**/never-stopped/jest.js"], testTimeout: 240_000, transform: {} };
+  const runs = [
+    [["node_modules/jest/bin/jest.js", "--config", JSON.stringify(config)], 1, /\(startup\) never applied/],
+    [["node_modules/vitest/vitest.mjs", "run", "--dir=test/never-stopped", "--hookTimeout=240000"], 0, /have not been checked/],
+    [["-e", 'require("klamm").start({ faults: ["do=hold"] })'], 0, /have not been checked/],
+  ];
+  for (const [args, expected, text] of runs) {
+    const { status, stdout, stderr } = spawnSync(process.execPath, args, { cwd: new URL("..", import.meta.url), timeout: 300_000 });
+    assert.match(`${stdout}${stderr}`, text);
+    assert.equal(status, expected, `${stdout}${stderr}`);
+  }
+});
