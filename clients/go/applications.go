@@ -74,18 +74,6 @@ func (c *Cluster) Run(function func(context.Context) error) *Application {
 	return a
 }
 
-// isOnlyCancellation reports whether an error is caused by a canceled context, and has no other failure joined to it,
-// as in errors.Join(ctx.Err(), consumer.Close()). The several %w of one fmt.Errorf describe a single failure.
-func isOnlyCancellation(err error) bool {
-	for cause := err; cause != nil; cause = errors.Unwrap(cause) {
-		if reflect.TypeOf(cause) == reflect.TypeOf(errors.Join(cause)) {
-			parts := cause.(interface{ Unwrap() []error }).Unwrap()
-			return !slices.ContainsFunc(parts, func(part error) bool { return !isOnlyCancellation(part) })
-		}
-	}
-	return errors.Is(err, context.Canceled)
-}
-
 // callFunction returns the function's error, or an error for its panic.
 func callFunction(ctx context.Context, function func(context.Context) error) error {
 	result := make(chan error)
@@ -187,7 +175,7 @@ func (a *Application) IsRunning() bool {
 
 // Stop cancels a function's context, or sends SIGTERM to a command and its children, and waits until they have ended.
 // It waits until the context's deadline, or else for 10 s, and then kills a command and returns an error.
-// A failure during the shutdown is a crash. A command may exit with 0 or 143, or die from the SIGTERM.
+// A failure during the shutdown is a crash, such as a command's exit status 1.
 func (a *Application) Stop(ctx context.Context) error {
 	l := a.current.Load()
 	if a.IsRunning() && l.isStopping.CompareAndSwap(false, true) {

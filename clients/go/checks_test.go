@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -50,7 +51,9 @@ func TestEachConditionCanFail(t *testing.T) {
 		"wait.topic": func(ctx context.Context, n int) error {
 			return c.WaitForTopicLag(ctx, "billing", []string{"empty", "orders"}[n], 0)
 		},
-		"wait.records": func(ctx context.Context, n int) error { return c.WaitForRecords(ctx, "orders", 1+n) },
+		"wait.records":           func(ctx context.Context, n int) error { return c.WaitForRecords(ctx, "orders", 1+n) },
+		"wait.partition":         func(ctx context.Context, n int) error { return c.WaitForPartitionRecords(ctx, "orders", n, 1) },
+		"the lag of a partition": func(ctx context.Context, n int) error { return c.WaitForPartitionLag(ctx, "billing", "orders", 1-n, 0) },
 		"wait.fault wait.hits": func(ctx context.Context, n int) error {
 			_, err := c.WaitForFault(ctx, rule, 1+n)
 			return err
@@ -90,6 +93,25 @@ func TestEachRequestFilterCanFail(t *testing.T) {
 	}
 }
 
+// This test is not parallel, because it replaces the standard error.
+func TestAnIncompleteRequestLogIsNotSilent(t *testing.T) {
+	c, ctx := klamm.Start(t), within(t, 5*time.Minute)
+	connection := must(net.Dial("tcp", c.BootstrapServers()[0]))
+	defer connection.Close()
+	// These ApiVersions requests have client ids of 32,000 bytes, and so overflow the log.
+	request := "\x00\x00\x7d\x0a\x00\x12\x00\x00\x00\x00\x00\x01\x7d\x00" + strings.Repeat("t", 32000)
+	for range 150 {
+		must(connection.Write([]byte(request)))
+		must(connection.Read(make([]byte, 4096)))
+	}
+	query := func(complete klamm.Completeness) (klamm.RequestLog, error) {
+		return c.Requests(ctx, klamm.RequestQuery{ClientID: "other", Complete: complete})
+	}
+	t.Run("requests.complete", func(t *testing.T) { equal(t, status(query(klamm.Required)), 409) })
+	contains(t, standardError(t, func() { must(query(0)) }), "klamm: requests: the list is incomplete")
+	equal(t, standardError(t, func() { must(query(klamm.NotRequired)) }), "")
+}
+
 func TestAnUnusedRuleFailsItsOwnTest(t *testing.T) {
 	t.Parallel()
 	c, ctx := launch(t, klamm.Options{}), within(t, 5*time.Minute)
@@ -104,15 +126,27 @@ func TestAnUnusedRuleFailsItsOwnTest(t *testing.T) {
 		contains(t, failuresOf(t, c, func() { must(c.Fault(ctx, rule)) }), "("+name+") never applied")
 	}
 	contains(t, failuresOf(t, c, func() { ok(c.Control(ctx, "fault", klamm.Args{"do": "hold"}, nil)) }), "never applied")
-
-	equal(t, failuresOf(t, c, func() {
-		must(c.Fault(ctx, klamm.Rule{Do: klamm.Hold, API: "Produce", Optional: true}))
-		must(c.Fault(ctx, klamm.Rule{Do: klamm.Count}))
+	contains(t, failuresOf(t, c, func() {
+		must(c.Fault(ctx, klamm.Rule{Do: klamm.Run, ClientID: "t", Control: "fault hold api=Produce name=added"}))
 		ping(c)
+		ok(c.Reset(ctx))
+	}), "(added) never applied")
+
+	equal(t, failuresOf(t, c, func() { // this test may expect no hit
+		var added klamm.RuleState
+		ok(c.Control(ctx, "fault", klamm.Args{"do": "count"}, &added))
+		must(c.WaitForFault(ctx, added.ID, 0))
 	}), "")
+
+	// Only a test that passes can leave a rule for later tests.
+	failuresOf(t, c, func() {
+		must(c.Fault(ctx, klamm.Rule{Do: klamm.Hold, API: "Produce", Optional: true}))
+		must(c.Fault(ctx, klamm.Rule{Do: klamm.Hold, API: "Produce"}))
+	})
+	equal(t, failuresOf(t, c, func() { must(c.Fault(ctx, klamm.Rule{Do: klamm.Count})); ping(c) }), "")
 	var left struct{ Rules []klamm.RuleState }
 	ok(c.Control(ctx, "clear", nil, &left))
-	equal(t, left.Rules, []klamm.RuleState{})
+	equal(t, []any{len(left.Rules), left.Rules[0].Hits}, []any{1, 1})
 
 	test := &recorder{TB: t}
 	klamm.Start(test, klamm.Options{Rules: []klamm.Rule{{Do: klamm.Hold, Name: "startup"}}})
@@ -124,6 +158,7 @@ func TestAFailureDuringShutdownFailsTheTest(t *testing.T) {
 	c, lost := launch(t, klamm.Options{}), errors.New("the last commit has failed")
 	for action, want := range map[string]string{
 		"'exit 1'": "exit status 1 after SIGTERM", "'kill -KILL $$'": "killed after SIGTERM", "'exit 0'": "", "'exit 143'": "", "-": "",
+		"'echo signal: terminated; exit 1'": "", // as "go run" does
 	} {
 		failures := failuresOf(t, c, func() {
 			awaitOutput(t, must(c.RunCommand(shell("trap "+action+" TERM; (echo ready; exec sleep 300) & wait"))), "ready")
@@ -138,6 +173,21 @@ func TestAFailureDuringShutdownFailsTheTest(t *testing.T) {
 		failures := failuresOf(t, c, func() { c.Run(func(ctx context.Context) error { <-ctx.Done(); return err }) })
 		equal(t, strings.Contains(failures, "has crashed"), isFailure)
 	}
+}
+
+// This test is not parallel, because it replaces the standard error.
+func TestADoubtfulShutdownGetsAWarning(t *testing.T) {
+	script := "trap 'echo Exception in thread hook; exit 143' TERM; (echo ready; exec sleep 300) & wait"
+	application := must(klamm.Start(t).RunCommand(shell(script)))
+	awaitOutput(t, application, "ready")
+	contains(t, standardError(t, func() { ok(application.Stop(context.Background())) }), "may have failed")
+}
+
+func TestACrashHidesTheCommandsSecrets(t *testing.T) {
+	t.Parallel()
+	words := []string{"false", "pg://u:a@db", "--pwd", "b", "DB_PASS=c", "--api-key", "d", "auth.mode=e"}
+	crash := must(klamm.Start(t).RunCommand(klamm.Command{Args: words})).Wait(within(t, time.Minute))
+	contains(t, crash, "`false pg://u:<hidden>@db --pwd <hidden> DB_PASS=<hidden> --api-key <hidden> auth.mode=e`")
 }
 
 type skipped struct{ *recorder }

@@ -40,15 +40,10 @@ type Cluster struct {
 
 	mu           sync.Mutex
 	watches      []*watch // the tests that are running
-	rules        []rule   // those that have not been checked
+	rules        []trackedRule
 	applications []*Application
 	waits        []*wait
 	isClosed     bool
-}
-
-type rule struct {
-	id       FaultID
-	isOfTest bool
 }
 
 // ready is the line that "klamm embed" prints.
@@ -117,7 +112,7 @@ func Launch(ctx context.Context, options Options) (*Cluster, error) {
 		return nil, err
 	}
 	for i := range len(options.Faults) + len(options.Rules) {
-		c.added(FaultID(i + 1))
+		c.rules = append(c.rules, trackedRule{id: FaultID(i + 1)})
 	}
 	return c, nil
 }
@@ -166,11 +161,11 @@ func (c *Cluster) Services() Services { return c.ready.Services }
 // It returns an error if a rule never applied, a rule's control has failed, or an application or klamm has crashed.
 func (c *Cluster) Close() (err error) {
 	c.closing.Do(func() {
+		_, unused := c.check(c.take(anyRule), true)
 		c.mu.Lock()
-		due := c.take(func(rule) bool { return true })
 		c.isClosed = true
 		c.mu.Unlock()
-		err = errors.Join(c.check(due), c.crashes(), c.stopApplications(func(*Application) bool { return true }), c.end())
+		err = errors.Join(unused, c.crashes(), c.stopApplications(func(*Application) bool { return true }), c.end())
 	})
 	return err
 }
@@ -181,40 +176,6 @@ func (c *Cluster) closeAfter(t testing.TB) {
 			t.Error(err)
 		}
 	})
-}
-
-func (c *Cluster) added(id FaultID) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.rules = append(c.rules, rule{id, len(c.watches) > 0})
-}
-
-// take removes the rules that are due. The caller holds the lock.
-func (c *Cluster) take(isDue func(rule) bool) (due []FaultID) {
-	for _, r := range c.rules {
-		if isDue(r) {
-			due = append(due, r.id)
-		}
-	}
-	c.rules = slices.DeleteFunc(c.rules, isDue)
-	return due
-}
-
-// check removes rules, so that they cannot affect a later test. It returns an error for those that never applied, or
-// whose control has failed.
-func (c *Cluster) check(ids []FaultID) (failures error) {
-	for _, id := range ids {
-		cleared, err := call[struct{ Rules []RuleState }](context.Background(), c, "clear", Args{"id": id})
-		if err != nil { // the test may have killed the cluster on purpose
-			warn("cannot check whether fault %d has applied: %v", id, err)
-		}
-		for _, state := range cleared.Rules {
-			if (state.Hits+state.HitsBeforeReset == 0 && !state.IsOptional) || state.Failure != "" {
-				failures = errors.Join(failures, errors.New(state.Text))
-			}
-		}
-	}
-	return failures
 }
 
 func warn(format string, args ...any) { fmt.Fprintf(os.Stderr, "klamm: "+format+"\n", args...) }

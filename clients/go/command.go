@@ -22,8 +22,13 @@ const (
 	outputTime = time.Second
 )
 
-// secretName matches the names of options and settings whose values are secrets.
-var secretName = regexp.MustCompile(`(?i)password|passphrase|secret|jaas|credential|private|token|keystore\.key|api\.?key`)
+var (
+	// secretName matches the names of options and settings whose values are secrets. The short words must end the name.
+	secretName = regexp.MustCompile(`(?i)passw(?:or)?d|passphrase|secret|jaas(?:[._-]?config)?|credentials?|token|authorization|cookie|user[._-]?info|` +
+		`(?:api|access|private|secret|signing|encryption|account|license|keystore|ssl)[._-]?key(?:[._-]?pem)?|` +
+		`(?:^|[^a-z])(?:pass|pwd|auth)(?:$|=)|private`)
+	urlPassword = regexp.MustCompile(`(://[^\s:/@]*:)[^\s/]+@`)
+)
 
 // A Command is a program for [Cluster.RunCommand]. In Args and Env, {bootstrap_servers} stands for the brokers' addresses.
 type Command struct {
@@ -66,7 +71,7 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 		if err != nil {
 			return nil, fmt.Errorf("klamm: cannot run %s: %w", words[0], err)
 		}
-		l.process, l.interrupt = p, p.tree.terminate
+		l.process, l.interrupt = p, p.terminate
 		return func() error { return p.await(l) }, nil
 	})
 	if err := a.start(); err != nil {
@@ -83,11 +88,11 @@ func commandName(words []string) string {
 		if before := words[i]; strings.HasPrefix(before, "-") && !strings.Contains(before, "=") && secretName.MatchString(before) {
 			word = "<hidden>"
 		} else if name := secretName.FindStringIndex(word); name != nil {
-			if rest, _, hasValue := strings.Cut(word[name[1]:], "="); hasValue {
-				word = word[:name[1]] + rest + "=<hidden>"
+			if rest, _, hasValue := strings.Cut(word[name[0]+1:], "="); hasValue {
+				word = word[:name[0]+1] + rest + "=<hidden>"
 			}
 		}
-		line += " " + word
+		line += " " + urlPassword.ReplaceAllString(word, "${1}<hidden>@")
 	}
 	line, _, _ = strings.Cut(line, "\n")
 	return fmt.Sprintf("`%.100s`", line)
@@ -117,8 +122,9 @@ type process struct {
 	isKilled atomic.Bool
 	copied   chan struct{} // closed when the output has ended
 
-	mu     sync.Mutex
-	output []byte
+	mu        sync.Mutex
+	output    []byte
+	sinceStop int // the number of bytes printed since terminate
 }
 
 func startProcess(cmd *exec.Cmd) (*process, error) {
@@ -148,6 +154,7 @@ func (p *process) copyOutput(pipe *os.File) {
 		}
 		p.mu.Lock()
 		p.output = append(p.output, chunk[:size]...)
+		p.sinceStop += size
 		p.output = p.output[max(len(p.output)-outputMax, 0):]
 		p.mu.Unlock()
 		if room > 0 {
@@ -165,6 +172,19 @@ func (p *process) printed() string {
 	return string(p.output)
 }
 
+func (p *process) printedSinceStop() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return string(p.output[max(len(p.output)-p.sinceStop, 0):])
+}
+
+func (p *process) terminate() {
+	p.mu.Lock()
+	p.sinceStop = 0
+	p.mu.Unlock()
+	p.tree.terminate()
+}
+
 func (p *process) kill() {
 	p.isKilled.Store(true)
 	p.tree.kill()
@@ -180,15 +200,24 @@ func (p *process) await(l *launch) error {
 	}
 	p.tree.close()
 	p.awaitOutput(outputTime)
-	if err == nil || wasKilled || (wasStopping && isTerminated(p.cmd.ProcessState)) {
+	outcome, when := failed, ""
+	if wasKilled || (err == nil && !wasStopping) {
+		outcome = clean
+	} else if wasStopping && p.cmd.ProcessState != nil {
+		outcome, when = shutdownOf(stoppedStatus(p.cmd.ProcessState), p.printedSinceStop()), " after SIGTERM"
+	}
+	if outcome == clean {
 		return nil
-	} else if wasStopping {
-		err = fmt.Errorf("%w after SIGTERM", err)
 	}
+	ending := ", and has printed nothing"
 	if last := p.lastLines(); last != "" {
-		return fmt.Errorf("the command has ended with %w. Its last output:\n%s", err, last)
+		ending = ". Its last output:\n" + last
 	}
-	return fmt.Errorf("the command has ended with %w, and has printed nothing", err)
+	if outcome == doubtful {
+		warn("an application may have failed: the command has ended with %v%s%s", p.cmd.ProcessState, when, ending)
+		return nil
+	}
+	return fmt.Errorf("the command has ended with %w%s%s", err, when, ending)
 }
 
 func (p *process) lastLines() string {

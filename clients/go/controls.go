@@ -2,10 +2,12 @@ package klamm
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -14,9 +16,11 @@ import (
 
 const (
 	controlTimeout = 10 * time.Second
-	longTimeout    = 30 * time.Second
 	responseTime   = 30 * time.Second // after a control's timeout
 )
+
+// longTimeouts has the controls whose default is not controlTimeout.
+var longTimeouts = map[string]time.Duration{"reset": 30 * time.Second, "end_outage": 120 * time.Second, "restore": 120 * time.Second}
 
 // AnyBroker lets klamm choose the broker to which something moves.
 const AnyBroker = -1
@@ -30,16 +34,22 @@ type Args map[string]any
 // Control runs a control by its name, and decodes its result as JSON into result, unless that is nil.
 //
 // Each control returns when its effect holds on all running nodes. Its timeout is the deadline of the context,
-// or else 10 s, and 30 s for "reset" and "end_outage". It then returns a [ControlError] with what it saw.
+// or else 10 s, but 30 s for "reset" and 2 minutes for "end_outage" and "restore". It then returns a [ControlError]
+// with what it saw.
 // A control that waits returns at once if an [Application] crashes.
 func (c *Cluster) Control(ctx context.Context, name string, args Args, result any) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("klamm: %s: %w", name, err)
 	}
 	if name == "reset" || name == "restore" {
+		c.adoptRules(anyRule) // the report that lists them begins at the last reset
 		c.beforeReset()
 	}
-	send := func(ctx context.Context) error { return c.send(ctx, name, args, timeoutOf(ctx, name), result) }
+	send := func(ctx context.Context) error {
+		warnings, err := c.send(ctx, name, args, timeoutOf(ctx, name), result)
+		printWarnings(warnings)
+		return err
+	}
 	if isWait(name, args) {
 		return c.guard(ctx, send)
 	}
@@ -57,13 +67,12 @@ func isWait(name string, args Args) bool {
 func timeoutOf(ctx context.Context, control string) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return max(time.Until(deadline), 0).Round(time.Millisecond)
-	} else if control == "reset" || control == "end_outage" {
-		return longTimeout
 	}
-	return controlTimeout
+	return cmp.Or(longTimeouts[control], controlTimeout)
 }
 
-func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time.Duration, result any) error {
+// send runs a control, and returns its warnings.
+func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time.Duration, result any) ([]string, error) {
 	all := Args{"timeout": timeout.Seconds()}
 	maps.Copy(all, args)
 	// The request outlives the deadline, because its response explains the timeout.
@@ -79,58 +88,47 @@ func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time
 			cancel()
 		}
 	})()
-	var body json.RawMessage
-	err := c.post(longer, name, all, &body)
+	body, warnings, err := c.post(longer, name, all)
 	if failure := (*url.Error)(nil); errors.As(err, &failure) {
-		return fmt.Errorf("klamm: %s got no response: %w", name, failure.Err) // the URL has a secret
+		return nil, fmt.Errorf("klamm: %s got no response: %w", name, failure.Err) // the URL has a secret
 	} else if err != nil {
-		return err
+		return nil, err
 	}
-	c.observe(name, args, body)
+	c.observe(name, body)
 	if result == nil {
-		return nil
+		return warnings, nil
 	}
-	return json.Unmarshal(body, result)
+	return warnings, json.Unmarshal(body, result)
 }
 
-// observe handles the results that matter whichever method has run the control: a new rule, and an incomplete log.
-func (c *Cluster) observe(name string, args Args, body []byte) {
-	var result struct {
-		ID      FaultID
-		Dropped int
-	}
-	if (name != "fault" && name != "requests") || json.Unmarshal(body, &result) != nil {
-		return
-	}
-	if name == "fault" {
-		c.added(result.ID)
-	} else if result.Dropped > 0 && args["complete"] == nil {
-		warn("the request log is incomplete: %d older requests may have matched, but are no longer kept. "+
-			"Narrow the query with Since, or set Complete to make this an error", result.Dropped)
-	}
-}
-
-func (c *Cluster) post(ctx context.Context, name string, args Args, result any) error {
-	body, err := json.Marshal(args)
-	if err != nil {
-		return err
+func (c *Cluster) post(ctx context.Context, name string, args Args) (body []byte, warnings []string, err error) {
+	if body, err = json.Marshal(args); err != nil {
+		return nil, nil, err
 	}
 	address := c.ready.Control + "/control/" + url.PathEscape(name)
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	response, err := c.client.Do(request)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
 		failure := &ControlError{Status: response.StatusCode, Message: response.Status}
 		_ = json.NewDecoder(response.Body).Decode(failure)
-		return failure
+		return nil, nil, failure
 	}
-	return json.NewDecoder(response.Body).Decode(result)
+	_ = json.Unmarshal([]byte(response.Header.Get("Klamm-Warnings")), &warnings) // most responses have none
+	body, err = io.ReadAll(response.Body)
+	return body, warnings, err
+}
+
+func printWarnings(warnings []string) {
+	for _, text := range warnings {
+		warn("%s", text)
+	}
 }
 
 func call[R any](ctx context.Context, c *Cluster, name string, args Args) (R, error) {
@@ -217,6 +215,7 @@ func (c *Cluster) Requests(ctx context.Context, query RequestQuery) (RequestLog,
 	return call[RequestLog](ctx, c, "requests", Args{
 		"api": unless(query.API, ""), "topic": unless(query.Topic, ""), "group": unless(query.Group, ""),
 		"client_id": unless(query.ClientID, ""), "node": unless(query.Node, 0), "since": millis(query.Since),
+		"complete": query.Complete.argument(),
 	})
 }
 
@@ -240,9 +239,19 @@ func (c *Cluster) WaitForTopicLag(ctx context.Context, group, topic string, lag 
 	return c.Control(ctx, "wait", Args{"group": group, "topic": topic, "lag": lag}, nil)
 }
 
+// WaitForPartitionLag is WaitForLag for one partition.
+func (c *Cluster) WaitForPartitionLag(ctx context.Context, group, topic string, partition, lag int) error {
+	return c.Control(ctx, "wait", Args{"group": group, "topic": topic, "partition": partition, "lag": lag}, nil)
+}
+
 // WaitForRecords waits until a topic has at least so many committed records.
 func (c *Cluster) WaitForRecords(ctx context.Context, topic string, records int) error {
 	return c.Control(ctx, "wait", Args{"topic": topic, "records": records}, nil)
+}
+
+// WaitForPartitionRecords is WaitForRecords for one partition.
+func (c *Cluster) WaitForPartitionRecords(ctx context.Context, topic string, partition, records int) error {
+	return c.Control(ctx, "wait", Args{"topic": topic, "partition": partition, "records": records}, nil)
 }
 
 // WaitForFault waits until a rule has applied at least so often. With 0 it returns the state at once.
@@ -285,14 +294,15 @@ func (c *Cluster) NoteWith(ctx context.Context, text string, options NoteOptions
 	return c.Control(ctx, "note", Args{"text": text, "is_cause": options.IsCause, "topic": unless(options.Topic, "")}, nil)
 }
 
-// Fault adds a rule, which ends with its test. The test or [Cluster.Close] fails if the rule never applies and is not
-// optional, or if its control fails.
+// Fault adds a rule. The test or [Cluster.Close] fails if the rule never applies and is not optional,
+// or if its control fails.
 func (c *Cluster) Fault(ctx context.Context, rule Rule) (FaultID, error) {
 	args, err := rule.args()
 	if err != nil {
 		return 0, err
 	}
 	result, err := call[RuleState](ctx, c, "fault", args)
+	c.update(result.ID, func(r *trackedRule) { r.isByName = false })
 	return result.ID, err
 }
 

@@ -262,6 +262,25 @@ type RequestQuery struct {
 	// Node is the id of a broker.
 	Node  int
 	Since time.Time
+	// Complete says what happens if requests that may have matched are no longer kept. The default is a warning.
+	Complete Completeness
+}
+
+// Completeness says whether [Cluster.Requests] must return all requests that have matched.
+type Completeness int
+
+const (
+	// Required makes an incomplete list an error.
+	Required Completeness = iota + 1
+	// NotRequired accepts an incomplete list without a warning.
+	NotRequired
+)
+
+func (c Completeness) argument() any {
+	if c == 0 {
+		return nil
+	}
+	return c == Required
 }
 
 // NoteOptions are the options of [Cluster.NoteWith].

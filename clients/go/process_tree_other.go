@@ -25,8 +25,8 @@ func startTree(cmd *exec.Cmd) (*processTree, error) {
 
 func (t *processTree) terminate() { t.kill() }
 
-// isTerminated accepts any exit status, because terminate kills.
-func isTerminated(*os.ProcessState) bool { return true }
+// stoppedStatus ignores the exit status of a stopped process, because terminate kills.
+func stoppedStatus(*os.ProcessState) int { return 0 }
 
 func (t *processTree) kill() {
 	if !t.isClosed.Load() {

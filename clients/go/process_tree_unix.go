@@ -40,10 +40,12 @@ func startTree(cmd *exec.Cmd) (*processTree, error) {
 
 func (t *processTree) terminate() { t.signal(syscall.SIGTERM) }
 
-// isTerminated reports whether SIGTERM has ended a process. A JVM or a shell then exits with 128 plus the signal's number.
-func isTerminated(state *os.ProcessState) bool {
-	status, ok := state.Sys().(syscall.WaitStatus)
-	return ok && (status.Signal() == syscall.SIGTERM || status.ExitStatus() == 128+int(syscall.SIGTERM))
+// stoppedStatus returns the exit status of a stopped process as a shell reports it: a signal gives 128 plus its number.
+func stoppedStatus(state *os.ProcessState) int {
+	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return 128 + int(status.Signal())
+	}
+	return state.ExitCode()
 }
 
 func (t *processTree) kill() { t.signal(syscall.SIGKILL) }

@@ -265,7 +265,8 @@ func poll[R listed](ctx context.Context, c *Cluster, topic string, args Args, wa
 	for {
 		var records []R
 		began, reason := time.Now(), ""
-		if err := c.send(ctx, "records", args, timeout, &records); err != nil {
+		warnings, err := c.send(ctx, "records", args, timeout, &records)
+		if err != nil {
 			failure := &ControlError{}
 			if !errors.As(err, &failure) || failure.Status != http.StatusNotFound || wanted == 0 {
 				return nil, err
@@ -279,6 +280,7 @@ func poll[R listed](ctx context.Context, c *Cluster, topic string, args Args, wa
 			return !verdicts[record.identity()]
 		})
 		if len(matching) >= wanted {
+			printWarnings(warnings) // only those of the last reading, or each poll would repeat them
 			return matching, nil
 		}
 		if !time.Now().Before(deadline) {

@@ -22,9 +22,9 @@ type watch struct {
 	report, beforeReset string
 }
 
-// Watch is for a test that shares a cluster. When the test ends, so do the rules and applications that it has added.
+// Watch is for a test that shares a cluster. When the test ends, the applications that it has started are stopped.
 // It fails if an application has crashed unnoticed, a rule never applied, or a rule's control has failed.
-// The log of a failed test gets the report for the time since this call.
+// The rules of a test that does not pass are removed. The log of a failed test gets the report for the time since this call.
 func (c *Cluster) Watch(t testing.TB) {
 	t.Helper()
 	c.watch(t, time.Now().Add(-time.Millisecond))
@@ -71,13 +71,19 @@ func (c *Cluster) settle(w *watch, isLast bool) {
 	if !isLast {
 		return
 	}
-	c.mu.Lock()
-	due := c.take(func(r rule) bool { return r.isOfTest })
-	c.mu.Unlock()
-	w.failures = errors.Join(w.failures, c.check(due))
+	hasPassed := !w.t.Failed() && !w.t.Skipped() && w.failures == nil
+	kept, unused := c.check(c.take(func(r trackedRule) bool { return r.isOfTest }), !hasPassed)
+	w.failures = errors.Join(w.failures, unused)
 	takeReport()
 	w.failures = errors.Join(w.failures, c.stopApplications(func(a *Application) bool { return a.isOfTest }))
 	takeReport()
+	if w.failures != nil {
+		_, _ = c.check(kept, true)
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.rules = append(c.rules, kept...) // a test that has passed may leave a rule for later tests
 }
 
 // isInnermost reports whether all other running tests are parents of this one.

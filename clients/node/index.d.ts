@@ -89,7 +89,7 @@ export type Settings = Readonly<Record<string, string | number | boolean>>;
 /** Milliseconds, or a text such as "90s" or "8d". */
 export type Duration = number | string;
 export interface Timeout {
-  /** 10 s by default, and 30 s for `reset` and `endOutage`. */
+  /** 10 s by default, but 30 s for `reset`, and 2 minutes for `endOutage` and `restore`. */
   timeout?: Duration;
 }
 
@@ -156,18 +156,19 @@ export interface Cluster extends AsyncDisposable {
   offsets(group: string, options?: { topic?: string } & Timeout): Promise<GroupOffsets>;
   /**
    * Lists what clients have sent since the last reset, and what they got back, oldest first. Names can be patterns.
-   * `dropped` counts older requests that may have matched, but are no longer kept.
+   * `dropped` counts older requests that may have matched, but are no longer kept. If there are any, this prints a
+   * warning. With `complete: true` it rejects instead, and with `complete: false` it is silent.
    */
   requests(
     api?: string | readonly string[],
-    options?: { topic?: string; group?: string; clientId?: string; node?: number; since?: number } & Timeout,
+    options?: { topic?: string; group?: string; clientId?: string; node?: number; since?: number; complete?: boolean } & Timeout,
   ): Promise<{ dropped: number; requests: LoggedRequest[] }>;
   /** Waits until at most `lag` committed records follow the group's offsets. */
-  wait(condition: { group: string; lag: number; topic?: string } & Timeout): Promise<{ group: string; lag: number }>;
+  wait(condition: { group: string; lag: number; topic?: string; partition?: number } & Timeout): Promise<{ group: string; lag: number }>;
   /** Waits until the group is stable, and reads all its partitions, or those of `topic`. */
   wait(condition: { group: string; members?: number; topic?: string } & Timeout): Promise<Group>;
   /** Waits for at least so many committed records; one by default. */
-  wait(condition: { topic: string; records?: number } & Timeout): Promise<{ topic: string; records: number }>;
+  wait(condition: { topic: string; partition?: number; records?: number } & Timeout): Promise<{ topic: string; records: number }>;
   /** Waits until a rule has applied at least so often; once by default. */
   wait(condition: { fault: Fault | number; hits?: number } & Timeout): Promise<RuleState>;
   /** The committed records, by partition and offset. */
@@ -186,10 +187,7 @@ export interface Cluster extends AsyncDisposable {
   report(options?: { since?: number } & Timeout): Promise<Report>;
   /** Adds a line to the report's timeline. `topic` names a topic whose records the test has waited for in vain. */
   note(text: string, options?: { isCause?: boolean; topic?: string } & Timeout): Promise<TimelineEntry>;
-  /**
-   * Adds a fault rule, which ends with its test.
-   * The test or `stop()` fails if the rule never applies and is not optional, or if its control fails.
-   */
+  /** Adds a fault rule. The test or `stop()` fails if it never applies and is not optional, or if its control fails. */
   fault(action: Action, keys?: RuleKeys & Timeout): Promise<Fault>;
   /** Removes a rule, or all, and releases what they hold. */
   clear(fault?: Fault | number, options?: Timeout): Promise<{ hits: number; rules: RuleState[] }>;
@@ -245,7 +243,7 @@ export interface Application<Result = unknown> extends AsyncDisposable {
   readonly pid: number | undefined;
   /**
    * Aborts a function's signal, or sends SIGTERM to a command and its children, and waits until they have ended.
-   * A failure during the shutdown is a crash. A command may exit with 0 or 143, or die from the SIGTERM.
+   * A failure during the shutdown is a crash, such as a command's exit status 1.
    */
   stop(options?: Timeout): Promise<void>;
   /** Sends SIGKILL to a command and its children. A function cannot be killed. */
@@ -400,6 +398,8 @@ export interface RuleState {
   isOptional: boolean;
   /** The error of the control that the rule has run, or empty. */
   failure: string;
+  /** The id of the rule whose control has added this one. */
+  addedBy?: number;
   /** Requests that it did not match. */
   saw: string[];
   text: string;

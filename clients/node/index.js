@@ -12,6 +12,8 @@ const { watcherOf } = require("./lib/watcher.js");
 const { camelCase, isObject, toArguments, toRecord, toSpec } = require("./lib/wire.js");
 
 const START_MS = 120_000;
+/** The default timeouts in seconds of the controls that have more than 10. */
+const LONG_TIMEOUTS = { reset: 30, end_outage: 120, restore: 120 };
 
 async function start(options = {}) {
   if (!isObject(options)) throw new TypeError("the options must be an object");
@@ -19,7 +21,7 @@ async function start(options = {}) {
   if (!(Number.isFinite(startTimeout) && startTimeout > 0)) throw new TypeError("startTimeout must be milliseconds");
   if (typeof ownProcess !== "boolean") throw new TypeError("ownProcess must be true or false");
   const cluster = new Cluster(await embed(toSpec(spec), startTimeout, ownProcess));
-  spec.faults?.forEach((_, index) => watcherOf().added(cluster, index + 1));
+  spec.faults?.forEach((_, index) => watcherOf().rules.add({ cluster, id: index + 1, isOfTest: watcherOf().isInTest }));
   return cluster;
 }
 
@@ -51,17 +53,14 @@ class Cluster {
   async control(name, args = {}) {
     if (this.#isStopped) throw new Error(`${name} failed: the cluster has been stopped`);
     const [url, body] = [this.#url, toArguments({ ...args })];
-    if (name === "reset" || name === "restore") await watcherOf().resetting();
+    body.timeout ??= LONG_TIMEOUTS[name];
+    if (name === "reset" || name === "restore") await watcherOf().resetting(this);
     const send = (signal, timeout) => post(url, name, timeout ? { ...body, ...toArguments({ timeout }) } : body, signal);
     if (name === "records") warnOfUndefined(args.where, "where");
-    const result = await (isWait(name, body) ? this.#supervisor.guard(send) : send());
-    if (name === "fault") watcherOf().added(this, result.id);
-    if (name === "requests" && result.dropped > 0 && body.complete === undefined) {
-      warn(
-        `klamm: the request log is incomplete: ${result.dropped} older requests may have matched, but are no longer kept. ` +
-          "Narrow the query with `since`, or pass `complete: true` to make this an error",
-      );
-    }
+    const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send());
+    for (const text of warnings) warn(`klamm: ${text}`);
+    if (name === "fault") watcherOf().rules.add({ cluster: this, id: result.id, isOfTest: watcherOf().isInTest, isByName: true });
+    if (name === "wait" || name === "clear") for (const { id } of result.rules ?? [result]) watcherOf().rules.inspected(this, id);
     return camelCase(result);
   }
 
@@ -70,7 +69,7 @@ class Cluster {
   }
 
   async reset(options) {
-    await this.control("reset", { timeout: 30_000, ...options });
+    await this.control("reset", options);
   }
 
   async createTopic(topic, options) {
@@ -138,6 +137,7 @@ class Cluster {
 
   async fault(action, keys) {
     const { id } = await this.control("fault", { do: action, ...keys });
+    Object.assign(watcherOf().rules.find(this, id) ?? {}, { isByName: false });
     const clear = async () => (await this.clear(id)).hits;
     return { id, clear, hits: async () => (await this.wait({ fault: id, hits: 0 })).hits, [DISPOSE]: clear };
   }
@@ -171,7 +171,7 @@ class Cluster {
   }
 
   endOutage(options) {
-    return this.control("end_outage", { timeout: 30_000, ...options });
+    return this.control("end_outage", options);
   }
 
   expireSessions(user, options) {

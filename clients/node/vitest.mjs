@@ -6,7 +6,7 @@ import { watcherOf } from "./lib/watcher.js";
 prepare();
 
 // Vitest's workers end without an exit event. By default, this hook runs after those of the test file.
-afterAll(() => watcherOf().warnOfUncheckedRules());
+afterAll(() => watcherOf().rules.warnOfUnchecked());
 
 beforeEach(({ task, onTestFinished }) => {
   const outcome = () => ({ pass: "passed", fail: "failed" })[task.result?.state];

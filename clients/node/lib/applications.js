@@ -14,7 +14,13 @@ const NAME_MAX = 100;
 const LAST_TRY_MS = 100;
 const LAST_TRY_LIMIT_MS = 5000; // the test's own predicate can be what is stuck
 /** Matches the names of options and settings whose values are secrets. */
-const SECRET_NAME = /password|passphrase|secret|jaas|credential|private|token|keystore\.key|api\.?key/i;
+const SECRET_NAME = new RegExp(
+  "passw(?:or)?d|passphrase|secret|jaas(?:[._-]?config)?|credentials?|token|authorization|cookie|user[._-]?info|" +
+    "(?:api|access|private|secret|signing|encryption|account|license|keystore|ssl)[._-]?key(?:[._-]?pem)?|" +
+    "(?<![a-z])(?:pass|pwd|auth)(?![a-z]|[._-][a-z])|private",
+  "i",
+);
+const URL_PASSWORD = /(:\/\/[^\s:/@]*:)[^\s/]+@/g;
 const SECRET_ASSIGNMENT = new RegExp(`((?:${SECRET_NAME.source})[^=]*=).*`, "is");
 
 /** The applications of one cluster. */
@@ -288,7 +294,8 @@ function ofCommand(command, options, { bootstrapServers, registry }) {
 function withoutSecrets(words) {
   return words.map((word, index) => {
     const before = words[index - 1] ?? "";
-    return /^-[^=]*$/.test(before) && SECRET_NAME.test(before) ? "<hidden>" : word.replace(SECRET_ASSIGNMENT, "$1<hidden>");
+    if (/^-[^=]*$/.test(before) && SECRET_NAME.test(before)) return "<hidden>";
+    return word.replace(SECRET_ASSIGNMENT, "$1<hidden>").replace(URL_PASSWORD, "$1<hidden>@");
   });
 }
 

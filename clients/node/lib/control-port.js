@@ -15,13 +15,13 @@ class ControlError extends Error {
   }
 }
 
-/** Resolves to the result of a control. `signal` closes the connection. */
+/** Resolves to the result and the warnings of a control. `signal` closes the connection. */
 async function post(url, name, body, signal) {
   const target = new URL(`${url}/control/${encodeURIComponent(name)}`);
-  const { status, result, cause } = await exchange("POST", target, toJson(body), limitMs(body.timeout), signal);
+  const { status, result, warnings, cause } = await exchange("POST", target, toJson(body), limitMs(body.timeout), signal);
   if (result === undefined) throw new Error(`${name} failed: klamm does not respond (${cause})`);
   if (status !== 200) throw new ControlError(result.error, status, result.saw);
-  return result;
+  return { result, warnings };
 }
 
 /** Resolves to the description of a running cluster, in the form that `klamm embed` prints. */
@@ -50,8 +50,10 @@ async function exchange(method, { host, hostname, port, pathname }, content, tim
     socket.setTimeout(timeoutMs, () => socket.destroy(new Error("timed out")));
     socket.write(`${head}Content-Length: ${Buffer.byteLength(content)}\r\n\r\n${content}`);
   });
-  const result = parsed(text.slice(text.indexOf("\r\n\r\n")));
-  return { status: Number(text.split(" ", 2)[1]), result, cause: error?.message ?? "connection closed" };
+  const headEnd = text.indexOf("\r\n\r\n");
+  const result = parsed(text.slice(headEnd));
+  const warnings = parsed(/^Klamm-Warnings:(.*)/im.exec(text.slice(0, headEnd))?.[1]) ?? [];
+  return { status: Number(text.split(" ", 2)[1]), result, warnings, cause: error?.message ?? "connection closed" };
 }
 
 /** Only klamm reads durations with units; for those, its own timeout has to do. */

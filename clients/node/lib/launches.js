@@ -6,7 +6,9 @@
 const { spawn, spawnSync } = require("node:child_process");
 const { once } = require("node:events");
 const { inspect, types } = require("node:util");
+const { shutdownOf } = require("./shutdowns.js");
 const { resolvesWithin } = require("./time.js");
+const { warn } = require("./warnings.js");
 
 const IS_WINDOWS = process.platform === "win32";
 /** How many characters of a command's output are kept. */
@@ -17,8 +19,6 @@ const SHOWN_LINES = 20;
 const POLL_MS = 10;
 /** How long to wait for a command's last output. A process that has left the group may keep the pipe open. */
 const OUTPUT_MS = 1000;
-/** The exit status of a JVM or a shell that SIGTERM has ended. */
-const TERMINATED = 143;
 
 class ApplicationError extends Error {
   name = "ApplicationError";
@@ -58,6 +58,8 @@ class CommandLaunch {
   isEnding = false;
   #child;
   #output = "";
+  /** The number of characters printed since `interrupt`. */
+  #sinceStop = 0;
   #isKilled = false;
   #isOver = false;
 
@@ -78,6 +80,7 @@ class CommandLaunch {
     for (const pipe of [child.stdout, child.stderr]) {
       pipe.unref().setEncoding("utf8").on("data", (text) => {
         this.#output += text;
+        this.#sinceStop += text.length;
         if (this.#output.length > 2 * OUTPUT_MAX) this.#output = this.output;
         if (room <= 0) return;
         room -= text.length;
@@ -97,6 +100,7 @@ class CommandLaunch {
   }
 
   interrupt() {
+    this.#sinceStop = 0;
     this.#signal("SIGTERM");
   }
 
@@ -111,7 +115,7 @@ class CommandLaunch {
     const [status, signal] = await once(child, "exit");
     this.isEnding = true;
     const wasStopping = this.isStopping;
-    const isAsRequested = this.#isKilled || (wasStopping && (IS_WINDOWS || signal === "SIGTERM" || status === TERMINATED));
+    const wasKilled = this.#isKilled || (wasStopping && IS_WINDOWS);
     this.#isOver = IS_WINDOWS;
     // A wrapper script may exit before the application has shut down. The output ends when both have.
     while (wasStopping && !this.#isKilled && this.#signal(0) && !(await resolvesWithin(closed, POLL_MS)));
@@ -119,11 +123,15 @@ class CommandLaunch {
     this.#isOver = true; // afterwards, another process may get the id
     watchdog?.kill("SIGKILL");
     await resolvesWithin(closed, OUTPUT_MS);
-    if (status === 0 || isAsRequested) return { result: status };
+    if (wasKilled || (status === 0 && !wasStopping)) return { result: status };
+    const lastWords = this.#output.slice(Math.max(this.#output.length - this.#sinceStop, 0));
+    const shutdown = wasStopping ? shutdownOf(signal ?? status, lastWords) : "failed";
     const lines = this.lastLines();
     const ending = lines ? `. Its last output:\n${lines}` : ", and has printed nothing";
     const how = `${signal ?? `status ${status}`}${wasStopping ? " after SIGTERM" : ""}`;
-    return { result: status, error: new ApplicationError(`the command has exited with ${how}${ending}`) };
+    const text = `the command has exited with ${how}${ending}`;
+    if (shutdown === "doubtful") warn(`klamm: an application may have failed: ${text}`);
+    return { result: status, error: shutdown === "failed" ? new ApplicationError(text) : undefined };
   }
 
   /** Signals the process group, and returns whether it has a process. Windows has no signals, and can only kill. */

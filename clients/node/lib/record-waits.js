@@ -25,7 +25,7 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
     const matching = [];
     for (const record of records) {
       const id = `${record.partition} ${record.offset} ${record.timestamp}`;
-      if (!verdicts.has(id)) verdicts.set(id, Boolean(await where(record)));
+      if (!verdicts.has(id)) verdicts.set(id, verdict(await where(record)));
       if (verdicts.get(id)) matching.push(record);
     }
     if (matching.length >= wanted) return matching;
@@ -39,6 +39,11 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
     await sleep(Math.max(Math.min(Math.max(POLL_MS, now() - began), deadline - now()), 0));
     signal.throwIfAborted();
   }
+}
+
+function verdict(result) {
+  if (typeof result === "function") throw new TypeError(`where has returned the function ${result.name}, which is always true: call it`);
+  return Boolean(result);
 }
 
 function shortage(topic, count, wanted, records) {

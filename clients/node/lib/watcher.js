@@ -1,6 +1,7 @@
 // What the three test runners share: a failed test's reports, and the end of a test's rules and applications.
 "use strict";
 
+const { RuleChecks } = require("./rule-checks.js");
 const { now } = require("./time.js");
 const { warn } = require("./warnings.js");
 
@@ -10,9 +11,7 @@ class Watcher {
   /** The running clusters, each with the supervisor of its applications. */
   #clusters = new Map();
   #tests = new Set();
-  /** The rules that have not been checked yet. */
-  #rules = [];
-  #warnsAtExit = false;
+  rules = new RuleChecks();
 
   get isInTest() {
     return this.#tests.size > 0;
@@ -22,24 +21,12 @@ class Watcher {
     this.#clusters.set(cluster, supervisor);
   }
 
-  added(cluster, id) {
-    this.#rules.push({ cluster, id, isOfTest: this.isInTest });
-    if (!this.#warnsAtExit) process.once("exit", () => this.warnOfUncheckedRules());
-    this.#warnsAtExit = true;
-  }
-
-  /** Only `stop()` checks the rules that were added outside a test, such as those of a global setup. */
-  warnOfUncheckedRules() {
-    for (const { bootstrapServers } of new Set(this.#rules.map((rule) => rule.cluster))) {
-      warn(`klamm: the fault rules of the cluster ${bootstrapServers} have not been checked: call its stop() after the tests`);
-    }
-  }
-
   /**
    * Ends the tests that are in their after-each hooks, because a reset would empty their reports. Their applications
    * would also write to the fresh cluster.
    */
-  async resetting() {
+  async resetting(cluster) {
+    await this.rules.adopt((rule) => rule.cluster === cluster); // the report that lists added rules begins at the last reset
     for (const test of [...this.#tests]) {
       if (test.outcome()) await this.#settle(test, test.outcome(), this.#tests.size === 1);
     }
@@ -51,7 +38,7 @@ class Watcher {
     this.#clusters.delete(cluster);
     const passed = tests.filter((test) => test.outcome() === "passed" && test.failures.length === 0);
     for (const test of tests) if (!passed.includes(test)) await this.#addReport(test, cluster, supervisor);
-    const failures = [...(await this.#check((rule) => rule.cluster === cluster)), ...(await supervisor.close())];
+    const failures = [...(await this.rules.close(cluster)), ...(await supervisor.close())];
     // Only a later hook can still fail a test that has passed, so a timeout of 0 gives it the cheap report.
     for (const test of passed) await this.#addReport(test, cluster, supervisor, failures.length > 0 ? undefined : 0);
     if (tests.length !== 1 || !this.#tests.has(tests[0])) return failures;
@@ -93,7 +80,7 @@ class Watcher {
     };
     const supervisors = [...this.#clusters.values()];
     await addReports(); // while the rules still hold requests
-    if (isLast) test.failures.push(...(await this.#check((rule) => rule.isOfTest)));
+    if (isLast) test.failures.push(...(await this.rules.checkTest(outcome !== "passed")));
     // A skipped test cannot fail, so it leaves the crash of a shared application to a later test, or to `stop()`.
     if (outcome !== "skipped" && (isLast || this.#isInnermost(test))) {
       for (const supervisor of supervisors) test.failures.push(...(await supervisor.takeCrashes()));
@@ -105,6 +92,7 @@ class Watcher {
       if (supervisor.abandonWaits() && outcome === "passed") warn("klamm: a test has passed while a wait was still running: is an await missing?");
     }
     await addReports();
+    await this.rules.endTest(test.failures.length === 0);
   }
 
   /** Returns whether all other running tests are parents of this one. */
@@ -121,22 +109,6 @@ class Watcher {
     }
     const { text } = await cluster.control("report", { since: test.since, timeout }).catch((error) => ({ text: error.message }));
     test.reports.set(cluster.controlUrl, text && `cluster ${cluster.bootstrapServers}\n${text}`);
-  }
-
-  /** Removes rules, so that they cannot affect a later test. Returns the texts of those that fail their test. */
-  async #check(isDue) {
-    const due = this.#rules.filter(isDue);
-    this.#rules = this.#rules.filter((rule) => !isDue(rule));
-    const failures = [];
-    for (const { cluster, id } of due) {
-      try {
-        const [rule] = (await cluster.control("clear", { id })).rules;
-        if (rule.failure || !(rule.hits || rule.hitsBeforeReset || rule.isOptional)) failures.push(rule.text);
-      } catch (error) {
-        warn(`klamm: cannot check whether fault ${id} has applied: ${error.message}`); // the test may have killed the cluster
-      }
-    }
-    return failures;
   }
 }
 

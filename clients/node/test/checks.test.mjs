@@ -19,11 +19,13 @@ async function failuresOf(body, name = "", outcome = "passed") {
   return (await watcherOf().end(running, outcome)).error?.message ?? "";
 }
 
-/** Sends an ApiVersions request with the client id "t", and waits for the response. */
-async function ping() {
+/** Sends an ApiVersions request, and waits for the response. */
+async function ping(clientId = "t") {
   const [host, port] = cluster.brokers[0].split(":");
   const socket = net.connect(Number(port), host);
-  socket.write(Buffer.from("0000000b0012000000000001000174", "hex"));
+  const hex = (number, digits) => number.toString(16).padStart(digits, "0");
+  const header = `${hex(10 + clientId.length, 8)}0012000000000001${hex(clientId.length, 4)}`;
+  socket.write(Buffer.concat([Buffer.from(header, "hex"), Buffer.from(clientId)]));
   await once(socket, "data");
   socket.destroy();
 }
@@ -51,6 +53,7 @@ test("each condition can fail", async () => {
     "wait.lag": (n, timeout) => cluster.wait({ group: "billing", lag: 1 - n, timeout }),
     "wait.topic": (n, timeout) => cluster.wait({ group: "billing", topic: ["empty", "orders"][n], lag: 0, timeout }),
     "wait.records": (n, timeout) => cluster.wait({ topic: "orders", records: 1 + n, timeout }),
+    "wait.partition": (n, timeout) => cluster.wait({ topic: "orders", partition: n, timeout }),
     "wait.fault wait.hits": (n, timeout) => cluster.wait({ fault, hits: 1 + n, timeout }),
     "records.topic records.count": (n, timeout) => cluster.records("orders", { count: 1 + n, timeout }),
     "records.partition": (n, timeout) => cluster.records("orders", { count: 1, partition: n, timeout }),
@@ -62,6 +65,7 @@ test("each condition can fail", async () => {
     await condition(0, slow.timeout);
     await assert.rejects(condition(1, 100), { status: 408 }, name);
   }
+  await assert.rejects(cluster.records("orders", { where: (record) => record.value.includes, ...slow }), /always true/);
   await fault.clear();
 });
 
@@ -81,12 +85,20 @@ test("each request filter can fail", async () => {
   }
 });
 
+test("an incomplete request log is not silent", async (t) => {
+  for (let count = 0; count < 150; count++) await ping("t".repeat(32_000));
+  const query = (complete) => cluster.requests("ApiVersions", { clientId: "other", complete, ...slow });
+  await assert.rejects(query(true), { status: 409 }, "requests.complete");
+  assert.match(await warningsOf(t, () => query(undefined)), /klamm: requests: the list is incomplete/);
+  assert.equal(await warningsOf(t, () => query(false)), "");
+});
+
 test("a filter warns of a field that is undefined", async (t) => {
   const where = { value: { cups: undefined } };
   assert.match(await warningsOf(t, () => cluster.records("orders", { where, count: 0, ...slow })), /where.value.cups is undefined/);
 });
 
-test("an unused rule fails its own test, and no rule outlives its test", async () => {
+test("an unused rule fails its own test, and only a test that passes can leave a rule for later tests", async () => {
   const rules = {
     "fault.error": { error: "NOT_ENOUGH_REPLICAS" },
     "fault.lose_request": {},
@@ -106,13 +118,18 @@ test("an unused rule fails its own test, and no rule outlives its test", async (
     assert.ok(failures.includes(`(${name}) never applied`), failures);
   }
   assert.match(await failuresOf(() => cluster.control("fault", { do: "hold", ...slow })), /never applied/);
-  const correct = async () => {
-    await cluster.fault("hold", { api: "Produce", optional: true, ...slow });
-    await cluster.fault("count", slow);
+  const adding = async () => {
+    await cluster.fault("run", { clientId: "t", control: "fault hold api=Produce name=added", ...slow });
     await ping();
+    await cluster.reset(slow);
   };
-  assert.equal(await failuresOf(correct), "");
-  assert.deepEqual((await cluster.clear(undefined, slow)).rules, []);
+  assert.match(await failuresOf(adding), /\(added\) never applied/);
+  const expectingNoHit = async () => cluster.wait({ fault: await cluster.control("fault", { do: "count", ...slow }), hits: 0 });
+  assert.equal(await failuresOf(expectingNoHit), "");
+
+  await failuresOf(() => Promise.all([true, false].map((optional) => cluster.fault("hold", { api: "Produce", optional, ...slow }))));
+  assert.equal(await failuresOf(() => cluster.fault("count", slow).then(() => ping())), "");
+  assert.deepEqual((await cluster.clear(undefined, slow)).rules.map((rule) => rule.hits), [1]);
 });
 
 test("a failure during shutdown fails the test", async () => {
@@ -122,6 +139,7 @@ test("a failure during shutdown fails the test", async () => {
     "'exit 0'": /^$/,
     "'exit 143'": /^$/,
     "-": /^$/,
+    "'echo signal: terminated; exit 1'": /^$/, // as `go run` does
   };
   for (const [action, failures] of Object.entries(expected)) {
     const body = async () => {
@@ -132,6 +150,19 @@ test("a failure during shutdown fails the test", async () => {
   }
   const main = (signal) => once(signal, "abort").then(() => assert.fail("the last commit has failed"));
   assert.match(await failuresOf(() => cluster.run(main)), /the last commit has failed/);
+});
+
+test("a doubtful shutdown gets a warning", async (t) => {
+  const script = "trap 'echo Exception in thread hook; exit 143' TERM; (echo ready; exec sleep 300) & wait";
+  const application = await cluster.run(["sh", "-c", script]);
+  await until(() => application.output);
+  assert.match(await warningsOf(t, () => application.stop(slow)), /may have failed/);
+});
+
+test("a failure hides the command's secrets", async () => {
+  const words = ["false", "pg://u:a@db", "--pwd", "b", "DB_PASS=c", "--api-key", "d", "auth.mode=e"];
+  const failures = await failuresOf(() => cluster.run(words).then((application) => until(() => !application.isRunning)));
+  assert.ok(failures.includes("`false pg://u:<hidden>@db --pwd <hidden> DB_PASS=<hidden> --api-key <hidden> auth.mode=e`"), failures);
 });
 
 test("a shared application fails the test during which it crashed", async (t) => {
