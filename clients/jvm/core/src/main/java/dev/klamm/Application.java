@@ -58,7 +58,7 @@ public final class Application implements AutoCloseable {
      * Stops the application, and waits until it has ended. A command and its children get SIGTERM, and are killed after
      * the timeout. A task is interrupted, unless it has a stop callback.
      *
-     * @throws ApplicationException if the application has crashed, or does not end in time
+     * @throws ApplicationException if the application has crashed, fails during its shutdown, or does not end in time
      */
     public void stop(Duration timeout) {
         Launch stopped = requestStop();
@@ -81,9 +81,14 @@ public final class Application implements AutoCloseable {
         }
     }
 
-    /** Stops the application if it is running, and starts it again. */
-    public synchronized void restart() {
-        stop();
+    /** Stops the application within 10 s if it is running, and starts it again. */
+    public void restart() {
+        restart(TIMEOUT);
+    }
+
+    /** Stops the application like {@link #stop(Duration)} if it is running, and starts it again. */
+    public synchronized void restart(Duration timeout) {
+        stop(timeout);
         supervisor.starting(this);
         supervisor.note(name + " starts", false);
         Launch started = newLaunch.get();
@@ -111,6 +116,10 @@ public final class Application implements AutoCloseable {
 
     /** Throws the application's crash, unless there is none or it has been thrown already. */
     public void throwIfCrashed() {
+        Launch latest = launch;
+        if (latest != null && latest.isEnding && !latest.isStopping) {
+            latest.ended.join();
+        }
         supervisor.throwCrash(this);
     }
 
@@ -118,7 +127,14 @@ public final class Application implements AutoCloseable {
     @Override
     public void close() {
         supervisor.forget(this);
-        stop();
+        boolean wasInterrupted = Thread.interrupted(); // as after a test's timeout
+        try {
+            stop();
+        } finally {
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
     }
 
     @Override
@@ -151,7 +167,7 @@ public final class Application implements AutoCloseable {
                 String[] lines = message.split("\n");
                 String lastOutput = isExit && lines.length > 1 ? " " + lines[lines.length - 1] : "";
                 supervisor.note("T" + lines[0].substring(1) + lastOutput, true);
-                supervisor.crashed(this, new ApplicationException(message, isExit ? null : error));
+                supervisor.crashed(this, new ApplicationException(message, isExit ? null : error), followed.isStopping);
             } else if (!followed.isStopping) {
                 supervisor.note(name + " has ended without an error", false);
             }

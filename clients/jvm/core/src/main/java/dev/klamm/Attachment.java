@@ -7,16 +7,13 @@ import java.io.InputStream;
 import java.net.HttpURLConnection;
 import java.net.Proxy;
 import java.net.URI;
-import java.util.List;
 import java.util.Map;
-import java.util.concurrent.CopyOnWriteArrayList;
 
 /** A cluster that something else has started. Errors name only the host, because the URL can have a secret. */
 final class Attachment implements Host {
     private static final int TIMEOUT_MS = 30_000;
 
     private final Map<String, Object> ready;
-    private final List<Fault> faults = new CopyOnWriteArrayList<>();
 
     /** Attaches to the control port at a URL. Null stands for the variable KLAMM_CONTROL. */
     Attachment(URI given, Map<String, String> environment) {
@@ -62,19 +59,7 @@ final class Attachment implements Host {
     }
 
     @Override
-    public void added(Fault fault) {
-        faults.add(fault);
-    }
-
-    /** Clears the rules that were added through this attachment, because they would strike the other users. */
-    @Override
     public void stop() {
-        for (Fault fault : faults) {
-            try {
-                fault.clear();
-            } catch (KlammException | IndexOutOfBoundsException gone) {
-                // Another user has removed the rule, or has stopped the cluster.
-            }
-        }
+        // The cluster keeps running.
     }
 }

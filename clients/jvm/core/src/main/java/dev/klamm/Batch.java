@@ -22,6 +22,12 @@ public final class Batch {
     /** The state in which a transaction is left. {@link Controls#commitTransaction} ends an open one. */
     public enum Transaction { COMMITTED, ABORTED, OPEN }
 
+    /** Converts an object to bytes. Kafka's serializers fit as {@code serializer::serialize}. */
+    @FunctionalInterface
+    public interface Serializer<T> {
+        byte[] serialize(String topic, T data) throws Exception;
+    }
+
     final Map<String, Object> arguments;
 
     private Batch(Map<String, Object> arguments) {
@@ -38,14 +44,24 @@ public final class Batch {
     }
 
     /**
-     * Adds a record for each value, instead of {@link #value}. A list is one value, so pass {@code list.toArray()} to
-     * get a record for each item.
+     * Sets the value of a single record with the application's serializer:
+     * {@code value(order, serializer::serialize)}.
+     *
+     * @throws IllegalArgumentException if the serializer fails
+     */
+    public <T> Batch value(T value, Serializer<? super T> serializer) {
+        return value(serialized(value, serializer));
+    }
+
+    /**
+     * Adds a record for each value, instead of {@link #value(Object)}. A list is one value, so pass
+     * {@code list.toArray()} to get a record for each item.
      */
     public Batch values(Object... values) {
         return adding("values", values == null ? Arrays.asList((Object) null) : Arrays.asList(values));
     }
 
-    /** Adds a record with its own key, instead of {@link #value}. */
+    /** Adds a record with its own key, instead of {@link #value(Object)}. */
     public Batch record(Object key, Object value) {
         Map<String, Object> fields = new LinkedHashMap<>();
         fields.put("key", key);
@@ -63,6 +79,11 @@ public final class Batch {
 
     public Batch key(Object key) {
         return with("key", key);
+    }
+
+    /** Sets the key with a serializer, like {@link #value(Object, Serializer)}. */
+    public <T> Batch key(T key, Serializer<? super T> serializer) {
+        return key(serialized(key, serializer));
     }
 
     /** Adds a header. A name can be repeated. */
@@ -101,6 +122,14 @@ public final class Batch {
     /** Skips this many offsets before the first record in each partition, as if compaction had removed records. */
     public Batch gap(int offsets) {
         return with("gap", offsets);
+    }
+
+    private <T> byte[] serialized(T data, Serializer<? super T> serializer) {
+        try {
+            return serializer.serialize(Json.string(arguments, "topic"), data);
+        } catch (Exception error) {
+            throw new IllegalArgumentException("cannot serialize " + data + ": " + error, error);
+        }
     }
 
     private Batch with(String name, Object value) {

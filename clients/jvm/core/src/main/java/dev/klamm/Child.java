@@ -17,7 +17,8 @@ import java.util.concurrent.TimeoutException;
 
 /** A cluster's own `klamm embed`. It reads its options, prints its addresses, and ends when its input closes. */
 final class Child implements Host {
-    private static final int STOP_SECONDS = 10;
+    /** klamm kills its nodes if they have not stopped after 30 s. */
+    static final int STOP_SECONDS = 35;
 
     private final Map<String, Object> ready;
     private final Process process;

@@ -14,8 +14,12 @@ import java.util.regex.Pattern;
 public final class Command {
     private static final int NAME_MAX = 100;
     /** Matches the names of options and settings whose values are secrets. */
-    private static final String SECRET_NAME =
-            "(?i:password|passphrase|secret|jaas|credential|private|token|keystore\\.key|api\\.?key)";
+    private static final String SECRET_NAME = "(?i:"
+            + "passw(?:or)?d|passphrase|secret|jaas(?:[._-]?config)?|credentials?|token|authorization|cookie|"
+            + "user[._-]?info|"
+            + "(?:api|access|private|secret|signing|encryption|account|license|keystore|ssl)[._-]?key(?:[._-]?pem)?|"
+            + "(?<![a-z])(?:pass|pwd|auth)(?![a-z]|[._-][a-z])|private)";
+    private static final Pattern URL_PASSWORD = Pattern.compile("(://[^\\s:/@]*:)[^\\s/]+@");
     private static final Pattern SECRET_OPTION = Pattern.compile("-[^=]*" + SECRET_NAME + "[^=]*");
     private static final Pattern SECRET_ASSIGNMENT = Pattern.compile("(" + SECRET_NAME + "[^=]*=).*", Pattern.DOTALL);
 
@@ -73,7 +77,7 @@ public final class Command {
             all.append(' ').append(SECRET_OPTION.matcher(words.get(i - 1)).matches() ? "<hidden>"
                     : SECRET_ASSIGNMENT.matcher(words.get(i)).replaceFirst("$1<hidden>"));
         }
-        String line = all.toString().split("\n", 2)[0];
+        String line = URL_PASSWORD.matcher(all).replaceAll("$1<hidden>@").split("\n", 2)[0];
         return line.substring(0, Math.min(line.length(), NAME_MAX));
     }
 }

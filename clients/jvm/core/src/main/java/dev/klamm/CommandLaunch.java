@@ -8,6 +8,7 @@ import java.io.InputStreamReader;
 import java.io.Reader;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicLong;
 
 /** Runs a command, and copies its output to System.out. */
 final class CommandLaunch extends Launch {
@@ -22,6 +23,8 @@ final class CommandLaunch extends Launch {
     final ProcessTree processes;
     private final StringBuffer output = new StringBuffer();
     private final CompletableFuture<Boolean> copied = new CompletableFuture<>();
+    /** The number of characters printed since {@link #interrupt}. */
+    private final AtomicLong sinceStop = new AtomicLong();
     private volatile boolean isKilled;
 
     CommandLaunch(Command command) {
@@ -47,6 +50,7 @@ final class CommandLaunch extends Launch {
         char[] chunk = new char[8192];
         try (Reader reader = new InputStreamReader(processes.output(), UTF_8)) {
             for (int size, room = COPIED_MAX; (size = reader.read(chunk)) >= 0;) {
+                sinceStop.addAndGet(size);
                 if (output.append(chunk, 0, size).length() > 2 * OUTPUT_MAX) {
                     output.delete(0, OUTPUT_MAX);
                 }
@@ -66,7 +70,9 @@ final class CommandLaunch extends Launch {
     @Override
     Throwable run() {
         int status = processes.waitFor();
+        isEnding = true;
         boolean wasStopping = isStopping;
+        boolean wasKilled = isKilled || wasStopping && Executable.IS_WINDOWS; // Windows has no SIGTERM
         // A wrapper script may exit before the application has shut down. The output ends when both have.
         while (wasStopping && !isKilled && !copied.isDone() && processes.hasProcesses()) {
             awaitOutput(POLL_MS);
@@ -74,12 +80,19 @@ final class CommandLaunch extends Launch {
         processes.killRest();
         awaitOutput(OUTPUT_MS);
         processes.closeOutput();
-        if (status == 0 || wasStopping) {
+        if (wasKilled || status == 0 && !wasStopping) {
             return null;
         }
+        String all = output();
+        String lastWords = all.substring((int) Math.max(all.length() - sinceStop.get(), 0));
+        Shutdown shutdown = wasStopping ? Shutdown.of(status, lastWords) : Shutdown.FAILED;
         String lines = lastLines();
-        String ending = lines.isEmpty() ? ", and has printed nothing" : ". Its last output:\n" + lines;
-        return new ApplicationException("the command has exited with status " + status + ending);
+        String text = "the command has exited with status " + status + (wasStopping ? " after SIGTERM" : "")
+                + (lines.isEmpty() ? ", and has printed nothing" : ". Its last output:\n" + lines);
+        if (shutdown == Shutdown.DOUBTFUL) {
+            Controls.warn("an application may have failed: " + text);
+        }
+        return shutdown == Shutdown.FAILED ? new ApplicationException(text) : null;
     }
 
     private void awaitOutput(int limitMs) {
@@ -88,6 +101,7 @@ final class CommandLaunch extends Launch {
 
     @Override
     void interrupt(Thread thread) {
+        sinceStop.set(0);
         processes.terminate();
     }
 

@@ -14,6 +14,8 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
 import java.util.function.Predicate;
 import java.util.function.Supplier;
 
@@ -39,8 +41,8 @@ public abstract class Controls {
     /** What {@link #node} does. */
     public enum NodeAction { KILL, STOP, START, RESTART }
 
-    private static final Duration DEFAULT_TIMEOUT = Duration.ofSeconds(10);
-    private static final Duration LONG_TIMEOUT = Duration.ofSeconds(30);
+    /** The default timeouts in seconds of the controls that have more than 10. */
+    private static final Map<String, Integer> LONG_TIMEOUTS = Map.of("reset", 30, "end_outage", 120, "restore", 120);
     private static final Duration RESPONSE_GRACE = Duration.ofSeconds(30);
 
     Controls() {
@@ -74,6 +76,11 @@ public abstract class Controls {
             @Override
             protected void added(Fault fault) {
                 Controls.this.added(fault);
+            }
+
+            @Override
+            void inspected(Object ruleId) {
+                Controls.this.inspected(ruleId);
             }
 
             @Override
@@ -190,9 +197,17 @@ public abstract class Controls {
         call("wait", "group", group, "topic", topic, "lag", lag);
     }
 
+    public void awaitLag(String group, String topic, int partition, long lag) {
+        call("wait", "group", group, "topic", topic, "partition", partition, "lag", lag);
+    }
+
     /** Waits until a topic has at least so many committed records. */
     public void awaitRecords(String topic, long records) {
         call("wait", "topic", topic, "records", records);
+    }
+
+    public void awaitRecords(String topic, int partition, long records) {
+        call("wait", "topic", topic, "partition", partition, "records", records);
     }
 
     /** The committed records, by partition and offset. */
@@ -229,7 +244,8 @@ public abstract class Controls {
 
     /**
      * Returns records like {@link #decodedRecords}, but also decodes plain JSON, and works without the registry.
-     * Integers are Long, and other numbers BigDecimal. If a value is not JSON, the record has the key "error".
+     * Integers are Long, and other numbers BigDecimal; {@link TopicRecord#valueJson} has Integer and Double instead. If
+     * a value is not JSON, the record has the key "error".
      */
     public List<Map<String, Object>> jsonRecords(RecordQuery query) {
         return find(query, "json", null);
@@ -282,8 +298,16 @@ public abstract class Controls {
         call("note", "text", text, "is_cause", isCause, "topic", topic);
     }
 
+    /**
+     * Adds a fault rule, which ends with its try-with-resources block, its JUnit test or its cluster. That throws
+     * AssertionError if the rule's control has failed, or if the rule has never applied and is not optional.
+     */
     public Fault fault(Rule rule) {
-        Fault fault = new Fault(this, Json.number(control("fault", rule.keys), "id"));
+        return register(send("fault", rule.keys), rule.keys);
+    }
+
+    private Fault register(Object addedRule, Map<String, ?> keys) {
+        Fault fault = new Fault(this, Json.number(addedRule, "id"), "run".equals(String.valueOf(keys.get("do"))));
         added(fault);
         return fault;
     }
@@ -329,7 +353,7 @@ public abstract class Controls {
         call("outage");
     }
 
-    /** Starts all nodes that are not running, and waits up to 30 s until every partition has a leader again. */
+    /** Starts all nodes that are not running, and waits up to 2 minutes until every partition has a leader again. */
     public void endOutage() {
         call("end_outage");
     }
@@ -383,7 +407,14 @@ public abstract class Controls {
         if (name.equals("reset") || name.equals("restore")) {
             resetting();
         }
-        return isWait(name, arguments) ? guarded(() -> send(name, arguments)) : send(name, arguments);
+        Object result = isWait(name, arguments) ? guarded(() -> send(name, arguments)) : send(name, arguments);
+        if (name.equals("fault")) {
+            register(result, arguments).isByName = true;
+        } else if (name.equals("wait") || name.equals("clear")) {
+            Json.objects(Json.object(result).getOrDefault("rules", List.of(result)))
+                    .forEach(state -> inspected(state.get("id")));
+        }
+        return result;
     }
 
     /** Returns whether a control waits for the application. With 0 hits, "wait" only reads the state of a rule. */
@@ -395,6 +426,15 @@ public abstract class Controls {
     }
 
     Object send(String name, Map<String, ?> arguments) {
+        return send(name, arguments, Controls::warn);
+    }
+
+    static void warn(String text) {
+        System.err.println("klamm: " + text);
+    }
+
+    /** Runs a control, and passes each of its warnings to {@code onWarning}. */
+    Object send(String name, Map<String, ?> arguments, Consumer<String> onWarning) {
         Map<String, Object> all = new LinkedHashMap<>(arguments);
         if (all.put("timeout", seconds(timeout(name))) != null) {
             throw new IllegalArgumentException("use within(Duration) to set the timeout of a control");
@@ -413,7 +453,12 @@ public abstract class Controls {
             try (OutputStream request = connection.getOutputStream()) {
                 request.write(body);
             }
-            return result(connection);
+            Object result = result(connection);
+            String warnings = connection.getHeaderField("Klamm-Warnings");
+            if (warnings != null) {
+                ((List<?>) Json.parse(warnings)).forEach(text -> onWarning.accept((String) text));
+            }
+            return result;
         } catch (IOException error) {
             throw new KlammException("klamm did not respond to the control " + name + ": " + error, error);
         }
@@ -439,17 +484,21 @@ public abstract class Controls {
     protected void added(Fault fault) {
     }
 
+    /** Is called when a result has shown a rule's hits. The id is null if it was about no rule. */
+    void inspected(Object ruleId) {
+    }
+
     /** Is called before a reset or a restore. */
     protected void resetting() {
     }
 
-    /** Runs a wait, which the crash of an application can end. */
+    /** Runs a wait, which an interruption or the crash of an application can end. */
     <T> T guarded(Supplier<T> wait) {
-        return wait.get();
+        return Supervisor.interruptibly(wait, new CompletableFuture<>());
     }
 
     Duration timeout(String control) {
-        return control.equals("reset") || control.equals("end_outage") ? LONG_TIMEOUT : DEFAULT_TIMEOUT;
+        return Duration.ofSeconds(LONG_TIMEOUTS.getOrDefault(control, 10));
     }
 
     Map<String, Object> call(String name, Object... pairs) {

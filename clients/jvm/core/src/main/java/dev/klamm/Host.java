@@ -7,10 +7,6 @@ interface Host {
     /** The cluster's addresses and client settings, as `klamm embed` prints them. */
     Map<String, Object> ready();
 
-    /** Is called for each new fault rule. */
-    default void added(Fault fault) {
-    }
-
     /** Stops the cluster, or detaches from it. */
     void stop();
 }

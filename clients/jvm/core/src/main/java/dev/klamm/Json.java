@@ -17,16 +17,23 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
+import java.util.function.Function;
+import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 
 /** JSON as maps, lists, strings, numbers and booleans. A library could conflict with the application's version. */
 final class Json {
+    private static final Pattern NUMBER = Pattern.compile("-?(0|[1-9]\\d*)(\\.\\d+)?([eE][-+]?\\d+)?");
+    private static final Pattern INTEGER = Pattern.compile("-?\\d+");
+
     private final String text;
+    private final Function<String, Number> toNumber;
     private int position;
 
-    private Json(String text) {
+    private Json(String text, Function<String, Number> toNumber) {
         this.text = text;
+        this.toNumber = toNumber;
     }
 
     /** An object from pairs of name and value, without those whose value is null. */
@@ -148,12 +155,51 @@ final class Json {
         return quoted.append('"').toString();
     }
 
-    /** Integers become Long if they fit, and other numbers BigDecimal. */
+    /** Parses what klamm has sent. Integers become Long if they fit, and other numbers BigDecimal. */
     static Object parse(String text) {
         try {
-            return new Json(text).value();
-        } catch (IndexOutOfBoundsException | IllegalArgumentException | ClassCastException error) {
+            return new Json(text, Json::exactNumber).whole();
+        } catch (IllegalArgumentException error) {
             throw new KlammException("klamm sent invalid JSON", error);
+        }
+    }
+
+    /** Parses an application's JSON. Numbers get the types of Java's literals. Throws IllegalArgumentException. */
+    static Object parseData(String text) {
+        return new Json(text, Json::literalNumber).whole();
+    }
+
+    private static Number exactNumber(String word) {
+        if (INTEGER.matcher(word).matches() && new BigInteger(word).bitLength() < Long.SIZE) {
+            return Long.valueOf(word);
+        }
+        return new BigDecimal(word);
+    }
+
+    private static Number literalNumber(String word) {
+        if (!INTEGER.matcher(word).matches()) {
+            return Double.valueOf(word);
+        }
+        BigInteger integer = new BigInteger(word);
+        if (integer.bitLength() < Integer.SIZE) {
+            return integer.intValue();
+        }
+        return integer.bitLength() < Long.SIZE ? (Number) integer.longValue() : integer;
+    }
+
+    private Object whole() {
+        try {
+            Object value = value();
+            require(text.substring(position).isBlank());
+            return value;
+        } catch (IndexOutOfBoundsException | IllegalArgumentException error) {
+            throw new IllegalArgumentException("invalid JSON near character " + position);
+        }
+    }
+
+    private static void require(boolean isValid) {
+        if (!isValid) {
+            throw new IllegalArgumentException();
         }
     }
 
@@ -161,18 +207,18 @@ final class Json {
         if (skip('{')) {
             Map<String, Object> object = new LinkedHashMap<>();
             while (!skip('}')) {
-                String name = (String) value();
-                skip(':');
+                require((object.isEmpty() || skip(',')) && skip('"'));
+                String name = restOfString();
+                require(skip(':'));
                 object.put(name, value());
-                skip(',');
             }
             return object;
         }
         if (skip('[')) {
             List<Object> items = new ArrayList<>();
             while (!skip(']')) {
+                require(items.isEmpty() || skip(','));
                 items.add(value());
-                skip(',');
             }
             return items;
         }
@@ -205,7 +251,7 @@ final class Json {
 
     private Object literal() {
         int start = position;
-        while (position < text.length() && ",]} \r\n".indexOf(text.charAt(position)) < 0) {
+        while (position < text.length() && ",]} \t\r\n".indexOf(text.charAt(position)) < 0) {
             position++;
         }
         String word = text.substring(start, position);
@@ -213,8 +259,10 @@ final class Json {
             case "null" -> null;
             case "true", "false" -> Boolean.valueOf(word);
             case "NaN", "Infinity", "-Infinity" -> Double.valueOf(word);
-            default -> word.matches("-?\\d+") && new BigInteger(word).bitLength() < Long.SIZE
-                    ? Long.valueOf(word) : (Object) new BigDecimal(word);
+            default -> {
+                require(NUMBER.matcher(word).matches());
+                yield toNumber.apply(word);
+            }
         };
     }
 }

@@ -1,6 +1,10 @@
 package dev.klamm;
 
+import java.io.FileDescriptor;
+import java.io.FileOutputStream;
+import java.io.PrintStream;
 import java.net.URI;
+import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -25,21 +29,47 @@ public class Klamm extends Controls implements AutoCloseable {
     public record Node(int id, String address, List<String> roles) {
     }
 
+    /** Tells a test framework's integration what happens to the clusters of this JVM; see {@link #observe}. */
+    public interface Observer {
+        /** Is called for each fault rule that is added after startup. */
+        void added(Klamm klamm, Fault fault);
+
+        void launched(Klamm klamm, Application application);
+
+        /** Is called before a running cluster is closed. */
+        void closing(Klamm klamm);
+    }
+
+    private static final List<Observer> OBSERVERS = new CopyOnWriteArrayList<>();
     private static final List<Klamm> RUNNING = new CopyOnWriteArrayList<>();
     private static final List<Consumer<Klamm>> RESET_LISTENERS = new CopyOnWriteArrayList<>();
 
     private final Supplier<Host> newHost;
+    private final int startupRuleCount;
+    /** The rules that {@link #close} has to check, unless something else does so first. */
+    private final List<Fault> faults = new CopyOnWriteArrayList<>();
     private volatile Host host;
-    private volatile Supervisor supervisor = new Supervisor(this);
+    /** Null before the first launch. */
+    private volatile Supervisor supervisor;
+
+    static {
+        try {
+            Runtime.getRuntime().addShutdownHook(new Thread(Klamm::warnOfUnusedRules, "klamm-rules"));
+        } catch (IllegalStateException alreadyExiting) {
+            // No test is running.
+        }
+    }
 
     /** A cluster that starts with {@link #launch}. */
     protected Klamm(Options options) {
         newHost = () -> SharedProcess.start(Executable.command(System.getenv()), options, System.getenv());
+        startupRuleCount = ((List<?>) options.fields.getOrDefault("faults", List.of())).size();
     }
 
     /** A running cluster that {@link #launch} attaches to. An empty URL stands for the variable KLAMM_CONTROL. */
     protected Klamm(Optional<URI> controlUrl) {
         newHost = () -> new Attachment(controlUrl.orElse(null), System.getenv());
+        startupRuleCount = 0;
     }
 
     public static Klamm start() {
@@ -70,7 +100,7 @@ public class Klamm extends Controls implements AutoCloseable {
 
     /**
      * Attaches to a cluster that something else has started. {@link #close} then stops this object's applications and
-     * clears its fault rules, and the cluster keeps running.
+     * checks and removes its fault rules, and the cluster keeps running.
      *
      * @param controlUrl comes from {@link #controlUrl} or `klamm start --control`
      * @throws KlammException if no control port responds there, or if the port needs TLS or a login
@@ -95,10 +125,18 @@ public class Klamm extends Controls implements AutoCloseable {
         return () -> RESET_LISTENERS.remove(listener);
     }
 
+    /** Adds an observer until this JVM exits. */
+    public static void observe(Observer observer) {
+        OBSERVERS.add(observer);
+    }
+
     protected final synchronized void launch() {
         supervisor = new Supervisor(this);
         host = newHost.get();
         RUNNING.add(this);
+        for (int id = 1; id <= startupRuleCount; id++) {
+            added(new Fault(this, id, true));
+        }
     }
 
     public String bootstrapServers() {
@@ -180,35 +218,107 @@ public class Klamm extends Controls implements AutoCloseable {
 
     /** Is called for each new application. */
     protected void launched(Application application) {
+        OBSERVERS.forEach(observer -> observer.launched(this, application));
+    }
+
+    /** Is called if the cluster is used while it is not running. A subclass can then {@link #launch} it. */
+    protected void usedWhileStopped() {
+    }
+
+    /** Throws the crash of an application as an {@link ApplicationException}, unless it has been thrown already. */
+    public void throwIfCrashed() {
+        if (supervisor != null) {
+            supervisor.throwIfCrashed();
+        }
     }
 
     @Override
     protected void added(Fault fault) {
-        host().added(fault);
+        faults.removeIf(earlier -> earlier.isChecked);
+        faults.add(fault);
+        if (fault.id() > startupRuleCount) {
+            OBSERVERS.forEach(observer -> observer.added(this, fault));
+        }
+    }
+
+    /** A test that has read the hits of a rule from {@link #control} may expect none. */
+    @Override
+    void inspected(Object ruleId) {
+        faults.stream().filter(fault -> fault.isByName && Long.valueOf(fault.id()).equals(ruleId))
+                .forEach(fault -> fault.mayBeUnused = true);
+    }
+
+    /** Only warns of unused startup rules, because they may be meant for tests that have not run. */
+    protected final void excuseStartupRules() {
+        faults.stream().filter(fault -> fault.id() <= startupRuleCount).forEach(fault -> fault.mayBeUnused = true);
     }
 
     @Override
     protected void resetting() {
+        faults.stream().filter(fault -> !fault.isChecked).forEach(Fault::findAddedRules);
         RESET_LISTENERS.forEach(listener -> listener.accept(this));
     }
 
     @Override
     <T> T guarded(Supplier<T> wait) {
+        ready();
         return supervisor.guard(wait);
     }
 
     /**
-     * Stops the applications, and returns when the cluster has stopped. Can be called again.
+     * Checks the fault rules, stops the applications, and returns when the cluster has stopped. Can be called again.
      *
-     * @throws ApplicationException if an application has crashed unnoticed, or does not stop
+     * @throws ApplicationException if an application has crashed unnoticed, or fails to stop
+     * @throws AssertionError if a rule's control has failed, or a rule has never applied and is not optional
      */
     @Override
     public void close() {
+        if (host == null) {
+            return;
+        }
+        List<Throwable> failures = new ArrayList<>();
         try {
-            supervisor.close();
+            OBSERVERS.forEach(observer -> observer.closing(this));
+            List<AssertionError> unused = closeFaults(); // first, because a rule can hold an application's request
+            for (Application application : supervisor.close()) {
+                try {
+                    application.close();
+                } catch (RuntimeException | AssertionError error) {
+                    failures.add(error);
+                }
+            }
+            failures.addAll(unused); // last, because a crash may be the reason
         } finally {
             stopHost();
         }
+        if (!failures.isEmpty()) {
+            failures.stream().skip(1).forEach(failures.get(0)::addSuppressed);
+            if (failures.get(0) instanceof AssertionError error) {
+                throw error;
+            }
+            throw (RuntimeException) failures.get(0);
+        }
+    }
+
+    private List<AssertionError> closeFaults() {
+        List<AssertionError> failures = new ArrayList<>();
+        for (Fault fault : faults) {
+            try {
+                fault.close();
+            } catch (AssertionError error) {
+                failures.add(error);
+            } catch (KlammException | IllegalStateException error) { // the test may have killed the cluster on purpose
+                warn("cannot check whether fault " + fault.id() + " has applied: " + error);
+            }
+        }
+        return failures;
+    }
+
+    /** Checks the rules of the clusters that nothing has closed. Test runners no longer show System.err by then. */
+    private static void warnOfUnusedRules() {
+        PrintStream output = new PrintStream(new FileOutputStream(FileDescriptor.err), true);
+        RUNNING.stream().flatMap(klamm -> klamm.closeFaults().stream()).forEach(failure -> output.println(
+                "klamm: " + failure.getMessage() + ". Close the cluster after its tests, so that this fails them."));
     }
 
     private synchronized void stopHost() {
@@ -224,6 +334,9 @@ public class Klamm extends Controls implements AutoCloseable {
     }
 
     private Host host() {
+        if (host == null) {
+            usedWhileStopped();
+        }
         Host current = host;
         if (current == null) {
             throw new IllegalStateException("the cluster is not running: it has not been started yet, or is closed");

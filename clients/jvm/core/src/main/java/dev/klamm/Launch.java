@@ -7,6 +7,8 @@ abstract class Launch {
     /** Completes when the run is over, and the timeline and the waits know how it has ended. */
     final CompletableFuture<Void> ended = new CompletableFuture<>();
     volatile boolean isStopping;
+    /** Whether the task has returned or the command has exited. Recording how it has ended takes a little longer. */
+    volatile boolean isEnding;
 
     /** Blocks until the application has ended. Returns the reason for its crash, or null. */
     abstract Throwable run();

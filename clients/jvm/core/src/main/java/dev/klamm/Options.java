@@ -16,12 +16,21 @@ public final class Options {
     final Duration startTimeout;
 
     public Options() {
-        this(Map.of(), Duration.ofSeconds(60));
+        this(Map.of(), defaultStartTimeout());
     }
 
     private Options(Map<String, Object> fields, Duration startTimeout) {
         this.fields = fields;
         this.startTimeout = startTimeout;
+    }
+
+    /** Reads a system property, because the clusters of Spring and Quarkus take no options. */
+    private static Duration defaultStartTimeout() {
+        String seconds = System.getProperty("klamm.start-timeout", "120").strip();
+        if (!seconds.matches("[1-9]\\d{0,8}")) {
+            throw new IllegalArgumentException("klamm.start-timeout must be a whole number of seconds, not " + seconds);
+        }
+        return Duration.ofSeconds(Integer.parseInt(seconds));
     }
 
     /** They have the ids 1, 2, and so on. */
@@ -178,7 +187,7 @@ public final class Options {
         return with("control", address);
     }
 
-    /** How long the start may take: 60 s by default. */
+    /** How long the start may take. The default is the system property klamm.start-timeout in seconds, or 120 s. */
     public Options startTimeout(Duration timeout) {
         return new Options(fields, timeout);
     }

@@ -5,6 +5,8 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Predicate;
 
@@ -15,6 +17,7 @@ final class RecordPoll {
     private final Controls controls;
     private final Map<String, Object> reading;
     private final int wanted;
+    private final Set<String> warnings = ConcurrentHashMap.newKeySet();
     private String missingTopic;
 
     RecordPoll(Controls controls, Map<String, Object> arguments) {
@@ -55,13 +58,19 @@ final class RecordPoll {
     private List<Map<String, Object>> read() {
         missingTopic = null;
         try {
-            return Json.objects(controls.guarded(() -> controls.send("records", reading)));
+            return Json.objects(controls.guarded(() -> controls.send("records", reading, this::warnOnce)));
         } catch (ControlException error) {
             if (error.status() != 404 || wanted == 0) {
                 throw error;
             }
             missingTopic = error.getMessage(); // the application may still create the topic
             return List.of();
+        }
+    }
+
+    private void warnOnce(String text) {
+        if (warnings.add(text)) {
+            Controls.warn(text);
         }
     }
 

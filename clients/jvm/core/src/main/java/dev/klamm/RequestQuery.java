@@ -43,6 +43,14 @@ public final class RequestQuery {
         return with("since", time.toEpochMilli());
     }
 
+    /**
+     * Says what happens if requests that may have matched are no longer kept. True throws a {@link ControlException},
+     * and false accepts the shorter list. The default is a warning.
+     */
+    public RequestQuery complete(boolean isRequired) {
+        return with("complete", isRequired);
+    }
+
     private RequestQuery with(String name, Object value) {
         return new RequestQuery(Json.with(arguments, name, value));
     }

@@ -1,5 +1,6 @@
 package dev.klamm;
 
+import static dev.klamm.Controls.warn;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
@@ -23,7 +24,7 @@ import java.util.concurrent.TimeoutException;
  * <p>A JVM cannot change its working directory or its environment, so the requests do not name them.
  */
 final class SharedProcess {
-    private static final Duration STOP_TIMEOUT = Duration.ofSeconds(35);
+    private static final Duration STOP_TIMEOUT = Duration.ofSeconds(Child.STOP_SECONDS);
     /** Stands for the response of a process that has ended. */
     private static final Map<String, Object> ENDED = Map.of("error", "klamm's process has ended unexpectedly");
     /** The commands that lack --shared. */
@@ -182,7 +183,7 @@ final class SharedProcess {
             send(id, fields);
             Map<String, Object> response = hasEnded ? ENDED : future.get(timeout.toMillis(), MILLISECONDS);
             if (response.containsKey("warnings")) {
-                Json.strings(response, "warnings").forEach(SharedProcess::warn);
+                Json.strings(response, "warnings").forEach(Controls::warn);
             }
             return response;
         } catch (ExecutionException error) {
@@ -235,9 +236,5 @@ final class SharedProcess {
     private static int[] numbers(String version) {
         return Arrays.stream(version.split("\\D+")).filter(part -> !part.isEmpty()).limit(3)
                 .mapToInt(Integer::parseInt).toArray();
-    }
-
-    private static void warn(String text) {
-        System.err.println("klamm: " + text);
     }
 }

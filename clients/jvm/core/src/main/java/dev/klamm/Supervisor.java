@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutionException;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
 
@@ -50,10 +51,11 @@ final class Supervisor {
         }
     }
 
-    synchronized void crashed(Application application, ApplicationException crash) {
+    /** Gives a crash to the running waits. It is kept if there are none, or if a stop is about to throw it. */
+    synchronized void crashed(Application application, ApplicationException crash, boolean isStopping) {
         boolean isDelivered = false;
         for (CompletableFuture<?> wait : waits) {
-            isDelivered |= wait.completeExceptionally(crash);
+            isDelivered |= !isStopping && wait.completeExceptionally(crash);
         }
         if (!isDelivered) {
             crashes.put(application, crash);
@@ -76,16 +78,10 @@ final class Supervisor {
             waits.add(outcome);
         }
         try {
-            // A blocked HttpURLConnection cannot be interrupted, so the request gets its own thread.
-            return outcome.completeAsync(wait, work -> newThread(work).start()).join();
-        } catch (CompletionException error) {
-            if (error.getCause() instanceof ControlException cause && cause.status() == 408) {
-                throw new ControlException(cause.getMessage() + lastOutputs(), 408, cause.saw());
-            } else if (error.getCause() instanceof RuntimeException cause) {
-                cause.fillInStackTrace(); // to show the test's line
-                throw cause;
-            }
-            throw error;
+            return interruptibly(wait, outcome);
+        } catch (ControlException error) {
+            throw error.status() == 408 ? new ControlException(error.getMessage() + lastOutputs(), 408, error.saw())
+                    : error;
         } finally {
             synchronized (this) {
                 waits.remove(outcome);
@@ -93,33 +89,55 @@ final class Supervisor {
         }
     }
 
+    /**
+     * Runs a wait until it completes {@code outcome}, something else does, or this thread is interrupted. A blocked
+     * HttpURLConnection ignores interruptions, so the wait gets its own thread.
+     */
+    static <T> T interruptibly(Supplier<T> wait, CompletableFuture<T> outcome) {
+        try {
+            return outcome.completeAsync(wait, work -> newThread(work).start()).get();
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+            if (outcome.cancel(false)) {
+                throw new KlammException("the wait was interrupted", error);
+            }
+            return completed(outcome); // it may have a crash, which must not get lost
+        } catch (ExecutionException error) {
+            return completed(outcome);
+        }
+    }
+
+    private static <T> T completed(CompletableFuture<T> outcome) {
+        try {
+            return outcome.join();
+        } catch (CompletionException error) {
+            if (error.getCause() instanceof RuntimeException cause) {
+                cause.fillInStackTrace(); // to show the test's line
+                throw cause;
+            }
+            throw error;
+        }
+    }
+
+    /** Throws the first crash that has not been thrown yet. */
+    void throwIfCrashed() {
+        List<Application> all;
+        synchronized (this) {
+            all = List.copyOf(applications);
+        }
+        all.forEach(Application::throwIfCrashed);
+    }
+
     /** Returns the last lines of the running commands, which may explain a timeout. */
     private synchronized String lastOutputs() {
         return applications.stream().map(Application::lastOutput).collect(Collectors.joining());
     }
 
-    /** Stops all applications, latest first. Throws the first failure, with the others as suppressed ones. */
-    void close() {
-        List<Application> all;
-        synchronized (this) {
-            isClosed = true;
-            all = new ArrayList<>(applications);
-        }
+    /** Refuses new applications, and returns the current ones, latest first. */
+    synchronized List<Application> close() {
+        isClosed = true;
+        List<Application> all = new ArrayList<>(applications);
         Collections.reverse(all);
-        RuntimeException first = null;
-        for (Application application : all) {
-            try {
-                application.close();
-            } catch (RuntimeException error) {
-                if (first == null) {
-                    first = error;
-                } else {
-                    first.addSuppressed(error);
-                }
-            }
-        }
-        if (first != null) {
-            throw first;
-        }
+        return all;
     }
 }

@@ -1,6 +1,7 @@
 package dev.klamm;
 
 import java.io.InterruptedIOException;
+import java.net.SocketTimeoutException;
 import java.nio.channels.ClosedByInterruptException;
 import java.util.Objects;
 import java.util.stream.Stream;
@@ -25,16 +26,30 @@ final class TaskLaunch extends Launch {
             hasReturned = true;
             return null;
         } catch (Throwable error) {
-            boolean isInterruption = Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX)
-                    .anyMatch(TaskLaunch::isInterruption);
-            return isStopping && isInterruption ? null : error;
+            return isStopping && isOnlyInterruption(error) ? null : error;
+        } finally {
+            isEnding = true;
         }
     }
 
-    private static boolean isInterruption(Throwable error) {
-        return error instanceof InterruptedException || error instanceof InterruptedIOException
-                || error instanceof ClosedByInterruptException
-                || error.getClass().getName().endsWith("kafka.common.errors.WakeupException");
+    /**
+     * Returns whether an interruption has caused an error, and nothing else has failed. If a resource cannot be closed
+     * after the interruption, try-with-resources adds that failure as a suppressed exception.
+     */
+    private static boolean isOnlyInterruption(Throwable error) {
+        return isCausedByInterruption(error) && causes(error).flatMap(cause -> Stream.of(cause.getSuppressed()))
+                .allMatch(TaskLaunch::isCausedByInterruption);
+    }
+
+    private static boolean isCausedByInterruption(Throwable error) {
+        return causes(error).anyMatch(cause -> cause instanceof InterruptedException
+                || cause instanceof InterruptedIOException && !(cause instanceof SocketTimeoutException)
+                || cause instanceof ClosedByInterruptException
+                || cause.getClass().getName().endsWith("kafka.common.errors.WakeupException"));
+    }
+
+    private static Stream<Throwable> causes(Throwable error) {
+        return Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX);
     }
 
     /** A task such as {@code KafkaStreams::start} returns at once, and leaves threads that only its callback stops. */

@@ -141,7 +141,7 @@ class SharedProcessTest {
             url = owner.controlUrl();
             try (Klamm attached = Klamm.attach(url)) {
                 assertEquals(owner.clientProperties(), attached.clientProperties());
-                attached.fault(Rule.hold());
+                attached.fault(Rule.hold().optional());
             }
             assertEquals(List.of(), Json.object(owner.control("clear", Map.of())).get("rules"));
             assertEquals(owner.clusterId(), new Attachment(null, Map.of("KLAMM_CONTROL", url + "/")).ready()

@@ -1,17 +1,23 @@
 package dev.klamm.junit;
 
+import static org.junit.platform.commons.support.AnnotationSupport.findAnnotatedFieldValues;
+import static org.junit.platform.commons.support.AnnotationSupport.findAnnotatedMethods;
+import static org.junit.platform.commons.support.HierarchyTraversalMode.TOP_DOWN;
+
 import dev.klamm.Application;
 import dev.klamm.Controls;
 import dev.klamm.Fault;
 import dev.klamm.Klamm;
 import dev.klamm.Options;
 import java.lang.reflect.AnnotatedElement;
+import java.lang.reflect.Method;
 import java.net.URI;
 import java.time.Instant;
-import java.util.ArrayList;
 import java.util.Deque;
 import java.util.List;
 import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.extension.AfterAllCallback;
@@ -21,8 +27,11 @@ import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.ExtensionContext;
+import org.junit.jupiter.api.extension.ExtensionContext.Namespace;
 import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolver;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.platform.commons.annotation.Testable;
 import org.junit.platform.commons.support.AnnotationSupport;
 import org.opentest4j.TestAbortedException;
 
@@ -41,29 +50,51 @@ import org.opentest4j.TestAbortedException;
  */
 public final class KlammExtension extends Klamm implements ParameterResolver,
         BeforeAllCallback, BeforeEachCallback, AfterTestExecutionCallback, AfterEachCallback, AfterAllCallback {
-    /** A test that is running, or a class, with the rules and applications that were added in it. */
-    private static final class Scope {
+    private static final Namespace NAMESPACE = Namespace.create(KlammExtension.class);
+    /** The key of the extension that {@code @ExtendWith} has created. */
+    private static final String DECLARED = "declared";
+
+    /** A test or class that uses the cluster. */
+    private final class Use extends Scope {
         final ExtensionContext context;
         final Instant start = Instant.now().minusMillis(1);
-        final Thread thread = Thread.currentThread();
-        final Deque<Fault> faults = new ConcurrentLinkedDeque<>();
-        final Deque<Application> applications = new ConcurrentLinkedDeque<>();
-        final List<Throwable> failures = new ArrayList<>();
-        /** Whether the test's method is over, so that only its after-each methods remain. */
-        volatile boolean isOver;
         String report;
 
-        Scope(ExtensionContext context) {
+        Use(ExtensionContext context) {
+            super(context.getUniqueId());
             this.context = context;
         }
 
+        boolean isAborted() {
+            return context.getExecutionException().filter(TestAbortedException.class::isInstance).isPresent();
+        }
+
         boolean hasFailed() {
-            return context.getExecutionException().map(thrown -> !(thrown instanceof TestAbortedException))
-                    .orElse(!failures.isEmpty());
+            return !isAborted() && (context.getExecutionException().isPresent() || !failures.isEmpty());
+        }
+
+        @Override
+        void failed(Throwable failure) {
+            super.failed(failure);
+            takeReport();
+        }
+
+        void takeReport() {
+            if (report == null && hasFailed()) {
+                report = Reports.text(KlammExtension.this, context.getDisplayName(), start);
+            }
         }
     }
 
-    private final List<Scope> scopes = new CopyOnWriteArrayList<>();
+    /** Stands for this extension in JUnit's store, which would close the extension itself. */
+    private final Object identity = new Object();
+    private final Set<Method> methodsRun = ConcurrentHashMap.newKeySet();
+    private final List<Use> scopes = new CopyOnWriteArrayList<>();
+    /**
+     * The running classes whose test instance has this extension in a field, innermost last. JUnit reports those only
+     * for {@code @TestInstance(PER_CLASS)}. They get a cluster only if they use it outside their tests.
+     */
+    private final Deque<Use> idleClasses = new ConcurrentLinkedDeque<>();
 
     public KlammExtension() {
         this(new Options());
@@ -87,11 +118,16 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
         return new KlammExtension(Optional.of(controlUrl));
     }
 
-    /** Only {@code @ExtendWith} resolves parameters, because a class can have several extensions in fields. */
+    /**
+     * Only {@code @ExtendWith} resolves parameters, because a class can have several extensions in fields. But JUnit
+     * ignores that annotation on a method or nested class if a field has the extension, so that one stands in.
+     */
     @Override
     public boolean supportsParameter(ParameterContext parameter, ExtensionContext context) {
         Class<?> type = parameter.getParameter().getType();
+        Object declared = context.getStore(NAMESPACE).get(DECLARED);
         return Controls.class.isAssignableFrom(type) && type.isInstance(this)
+                && (declared == null || declared == identity)
                 && (isDeclaredOn(parameter.getParameter()) || isDeclaredIn(context));
     }
 
@@ -110,30 +146,65 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
                 .anyMatch(annotation -> List.of(annotation.value()).contains(KlammExtension.class));
     }
 
+    private boolean isInInstanceField(ExtensionContext context) {
+        return context.getTestInstances().stream().flatMap(instances -> instances.getAllInstances().stream())
+                .anyMatch(test -> findAnnotatedFieldValues(test, RegisterExtension.class).contains(this));
+    }
+
+    private boolean isInStaticField(ExtensionContext context) {
+        return context.getTestClass().filter(type -> findAnnotatedFieldValues(type, RegisterExtension.class)
+                .contains(this)).isPresent() || context.getParent().filter(this::isInStaticField).isPresent();
+    }
+
     @Override
-    public void beforeAll(ExtensionContext context) {
-        beforeEach(context);
+    public synchronized void beforeAll(ExtensionContext context) {
+        if (scopes.isEmpty() && (!idleClasses.isEmpty() || isInInstanceField(context))) {
+            idleClasses.add(new Use(context));
+        } else {
+            beforeEach(context);
+        }
     }
 
     @Override
     public synchronized void beforeEach(ExtensionContext context) {
-        Scope scope = new Scope(context);
-        if (scopes.isEmpty()) {
-            KeptProcess.untilTheClassEnds(context);
-            launch();
+        if (!isInInstanceField(context) && !isInStaticField(context)) {
+            context.getStore(NAMESPACE).put(DECLARED, identity);
         }
-        scopes.add(scope);
+        enter(new Use(context));
+    }
+
+    private synchronized void enter(Use scope) {
+        scopes.add(scope); // first, so that it gets the startup rules
+        if (scopes.size() == 1) {
+            try {
+                KeptProcess.untilTheClassEnds(scope.context);
+                launch();
+            } catch (RuntimeException error) {
+                scopes.remove(scope);
+                throw error;
+            }
+        }
+    }
+
+    /** Starts a cluster for the rest of the class, because a method such as its before-all method needs one. */
+    @Override
+    protected void usedWhileStopped() {
+        Use idle = idleClasses.peekLast();
+        if (idle != null && idle.thread == Thread.currentThread() && scopes.isEmpty()) {
+            System.err.println("klamm: " + idle.context.getDisplayName() + " uses its KlammExtension outside a test, "
+                    + "so its tests share one cluster from now on. If that is intended, make the field static.");
+            enter(idleClasses.removeLast());
+        }
     }
 
     /** Returns the innermost scope of the calling thread, as tests can run in parallel, or else the newest one. */
-    private Scope current() {
+    private Use current() {
         return scopes.stream().reduce((older, newer) ->
                 older.thread == Thread.currentThread() && newer.thread != older.thread ? older : newer).orElse(null);
     }
 
-    private Scope scopeOf(ExtensionContext context) {
-        return scopes.stream().filter(scope -> scope.context.getUniqueId().equals(context.getUniqueId())).findAny()
-                .orElse(null);
+    private Use scopeOf(ExtensionContext context) {
+        return scopes.stream().filter(scope -> scope.id.equals(context.getUniqueId())).findAny().orElse(null);
     }
 
     @Override
@@ -154,7 +225,7 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     @Override
     protected void resetting() {
         super.resetting();
-        Scope scope = current();
+        Use scope = current();
         if (scope != null && (scope.isOver || scope.context.getExecutionException().isPresent())) {
             settle(scope);
         }
@@ -163,13 +234,14 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     @Override
     public void afterTestExecution(ExtensionContext context) {
         scopeOf(context).isOver = true;
+        context.getTestMethod().ifPresent(methodsRun::add);
     }
 
     @Override
     public void afterEach(ExtensionContext context) {
-        Scope scope = scopeOf(context);
+        Use scope = scopeOf(context);
         if (scope == null) {
-            return; // the start has failed
+            return; // the start has failed, or the class has not needed a cluster
         }
         try {
             settle(scope);
@@ -179,22 +251,21 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
         if (scope.hasFailed()) {
             Reports.print(scope.report);
         }
-        if (!scope.failures.isEmpty() && context.getExecutionException().isEmpty()) {
-            Throwable first = scope.failures.get(0);
-            scope.failures.stream().skip(1).forEach(first::addSuppressed);
-            if (first instanceof AssertionError error) {
-                throw error;
-            }
-            throw (RuntimeException) first;
+        if (context.getExecutionException().isEmpty()) {
+            scope.throwFailures();
         }
     }
 
     @Override
     public void afterAll(ExtensionContext context) {
+        idleClasses.removeIf(idle -> idle.id.equals(context.getUniqueId()));
+        if (!methodsRun.containsAll(findAnnotatedMethods(context.getRequiredTestClass(), Testable.class, TOP_DOWN))) {
+            excuseStartupRules(); // as when an IDE runs a single test
+        }
         afterEach(context);
     }
 
-    private synchronized void leave(Scope scope) {
+    private synchronized void leave(Use scope) {
         scopes.remove(scope);
         if (scopes.isEmpty()) {
             close();
@@ -202,35 +273,19 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     }
 
     /** Removes a scope's rules, stops its applications, and takes the report as soon as it has failed. */
-    private void settle(Scope scope) {
+    private void settle(Use scope) {
         synchronized (scope) {
-            takeReport(scope); // while the rules still hold requests, and the applications are in their groups
-            while (!scope.faults.isEmpty()) {
-                attempt(scope, scope.faults.removeFirst()::close);
-            }
-            for (Scope outer : scopes) {
-                if ((scope.context.getUniqueId() + "/").startsWith(outer.context.getUniqueId() + "/")) {
-                    outer.applications.forEach(application -> attempt(scope, application::throwIfCrashed));
+            scope.takeReport(); // while the rules still hold requests, and the applications are in their groups
+            scope.closeFaults();
+            for (Use outer : scopes) {
+                // An aborted test cannot fail, so it leaves the crash of a shared application to a later test.
+                if ((scope.id + "/").startsWith(outer.id + "/") && !scope.isAborted()) {
+                    outer.applications.forEach(application -> scope.attempt(application::throwIfCrashed));
                 }
             }
             while (!scope.applications.isEmpty()) {
-                attempt(scope, scope.applications.removeLast()::close);
+                scope.attempt(scope.applications.removeLast()::close);
             }
-        }
-    }
-
-    private void attempt(Scope scope, Runnable step) {
-        try {
-            step.run();
-        } catch (AssertionError | RuntimeException error) {
-            scope.failures.add(error);
-            takeReport(scope);
-        }
-    }
-
-    private void takeReport(Scope scope) {
-        if (scope.report == null && scope.hasFailed()) {
-            scope.report = Reports.text(this, scope.context.getDisplayName(), scope.start);
         }
     }
 }

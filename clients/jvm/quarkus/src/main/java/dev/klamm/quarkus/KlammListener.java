@@ -13,9 +13,13 @@ import org.junit.platform.launcher.LauncherSessionListener;
 public final class KlammListener implements LauncherSessionListener {
     private boolean isOutermost;
 
-    /** The controls of the cluster. Quarkus loads tests with its own class loader, so a property has their URL. */
+    /** Returns the controls of the cluster. A fault rule ends with its test, which fails if the rule never applied. */
     public static Controls controls() {
-        String url = System.getProperty(RunCluster.CONTROL);
+        Controls running = RunCluster.running();
+        if (running != null) {
+            return running;
+        }
+        String url = System.getProperty(RunCluster.CONTROL); // another class loader may have started the cluster
         if (url == null) {
             throw new IllegalStateException("klamm was not started, as " + RunCluster.SERVERS
                     + " names another cluster, or no test has needed Dev Services for Kafka");

@@ -14,9 +14,9 @@ final class RunCluster {
     static final String REGISTRY = "mp.messaging.connector.smallrye-kafka.schema.registry.url";
     static final String CONTROL = "klamm.control";
     private static final String SETTING = "klamm.setting.";
-    /** A build may pass klamm.version to select the dependency. */
+    /** A build may pass klamm.version to select the dependency. klamm's own build passes klamm.archives. */
     private static final Pattern KNOWN = Pattern.compile(
-            "klamm\\.(start|brokers|topics|seed|registry|setting\\..+|control|version)");
+            "klamm\\.(start|start-timeout|brokers|topics|seed|registry|setting\\..+|control|version|archives)");
 
     private static final Map<String, String> ADDRESSES = new HashMap<>();
     private static Klamm klamm;
@@ -54,8 +54,9 @@ final class RunCluster {
             withdraw();
             ADDRESSES.clear();
             System.clearProperty(CONTROL);
-            klamm.close();
+            Klamm stopped = klamm;
             klamm = null;
+            stopped.close();
         }
     }
 
@@ -111,7 +112,8 @@ final class RunCluster {
             String value = System.getProperty(name);
             if (name.startsWith("klamm.") && !KNOWN.matcher(name).matches()) {
                 DevServices.warn("The system property " + name + " has no effect. The properties are klamm.start, "
-                        + "klamm.brokers, klamm.topics, klamm.seed, klamm.registry and klamm.setting.NAME.");
+                        + "klamm.start-timeout, klamm.brokers, klamm.topics, klamm.seed, klamm.registry and "
+                        + "klamm.setting.NAME.");
             }
             options = switch (name) {
                 case "klamm.brokers" -> options.brokers(number(name, value));

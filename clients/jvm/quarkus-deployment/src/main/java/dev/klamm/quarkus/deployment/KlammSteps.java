@@ -26,13 +26,23 @@ public class KlammSteps {
     /** Quarkus's steps for Kafka and Apicurio consume the item in {@code @Produce}, so this step runs before them. */
     @BuildStep(onlyIf = IsTest.class)
     @Produce(DevServicesSharedNetworkBuildItem.class)
-    @SuppressWarnings("deprecation") // the builder that replaces this constructor needs Quarkus 3.25
-    public DevServicesResultBuildItem provide() {
+    public DevServicesResultBuildItem provide() throws ReflectiveOperationException {
         DevServices.withdraw();
         Map<String, String> properties = DevServices.provide(settings(),
                 has("io.confluent.kafka.serializers.AbstractKafkaSchemaSerDe"),
                 has("io.apicurio.registry.resolver.SchemaResolver"));
-        return properties.isEmpty() ? null : new DevServicesResultBuildItem("klamm", null, properties);
+        return properties.isEmpty() ? null : resultOf(properties);
+    }
+
+    /** Older releases of Quarkus lack the builder, and newer ones lack the constructor. */
+    private static DevServicesResultBuildItem resultOf(Map<String, String> properties)
+            throws ReflectiveOperationException {
+        try {
+            return DevServicesResultBuildItem.discovered().feature("klamm").config(properties).build();
+        } catch (NoSuchMethodError older) {
+            return DevServicesResultBuildItem.class.getConstructor(String.class, String.class, Map.class)
+                    .newInstance("klamm", null, properties);
+        }
     }
 
     /** Runs when all Dev Services have decided whether to start. */

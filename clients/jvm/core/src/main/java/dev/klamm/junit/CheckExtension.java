@@ -1,0 +1,38 @@
+package dev.klamm.junit;
+
+import org.junit.jupiter.api.extension.AfterEachCallback;
+import org.junit.jupiter.api.extension.AfterTestExecutionCallback;
+import org.junit.jupiter.api.extension.BeforeEachCallback;
+import org.junit.jupiter.api.extension.ExtensionContext;
+import org.opentest4j.TestAbortedException;
+
+/**
+ * Fails a test for an unused fault rule or an unnoticed crash on a cluster that has no {@link KlammExtension}, such as
+ * that of Spring or Quarkus. {@link CheckListener} registers this extension for all tests. If it cannot, it prints a
+ * warning for such a test, and you add {@code @ExtendWith(CheckExtension.class)}.
+ */
+public final class CheckExtension implements BeforeEachCallback, AfterTestExecutionCallback, AfterEachCallback {
+    @Override
+    public void beforeEach(ExtensionContext context) {
+        RunningTests.ALL.begin(context.getUniqueId());
+    }
+
+    @Override
+    public void afterTestExecution(ExtensionContext context) {
+        RunningTests.ALL.find(context.getUniqueId()).ifPresent(test -> test.isOver = true);
+    }
+
+    @Override
+    public void afterEach(ExtensionContext context) {
+        boolean hasPassed = context.getExecutionException().isEmpty();
+        // A failed test takes a crash too, which may be its cause, so that the next test does not fail for it.
+        boolean canFail = context.getExecutionException().filter(TestAbortedException.class::isInstance).isEmpty();
+        RunningTests.ALL.end(context.getUniqueId(), canFail).ifPresent(test -> {
+            if (hasPassed) {
+                test.throwFailures();
+            } else if (canFail) {
+                test.failures.forEach(context.getExecutionException().orElseThrow()::addSuppressed);
+            }
+        });
+    }
+}

@@ -1,0 +1,206 @@
+package dev.klamm;
+
+import static java.util.Map.entry;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import dev.klamm.junit.KlammExtension;
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.io.PrintStream;
+import java.net.Socket;
+import java.net.SocketTimeoutException;
+import java.nio.ByteBuffer;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+import java.util.function.BiConsumer;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.DisabledOnOs;
+import org.junit.jupiter.api.condition.OS;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.api.function.Executable;
+
+/** In these tests the application is wrong, so the user's check must fail. */
+class ChecksTest {
+    private static final Duration PATIENT = Duration.ofMinutes(1);
+
+    @RegisterExtension
+    static KlammExtension klamm = new KlammExtension(new Options().brokers(2).topics("orders:2", "empty"));
+
+    @BeforeEach
+    void reset() {
+        klamm.reset();
+    }
+
+    /** Sends an ApiVersions request, and waits for the response. */
+    private static void ping(String clientId) throws IOException {
+        String[] address = klamm.nodes().get(0).address().split(":");
+        try (Socket socket = new Socket(address[0], Integer.parseInt(address[1]))) {
+            socket.getOutputStream().write(ByteBuffer.allocate(14 + clientId.length()).putInt(10 + clientId.length())
+                    .putInt(18 << 16).putInt(1).putShort((short) clientId.length()).put(clientId.getBytes()).array());
+            assertEquals(0, socket.getInputStream().read());
+        }
+    }
+
+    private static void assertFails(Class<? extends Throwable> type, String part, Executable step) {
+        String message = assertThrows(type, step).getMessage();
+        assertTrue(message.contains(part), message);
+    }
+
+    private static String warningsOf(Runnable step) {
+        var output = new ByteArrayOutputStream();
+        PrintStream before = System.err;
+        System.setErr(new PrintStream(output));
+        try {
+            step.run();
+        } finally {
+            System.setErr(before);
+        }
+        return output.toString();
+    }
+
+    @Test
+    void eachConditionCanFail() throws IOException {
+        klamm.produce(Batch.to("orders").key("alice").value(Map.of("cups", 2)).partition(0));
+        List.of("orders", "empty").forEach(topic -> klamm.seek("billing", topic, Position.EARLIEST));
+        long rule = klamm.fault(Rule.count().clientId("t")).id();
+        ping("t");
+        RecordQuery orders = RecordQuery.of("orders");
+        // Each condition holds for 0, and does not hold for 1.
+        Map<String, BiConsumer<Controls, Integer>> conditions = Map.ofEntries(
+                entry("wait.group wait.members", (c, n) -> c.awaitMembers("billing", n)),
+                entry("wait.lag", (c, n) -> c.awaitLag("billing", 1 - n)),
+                entry("wait.topic", (c, n) -> c.awaitLag("billing", n == 0 ? "empty" : "orders", 0)),
+                entry("wait.records", (c, n) -> c.awaitRecords("orders", 1 + n)),
+                entry("wait.partition", (c, n) -> c.awaitRecords("orders", n, 1)),
+                entry("the lag of a partition", (c, n) -> c.awaitLag("billing", "orders", 1 - n, 0)),
+                entry("wait.fault wait.hits", (c, n) -> new Fault(c, rule, false).awaitHits(1 + n)),
+                entry("records.topic records.count", (c, n) -> c.records(orders.count(1 + n))),
+                entry("records.partition", (c, n) -> c.records(orders.count(1).partition(n))),
+                entry("records.where", (c, n) -> c.records(orders.where(Map.of("key", n == 0 ? "alice" : "bob")))),
+                entry("records.decode", (c, n) -> c.jsonRecords(orders.where(Map.of("value", Map.of("cups", 2 + n))))),
+                entry("a predicate", (c, n) -> c.records(orders, record -> record.partition() == n)));
+        conditions.forEach((name, condition) -> {
+            condition.accept(klamm.within(PATIENT), 0);
+            Executable wrong = () -> condition.accept(klamm.within(Duration.ofMillis(100)), 1);
+            assertEquals(408, assertThrows(ControlException.class, wrong, name).status(), name);
+        });
+    }
+
+    @Test
+    void eachRequestFilterCanFail() throws IOException {
+        ping("t");
+        assertEquals(1, klamm.requests(RequestQuery.of("ApiVersions").clientId("t").node(1)).requests().size());
+        RequestQuery all = RequestQuery.all();
+        Map.of("requests.api", RequestQuery.of("Produce"), "requests.topic", all.topic("orders"),
+                "requests.group", all.group("billing"), "requests.client_id", all.clientId("other"),
+                "requests.node", all.node(2), "requests.since", all.since(Instant.now().plusSeconds(1)))
+                .forEach((name, query) -> assertEquals(List.of(), klamm.requests(query).requests(), name));
+    }
+
+    @Test
+    void anIncompleteRequestLogIsNotSilent() throws IOException {
+        for (int i = 0; i < 150; i++) {
+            ping("t".repeat(32_000));
+        }
+        RequestQuery query = RequestQuery.all().clientId("other");
+        assertThrows(ControlException.class, () -> klamm.requests(query.complete(true)), "requests.complete");
+        assertTrue(warningsOf(() -> klamm.requests(query)).startsWith("klamm: requests: the list is incomplete"));
+        assertEquals("", warningsOf(() -> klamm.requests(query.complete(false))));
+    }
+
+    @Test
+    void anUnusedRuleFails() throws IOException {
+        Map.ofEntries(entry("fault.error", Rule.error("NOT_ENOUGH_REPLICAS")), entry("fault.hold", Rule.hold()),
+                entry("fault.lose_request", Rule.loseRequest()), entry("fault.lose_response", Rule.loseResponse()),
+                entry("fault.delay", Rule.delay(PATIENT)), entry("fault.count", Rule.count()),
+                entry("fault.drop", Rule.drop()), entry("fault.close", Rule.drop().with("do", "close")),
+                entry("fault.cut", Rule.cut(1)), entry("fault.garble", Rule.garble(1)),
+                entry("fault.throttle", Rule.throttle(1)), entry("fault.run", Rule.run("note x")))
+                .forEach((name, rule) -> assertFails(AssertionError.class, "(" + name + ") never applied",
+                        klamm.fault(rule.api("Produce").with("name", name))::close));
+
+        Fault adding = klamm.fault(Rule.run("fault hold api=Produce name=added").clientId("t"));
+        ping("t");
+        klamm.reset();
+        assertFails(AssertionError.class, "(added) never applied", adding::close);
+
+        Klamm attached = Klamm.attach(klamm.controlUrl());
+        Object inspected = Json.object(attached.control("fault", Map.of("do", "count"))).get("id");
+        attached.control("wait", Map.of("fault", inspected, "hits", 0)); // so this test may expect no hit
+        attached.control("fault", Map.of("do", "hold", "name", "generic"));
+        assertFails(AssertionError.class, "(generic) never applied", attached::close);
+        assertFails(AssertionError.class, "(startup) never applied",
+                Klamm.start(new Options().faults("do=hold,name=startup"))::close);
+    }
+
+    @Test
+    @DisabledOnOs(OS.WINDOWS)
+    void aCommandThatFailsDuringItsShutdownHasCrashed() throws InterruptedException {
+        for (String action : List.of("'exit 0'", "'exit 143'", "-")) {
+            trapping(action).stop(PATIENT);
+        }
+        for (String action : List.of("'echo signal: terminated; exit 1'", "'echo Exception in thread x; exit 143'")) {
+            assertTrue(warningsOf(trapping(action)::stop).contains("may have failed"), action);
+        }
+        assertFails(ApplicationException.class, "status 1 after SIGTERM", trapping("'exit 1'")::stop);
+        assertFails(ApplicationException.class, "status 137 after SIGTERM", trapping("'kill -KILL $$'")::stop);
+    }
+
+    @Test
+    void theNameOfACommandHidesItsSecrets() {
+        assertEquals("app pg://u:<hidden>@db --pwd <hidden> DB_PASS=<hidden> --api-key <hidden> auth.mode=e",
+                Command.of("app", "pg://u:a@db", "--pwd", "b", "DB_PASS=c", "--api-key", "d", "auth.mode=e") + "");
+    }
+
+    @Test
+    void aSystemPropertySetsTheStartTimeout() {
+        try {
+            System.setProperty("klamm.start-timeout", "600");
+            assertEquals(Duration.ofMinutes(10), new Options().startTimeout);
+            System.setProperty("klamm.start-timeout", "10m");
+            assertFails(IllegalArgumentException.class, "whole number of seconds, not 10m", Options::new);
+        } finally {
+            System.clearProperty("klamm.start-timeout");
+        }
+    }
+
+    private static Application trapping(String action) throws InterruptedException {
+        String script = "trap " + action + " TERM; (echo ready; exec sleep 300) & wait";
+        Application application = klamm.run(Command.of("sh", "-c", script));
+        while (application.output().isEmpty()) {
+            Thread.sleep(2);
+        }
+        return application;
+    }
+
+    @Test
+    void aTaskThatFailsDuringItsShutdownHasCrashed() {
+        for (Exception failure : List.of(new IllegalStateException("not committed"), new SocketTimeoutException())) {
+            AutoCloseable consumer = () -> {
+                throw failure;
+            };
+            Application closing = klamm.run(() -> {
+                try (consumer) {
+                    Thread.sleep(300_000);
+                }
+            });
+            Throwable thrown = assertThrows(ApplicationException.class, closing::stop).getCause();
+            assertEquals(List.of(failure), List.of(thrown.getSuppressed()));
+        }
+        klamm.run(() -> klamm.within(PATIENT).awaitRecords("empty", 1)).stop(); // the interruption is no failure
+    }
+
+    @Test
+    void anInterruptionEndsAWait() {
+        for (Controls controls : List.of(klamm, Controls.at(klamm.controlUrl()))) {
+            Thread.currentThread().interrupt();
+            assertFails(KlammException.class, "interrupted", () -> controls.within(PATIENT).awaitRecords("empty", 1));
+            assertTrue(Thread.interrupted());
+        }
+    }
+}
