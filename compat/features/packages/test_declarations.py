@@ -2,14 +2,17 @@
 
 import re
 from collections import defaultdict
+from inspect import signature
+from typing import get_args
 
 import pytest
 
 from compat.harness.kafka_jars import ROOT
-from klamm.control.declarations import CONTROLS
+from klamm.control.declarations import CONTROLS, FaultAction
 from klamm.faults.rules import KEYS
 from klamm.launch.spec import ClusterSpec
 from klamm.proxy import secrets
+from klamm.testing.applications import shutdowns
 
 JAVA = ROOT / "clients/jvm/core/src/main/java/dev/klamm"
 NODE = ROOT / "clients/node"
@@ -23,6 +26,14 @@ NOT_OFFERED = {
 }
 JAVA_BUILDERS = {"produce": "Batch", "records": "RecordQuery", "requests": "RequestQuery"}
 """The controls whose arguments come from a builder, with its class."""
+CHECKS = {"wait", "records", "requests"}
+"""The controls with which a test states a condition or a filter. `fault` checks too, with each of its actions."""
+OTHER_CONTROLS = {
+    "add_partitions", "advance", "clear", "compact", "create_topic", "delete_records", "delete_topic", "end_outage",
+    "end_transaction", "events", "expel", "expire_sessions", "expire_tokens", "move", "node", "note", "offsets",
+    "outage", "produce", "rebalance", "report", "reset", "restore", "seek", "snapshot",
+}  # fmt: skip
+"""The controls that only change or describe the cluster."""
 
 
 def snake_case(name):
@@ -86,6 +97,18 @@ def test_controls(language, read):
     assert {each for each in differences if each[0] != "fault" and each[1] != "timeout"} == NOT_OFFERED[language]
 
 
+@pytest.mark.parametrize(
+    "path", ["jvm/core/src/test/java/dev/klamm/ChecksTest.java", "node/test/checks.test.mjs", "go/checks_test.go"]
+)
+def test_every_check_has_a_case_in_which_it_fails(path):
+    """The cases in those files are named after what they cover, such as "wait.group wait.members" or "fault.hold"."""
+    assert CONTROLS.keys() == CHECKS | OTHER_CONTROLS | {"fault"}, "add the new control to CHECKS or OTHER_CONTROLS"
+    declared = {f"{name}.{each.name}" for name in CHECKS for each in CONTROLS[name].parameters}
+    declared |= {f"fault.{action}" for action in get_args(FaultAction)}
+    names = re.findall(r'"((?:\w+\.\w+ ?)+)"', (ROOT / "clients" / path).read_text())
+    assert declared - {each for name in names for each in name.split()} == set()
+
+
 def test_cluster_options():
     options = set(ClusterSpec._fields) - {"restart"}  # only `klamm start` restarts nodes
     services = re.search(r"enum Service \{\s*(.*?);", (JAVA / "Service.java").read_text())[1].lower().split(", ")
@@ -98,8 +121,24 @@ def test_cluster_options():
 
 
 def test_commands_hide_the_same_secrets_as_in_python():
+    long_words, _, short_words = secrets._WORDS.partition("|(?<![a-z])")  # Go's patterns cannot look behind
     for path in JAVA / "Command.java", NODE / "lib/applications.js", GO / "command.go":
-        assert secrets._SETTING.pattern in path.read_text().replace("\\\\", "\\"), path
+        source = re.sub(r'["`]\s*\+\s*["`]', "", path.read_text())
+        assert long_words in source and short_words.partition("(?!")[0] in source, path
+
+
+def test_shutdowns_are_judged_as_in_python():
+    for path in JAVA / "Shutdown.java", NODE / "lib/shutdowns.js", GO / "shutdown.go":
+        source = path.read_text().replace("\\\\", "\\")
+        assert shutdowns._REPORTED_SIGNAL.pattern in source and shutdowns._UNCAUGHT.pattern in source, path
+
+
+def test_default_timeouts():
+    defaults = {name: signature(each.method).parameters["timeout"].default for name, each in CONTROLS.items()}
+    for path in JAVA / "Controls.java", NODE / "index.js", GO / "controls.go":
+        table = re.search("(?i)long_?timeouts = (.*)", path.read_text())[1]
+        found = {name: int(seconds) for name, seconds in re.findall(r'(\w+)"?[:,] (\d+)', table)}
+        assert found == {name: seconds for name, seconds in defaults.items() if seconds}, path
 
 
 def test_rule_keys():
