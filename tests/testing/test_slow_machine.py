@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -103,34 +104,41 @@ with Cluster(brokers=3, topics={"orders": 6}, process=as_processes) as cluster:
 """
 
 
-def _descendants(pid):
-    children = subprocess.run(["ps", "-A", "-o", "pid=,ppid="], capture_output=True, text=True, check=True).stdout
-    return [pid, *(int(child) for child, parent in map(str.split, children.splitlines()) if int(parent) == pid)]
+def _cpu_s(pid):
+    """Return the CPU time of a process and of each of its children, by process id."""
+    times = {}
+    with contextlib.suppress(OSError):  # it has exited
+        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        times[pid] = (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        for children in Path(f"/proc/{pid}/task").glob("*/children"):
+            for child in children.read_text().split():
+                times |= _cpu_s(int(child))
+    return times
 
 
 @pytest.mark.soak
-@pytest.mark.posix("it needs SIGSTOP")
+@pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("as_processes", [False, True])
 def test_three_brokers_with_a_tenth_of_a_core(as_processes):
-    """The processes take turns, and together they run for 10 ms in every 100 ms."""
+    """The processes are stopped whenever they have used more than a tenth of the time."""
 
     def send(pids, number):
         for pid in pids:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, number)
 
+    used, began_s = {}, time.monotonic()
     with subprocess.Popen([sys.executable, "-c", _PROGRAM, str(as_processes)]) as program:
-        pids = []
         try:
             while program.poll() is None:
-                send(pids := _descendants(program.pid), signal.SIGSTOP)
-                for pid in pids:
-                    time.sleep(0.09 / len(pids))
-                    send([pid], signal.SIGCONT)
-                    time.sleep(0.01 / len(pids))
-                    send([pid], signal.SIGSTOP)
+                used |= (running := _cpu_s(program.pid))
+                is_over = sum(used.values()) > 0.1 * (time.monotonic() - began_s)
+                send(running, signal.SIGSTOP if is_over else signal.SIGCONT)
+                time.sleep(0.01)
         finally:
-            send(pids[1:], signal.SIGCONT)
-            program.kill()
+            if program.poll() is None:
+                send(_cpu_s(program.pid), signal.SIGCONT)
+                program.kill()
     assert program.returncode == 0
+    assert len(used) >= (7 if as_processes else 1)  # the nodes were slowed too, before and after the outage
