@@ -49,7 +49,10 @@ class _ShortRepr(reprlib.Repr):
         return super().repr1(x, level)
 
     def repr_instance(self, x: Any, level: int) -> str:
-        text = redact(repr(x)[:_TEXT_MAX]) if not isinstance(x, bytes) else repr(x)
+        try:
+            text = repr(x) if isinstance(x, bytes) else redact(repr(x)[:_TEXT_MAX])
+        except Exception:  # a broken __repr__ must not fail the control
+            text = f"<{type(x).__name__}>"
         return text if len(text) <= self.maxother else f"{text[: self.maxother - 3]}..."
 
 

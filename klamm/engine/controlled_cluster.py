@@ -48,7 +48,7 @@ class ControlledKafka(ControlledCluster):
     retry_ms = RETRY_MS
 
     def __init__(
-        self, nodes: Sequence[KafkaNode], clock: Clock, *, is_encrypted: bool, has_users: bool, mechanism: str
+        self, nodes: Sequence[KafkaNode], clock: Clock, *, is_encrypted: bool, has_users: bool, mechanism: str = ""
     ) -> None:
         super().__init__(nodes, clock)
         self.kafka_nodes, self.is_encrypted, self.has_users = nodes, is_encrypted, has_users

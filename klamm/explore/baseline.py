@@ -139,6 +139,8 @@ def _wait(run: Run, condition: Callable[[], bool]) -> None:
     limit_s = options.start_timeout_s + 2 * max(options.patience_s, options.quiet_s)
     while not run.until(lambda: run.crashes or condition(), 1) and not run.has_finished:
         if not run.has_connected and run.is_stuck:
+            if causes := run.cluster.report()["causes"]:  # such as a failed TLS handshake
+                raise ExploreError(f"the application has not sent a request. {' '.join(causes)}{_last_output(run)}")
             raise ExploreError(
                 f"the application has not connected within {options.start_timeout_s:g} s. It must take the address "
                 "from KAFKA_BOOTSTRAP_SERVERS or from {bootstrap_servers} in the command; otherwise use --port. If it "
