@@ -291,13 +291,12 @@ class Cluster(Controls["testing.Fault"]):
         ).for_tests()
         try:
             self._kafka = kafka_of(engine, provider, kafka_home)
-            self._start_timeout_s = _start_timeout_s(start_timeout)
             self._spec.check_as_arguments()
             if isinstance(seed, Mapping) or any(isinstance(each, Mapping) for each in self._spec.topics):
                 from klamm.launch.initial_topics import initial_seed
 
                 initial_seed(self._spec, {})
-            self._earlier = earlier_behaviours()
+            self._earlier, self._start_timeout_s = earlier_behaviours(), _start_timeout_s(start_timeout)
         except (ValueError, OSError, ControlError) as error:
             raise InvalidArgumentError(str(error)) from None
         self._spec = self._spec._replace(features=dict(self._spec.features))  # a plain dict, so that it can be pickled
@@ -833,15 +832,12 @@ def _number(value: Any) -> Any:
 
 
 def _start_timeout_s(given: Duration | None) -> float | None:
-    """Return `start_timeout` in seconds. Raises ValueError."""
+    """Return `start_timeout` in seconds. Raises ControlError."""
     if given is None:
         return None
     from klamm.control.arguments import duration_ms
 
-    try:
-        return duration_ms("start_timeout", given) / 1000
-    except ControlError as error:
-        raise ValueError(error.message) from None
+    return duration_ms("start_timeout", given) / 1000
 
 
 def kafka_of(engine: object, provider: object, home: object) -> KafkaChoice | None:
