@@ -49,6 +49,11 @@ def test_on_demand_a_plain_test_gets_no_cluster(build):
     assert passed(1) in build("test", ON_DEMAND, "-Dtest=PlainTest")
 
 
+def test_an_unused_rule_fails_only_its_own_test(build):
+    output = build("test", ON_DEMAND, "-Dtest=UnusedRule", status=1)
+    assert "Tests run: 2, Failures: 1, Errors: 0" in output and "UnusedRule.first fault 1" in output
+
+
 def test_a_misspelt_property_gets_a_warning(build):
     output = build("test", "-Dklamm.topic=orders", "-Dtest=PlainTest")
     assert passed(1) in output and output.count("klamm: The system property") == 1

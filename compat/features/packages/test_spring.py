@@ -178,6 +178,34 @@ def test_a_wrong_class_path_is_reported(build, boot, dependencies, warning):
     assert (warning in output) == (FRAME in output) == is_wrong
 
 
+@pytest.mark.parametrize(
+    ("boot", "runner", "test", "release"),
+    [
+        ("2.7.18", "", "org.junit.jupiter.api.Test", "2.8"),
+        (
+            "2.1.18.RELEASE",
+            "@org.junit.runner.RunWith(org.springframework.test.context.junit4.SpringRunner.class)",
+            "org.junit.Test",
+            "2.2",
+        ),
+    ],
+)
+def test_spring_boot_2_is_told_that_it_is_too_old(tmp_path, boot, runner, test, release):
+    """Boot's parent selects its own Surefire, whose launcher is older than the project's JUnit."""
+    build = Maven(tmp_path)
+    build.declare("", [SPRING, KLAMM, "org.springframework.boot:spring-boot-starter-test"])
+    parent = "<groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-parent</artifactId>"
+    pom = tmp_path / "pom.xml"
+    parent = f"<parent>{parent}<version>{boot}</version></parent>"
+    pom.write_text(re.sub("<build>.*</build>", parent, pom.read_text(), flags=re.S))
+    source = tmp_path / "src/test/java/OldTest.java"
+    source.parent.mkdir(parents=True)
+    source.write_text(f"""{runner} @org.springframework.kafka.test.context.EmbeddedKafka
+        public class OldTest {{ @{test} public void runs() {{}} }}""")
+    output = maven(tmp_path, "test", "-Dmaven.test.failure.ignore")
+    assert f"(Spring Boot 3.2) or later, but this project has {release}." in output
+
+
 def test_the_libraries_of_spring_kafka_test_need_no_declaration(build):
     source = build.folder / "src/test/java/WebTest.java"
     source.parent.mkdir(parents=True)

@@ -1,22 +1,56 @@
 package dev.klamm.spring;
 
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
 import org.junit.platform.launcher.LauncherSession;
 import org.junit.platform.launcher.LauncherSessionListener;
+import org.junit.platform.launcher.TestExecutionListener;
+import org.junit.platform.launcher.TestPlan;
+import org.springframework.test.context.ContextConfigurationAttributes;
+import org.springframework.test.context.ContextCustomizer;
+import org.springframework.test.context.ContextCustomizerFactory;
 
 /**
  * Warns before the first test if the class path keeps klamm from replacing Spring's broker. It looks up Spring's
  * classes by name, because it must work with versions that the rest of this artifact does not support.
  */
-public final class ClassPathCheck implements LauncherSessionListener {
+public final class ClassPathCheck {
+    /** Runs the check before JUnit looks for tests, which a wrong class path can keep it from finding. */
+    public static final class AtSession implements LauncherSessionListener {
+        @Override
+        public void launcherSessionOpened(LauncherSession session) {
+            runOnce(Warnings::printLoudly);
+        }
+    }
+
+    /** Runs the check with a launcher that has no sessions, such as that of Spring Boot 2's Surefire. */
+    public static final class AtPlan implements TestExecutionListener {
+        @Override
+        public void testPlanExecutionStarted(TestPlan plan) {
+            runOnce(Warnings::printToBoth);
+        }
+    }
+
+    /** Runs the check without JUnit's launcher, as with JUnit 4 and TestNG. It customizes nothing. */
+    public static final class AtContext implements ContextCustomizerFactory {
+        @Override
+        public ContextCustomizer createContextCustomizer(Class<?> test, List<ContextConfigurationAttributes> found) {
+            runOnce(Warnings::printToBoth);
+            return null;
+        }
+    }
+
     private static final AtomicBoolean HAS_RUN = new AtomicBoolean();
     private static final String TEST_PACKAGE = "org.springframework.kafka.test.";
 
-    @Override
-    public void launcherSessionOpened(LauncherSession session) {
+    private ClassPathCheck() {
+    }
+
+    private static void runOnce(Consumer<String> print) {
         if (!HAS_RUN.getAndSet(true)) {
-            problem().ifPresent(Warnings::printLoudly);
+            problem().ifPresent(print);
         }
     }
 

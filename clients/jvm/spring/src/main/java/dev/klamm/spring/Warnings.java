@@ -15,7 +15,16 @@ final class Warnings {
 
     /** Writes to the process's own standard error, because Gradle hides System.err by default. */
     static void printLoudly(String text) {
-        String rule = "*".repeat(100);
-        new PrintStream(new FileOutputStream(FileDescriptor.err), true).printf("%s%nklamm: %s%n%s%n", rule, text, rule);
+        new PrintStream(new FileOutputStream(FileDescriptor.err), true).print(framed(text));
+    }
+
+    /** Also writes to System.err, because Surefire 2 hides the process's own standard error. */
+    static void printToBoth(String text) {
+        printLoudly(text);
+        System.err.print(framed(text));
+    }
+
+    private static String framed(String text) {
+        return String.format("%s%nklamm: %s%n%1$s%n", "*".repeat(100), text);
     }
 }
