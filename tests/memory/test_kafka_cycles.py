@@ -5,7 +5,7 @@ import ssl
 import struct
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 
 import pytest
@@ -159,12 +159,12 @@ def test_the_differential_cases(monkeypatch):
         process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, cwd=ROOT
         )
-        target.probed = Probed(process, {})
+        target.probed = Probed(pipes.enter_context(process), {})
         return process
 
     monkeypatch.setattr(KlammTarget, "_spawn", spawn)
     found = {}
-    with recording.brokers("klamm") as klamm:
+    with ExitStack() as pipes, recording.brokers("klamm") as klamm:
         for name in [*QUICK, *(name for name, kind in SPECIAL.items() if kind == "guarded")]:
             klamm.for_case(name).probed.cycles()
             recording.replay(klamm, name)
