@@ -200,7 +200,8 @@ class Controls(ABC, Generic[FaultHandle]):
     ) -> results.CreatedTopic:
         """Create a topic, and wait until it accepts records.
 
-        In Python, this raises `KafkaError` if Kafka refuses the topic, for example because it exists.
+        In Python, this returns None unless you pass `details=True`, and raises `KafkaError` if Kafka refuses the topic,
+        for example because it exists.
 
         Args:
             topic: The topic's name.

@@ -193,7 +193,7 @@ class ClusterSpec(NamedTuple):
         """Return the feature levels that the user has chosen, by feature name. Raises ValueError."""
         if self.release_version is None and not self.features:
             return {}
-        from klamm.metadata.features import METADATA_VERSION, metadata_version_of
+        from klamm.metadata.features import METADATA_VERSION, METADATA_VERSION_WRITABLE_MIN, metadata_version_of
         from klamm.metadata.storage_format import StorageError, bootstrap_records
 
         levels = dict(self.features)
@@ -206,7 +206,9 @@ class ClusterSpec(NamedTuple):
         try:
             bootstrap_records(levels)
         except StorageError as error:
-            raise ValueError(str(error)) from None
+            is_old = self.release_version is not None and levels[METADATA_VERSION] < METADATA_VERSION_WRITABLE_MIN
+            way_out = ". The oldest release is 4.0: to test clients with an older one, use --api-versions" * is_old
+            raise ValueError(f"{error}{way_out}") from None
         return levels
 
 

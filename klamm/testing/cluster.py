@@ -209,7 +209,7 @@ class Cluster(Controls["testing.Fault"]):
         http: Serve all four HTTP services on one port: True for a free port, or a port number.
         http_origins: The origins whose web pages may use the HTTP services, such as "http://localhost:3000".
         http_hosts: Additional host names under which browsers reach the HTTP services.
-        release_version: The Kafka release whose feature levels a new cluster gets, such as "3.9".
+        release_version: The Kafka release whose feature levels a new cluster gets, such as "4.1". The oldest is 4.0.
         features: Single feature levels for a new cluster, such as `{"group.version": 0}`.
         api_versions: Offer only the API versions of a Kafka release, or limit single APIs as in "Fetch=11".
         faults: Fault rules that apply from startup, such as `{"do": "lose_response", "api": "Produce", "nth": 2}` or
@@ -521,7 +521,7 @@ class Cluster(Controls["testing.Fault"]):
     ) -> None:
         await in_background(self.stop, is_cleanup=True)
 
-    def create_topic(  # it has a released signature and exception of its own
+    def create_topic(  # type: ignore[override]  # it has a released signature, result and exception of its own
         self,
         topic: str | None = None,
         partitions: int = 1,
@@ -530,7 +530,8 @@ class Cluster(Controls["testing.Fault"]):
         config: Settings | None = None,
         timeout: Duration | None = None,
         name: str | None = None,
-    ) -> results.CreatedTopic:
+        details: bool = False,
+    ) -> results.CreatedTopic | None:
         """Create a topic, and wait until every broker knows it and every leader accepts records.
 
         Args:
@@ -540,6 +541,7 @@ class Cluster(Controls["testing.Fault"]):
             config: The topic's settings.
             timeout: How long to wait. By default it is 30 seconds, plus a little for each partition.
             name: Another keyword for `topic`.
+            details: Return the topic's name and partition count, as the control does, instead of None.
 
         Raises:
             KafkaError: Kafka's error, such as TOPIC_ALREADY_EXISTS. If you pass no `timeout`, a request that gets no
@@ -559,7 +561,7 @@ class Cluster(Controls["testing.Fault"]):
         given = {"partitions": partitions, "replication_factor": replication_factor, "timeout": timeout_s}
         topic = topic or name or ""
         count = self._create_topic(topic, {**given, "config": setting_texts(config or {})})
-        return {"topic": topic, "partitions": count}
+        return {"topic": topic, "partitions": count} if details else None
 
     def _create_topic(self, name: str, given: Mapping[str, Any]) -> int:
         """Create a topic with the control, and return its partition count.

@@ -4,6 +4,7 @@ import ast
 import asyncio
 import inspect
 import pickle
+import re
 import textwrap
 from datetime import timedelta
 from typing import get_args
@@ -65,6 +66,22 @@ async def test_create_topic_takes_the_arguments_of_the_control(cluster):
     assert await cluster.aio.topics() == ["a", "b", "c", "t"]
     with pytest.raises(ControlError, match="timeout must be seconds"):
         cluster.create_topic("d", timeout="soon")
+
+
+def test_create_topic_is_in_the_timeline_and_can_return_its_result():
+    with Cluster(config={"num.partitions": 3}) as cluster:
+        assert cluster.create_topic("a", 2) is None
+        assert cluster.create_topic("b", -1, details=True) == {"topic": "b", "partitions": 3}
+        assert cluster.report()["timeline"][0]["text"].startswith("create_topic topic=a partitions=2")
+
+
+def test_the_examples_of_the_arguments_of_cluster_are_valid():
+    examples = re.findall(r'^ +(\w+): .*(?:such as|as in) "([^"]+)"', Cluster.__doc__ or "", re.M)
+    assert len(examples) > 3
+    for name, value in examples:
+        Cluster(**{name: [value] if name == "http_origins" else value}, http=True)
+    with pytest.raises(ValueError, match=r"The oldest release is 4.0: .* use api_versions"):
+        Cluster(release_version="3.9")
 
 
 def test_the_timeout_of_create_topic_limits_its_request():
