@@ -40,7 +40,11 @@ def misspelling_of(name: str, known: Collection[str]) -> str | None:
     if name in known or any(fnmatchcase(each, name) for each in known):
         return None
     similar = similar_name(name, known)
-    return None if similar is None or are_siblings(name, similar) else similar
+    if similar is None or are_siblings(name, similar):
+        return None
+    # Names that differ only in a short label are distinct on purpose: "groupA" and "groupB", or "eu.shop" and "us.shop".
+    label = r"(?<![^-_.])[^-_.]{1,3}(?![^-_.])|(?<=[a-z])[A-Z]$"
+    return None if re.sub(label, "?", name) == re.sub(label, "?", similar) else similar
 
 
 def suggestion(name: str, known: Iterable[str]) -> str:

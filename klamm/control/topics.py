@@ -49,6 +49,7 @@ async def create_topic(
     replication_factor: int | None,
     config: Mapping[str, str] | None,
 ) -> results.CreatedTopic:
+    call.waits_for("the controller has not created the topic; it needs a majority of the controllers")
     try:
         await create(
             call, NewTopic(topic, partitions, -1 if replication_factor is None else replication_factor, config or {})

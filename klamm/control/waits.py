@@ -123,6 +123,7 @@ class _Stable(NamedTuple):
     changed_ms: int
     unplaced: set[tuple[str, TopicPartition]]
     awaited: set[TopicPartition]
+    warning: str = ""
 
 
 async def _wait_until_stable(
@@ -145,6 +146,8 @@ async def _wait_until_stable(
             raise NotYet(f"group {group_id} has not assigned {partition_names(new)}", stable.state)
         if stable.unplaced:
             await _check_fetched(call, group_id, stable)
+        if stable.warning:
+            call.warnings.append(f"wait: {stable.warning}")
         return stable.state
 
     try:
@@ -248,7 +251,11 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
         raise NotYet(f"group {group_id} has {len(members)} member{'s' * (len(members) != 1)}{expected}", state)
     if not members:
         return _Stable(state, 0, set(), set())
-    if absent := _disconnected(context, described):
+    absent = _disconnected(context, described)
+    static = {each.member_id for each in members if each.instance_id and count is not None}
+    if absent and static.issuperset(absent):  # the test may be checking that a static member keeps its seat
+        return _Stable(state, 0, set(), set(), f"the static member {absent[0]} of group {group_id} is not connected")
+    if absent:
         way_out = "If its process was killed, call expel, or the group waits until its session times out"
         raise NotYet(f"member {absent[0]} of group {group_id} is not connected. {way_out}", state)
     try:

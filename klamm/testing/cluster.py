@@ -20,7 +20,7 @@ from klamm.control.errors import NOT_OFFERED, TIMED_OUT, Warned
 from klamm.control.errors import ClusterError as ClusterError
 from klamm.control.errors import ControlError as ControlError
 from klamm.control.errors import ControlTimeoutError as ControlTimeoutError
-from klamm.kproto.errors import KafkaError
+from klamm.kproto.errors import REQUEST_TIMED_OUT, KafkaError
 from klamm.launch.spec import ClusterSpec, setting_texts, topic_list
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.server.config.sources.profiles import TEST
@@ -591,7 +591,9 @@ class Cluster(Controls["testing.Fault"]):
             try:
                 self.control("create_topic", topic=name, **{**given, "timeout": timeout_s})
             except ControlError as refusal:  # the request below raises Kafka's error
-                if refusal.status == TIMED_OUT and given["timeout"] is not None:
+                if refusal.status == TIMED_OUT and given["timeout"] is None:
+                    raise KafkaError(REQUEST_TIMED_OUT, refusal.message) from None
+                if refusal.status == TIMED_OUT:
                     raise
             else:
                 self._await_topic(name, is_applied, timeout_s)
@@ -616,6 +618,7 @@ class Cluster(Controls["testing.Fault"]):
         stop: Callable[[], object] | None = None,
         env: Mapping[str, object] | None = None,
         cwd: str | os.PathLike[str] | None = None,
+        stop_timeout: Duration = 10,
     ) -> Application:
         """Start the application under test. If it crashes, the test's current or next wait raises its error.
 
@@ -629,6 +632,7 @@ class Cluster(Controls["testing.Fault"]):
                 KeyboardInterrupt, and an async function is cancelled.
             env: Environment variables of the command, in addition to those of the test.
             cwd: The working directory of the command.
+            stop_timeout: How long the application may take to stop, for example at the end of its `with` block.
 
         Raises:
             ApplicationError: The command cannot be started.
@@ -641,8 +645,10 @@ class Cluster(Controls["testing.Fault"]):
             ```
         """
         __tracebackhide__ = True
+        from klamm.control.arguments import duration_ms
         from klamm.testing.applications.supervisor import Supervisor, cluster_variables, command_words
 
+        stop_timeout_s = duration_ms("stop_timeout", stop_timeout) / 1000
         supervisor = self._supervisor = self._supervisor or Supervisor(self._control)
         servers = self.bootstrap_servers
         if callable(application):
@@ -655,6 +661,7 @@ class Cluster(Controls["testing.Fault"]):
             variables = {**cluster_variables(servers, self._brokers[0].urls.get("registry")), **(env or {})}
             command = [*command_words(application), *arguments]
             started = supervisor.run_command(command, variables, None if cwd is None else os.fspath(cwd), servers)
+        started._stop_timeout_s = stop_timeout_s
         for watcher in testing.watchers:
             watcher.launched(started)
         if testing.trial is not None:

@@ -411,12 +411,20 @@ class _Watcher:
 
 def _failure_before_skip(error: BaseException) -> BaseException | None:
     """Return the exception that a test was raising when it was skipped, for example in a `finally` block."""
-    from klamm.control.errors import NOT_OFFERED
+    from klamm.control.errors import NOT_OFFERED, ApplicationError, ClusterError
+    from klamm.testing.doubts import warn
 
     earlier = error.__context__ if isinstance(error, pytest.skip.Exception) else None
     while isinstance(earlier, pytest.skip.Exception) or getattr(earlier, "status", None) == NOT_OFFERED:
         earlier = earlier and earlier.__context__
-    return earlier if isinstance(earlier, Exception | pytest.fail.Exception) else None
+    if isinstance(earlier, AssertionError | pytest.fail.Exception | ClusterError | ApplicationError):
+        return earlier
+    if isinstance(earlier, Exception):  # an `except` block cannot be told from a `finally` block
+        try:
+            warn(f"the test was skipped while it was handling {earlier!r}, and so may have been failing")
+        except Warning:  # the user treats these warnings as errors
+            return earlier
+    return None
 
 
 def _is_skip(call: pytest.CallInfo[None]) -> bool:

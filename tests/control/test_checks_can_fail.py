@@ -15,6 +15,7 @@ from confluent_kafka import Consumer, TopicPartition
 from compat.harness.waiting import wait_until
 from klamm.cli.main import main
 from klamm.control.declarations import CONTROLS, FaultAction, RuleKeys
+from klamm.control.names import misspelling_of
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
 from klamm.testing import Cluster, ControlError, KlammWarning
 from klamm.testing.wire import WireClient
@@ -171,6 +172,15 @@ def test_a_correct_check_for_absence_gets_no_warning(cluster):
     assert cluster.wait(group="audit", members=0)["state"] == "Empty"
 
 
+@pytest.mark.parametrize(
+    ("name", "known", "is_typo"),
+    [("biling", "billing", True), ("Orders", "orders", True), ("shop.order", "shop.orders", True),
+     ("group-a", "group-b", False), ("groupA", "groupB", False), ("shop.eu.orders", "shop.us.orders", False)],
+)  # fmt: skip
+def test_names_that_differ_on_purpose_are_no_misspellings(name, known, is_typo):
+    assert misspelling_of(name, [known]) == (known if is_typo else None)
+
+
 def test_a_warning_reaches_every_kind_of_caller(cluster, capsys):
     text = "events: group biling has no events; did you mean billing?"
     with urlopen(f"{cluster.control_url}/control/events", b'{"group": "biling"}') as response:
@@ -195,6 +205,16 @@ def test_a_wait_does_not_accept_a_member_whose_connection_has_closed(kind):
         joined.wire.close()
         with pytest.raises(ControlError, match=f"member {joined.id} of group {world.name} is not connected"):
             cluster.wait(group=world.name, members=1, timeout=0)
+
+
+def test_a_static_member_that_keeps_its_seat_gets_a_warning():
+    with Cluster(topics=["t"]) as cluster:
+        with member(cluster, **{"group.instance.id": "one"}):
+            cluster.wait(group="g")
+        with pytest.warns(KlammWarning, match="static member .* is not connected"):
+            assert cluster.wait(group="g", members=1)["state"] == "Stable"
+        with pytest.raises(ControlError, match="is not connected"):
+            cluster.wait(group="g", timeout=0)
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)

@@ -163,7 +163,7 @@ def commit_in_transaction(world, producer):
     return errors.name_of(ask(wire, "TxnOffsetCommit", 0, **identity, topics=rows).topics[0].partitions[0].error_code)
 
 
-@pytest.mark.parametrize("begins", ["during", "after"])
+@pytest.mark.parametrize("begins", ["during", "during, without offsets", "after"])
 @pytest.mark.parametrize("control", ["reset", "restore"])
 def test_only_a_transaction_that_begins_during_the_control_has_old_input(cluster, world, control, begins):
     producer = world.init_producer()
@@ -172,12 +172,14 @@ def test_only_a_transaction_that_begins_during_the_control_has_old_input(cluster
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(roll_back)  # it cannot end before the member has noticed
         wait_until(lambda: not world.members())
-        if begins == "during":
+        if begins != "after":
             wire = world.connect(world.coordinator(1))
             accepted(wire, "AddOffsetsToTxn", 0, transactional_id="t", group_id="t", **producer)
         wait_until(lambda: member.beat() == "UNKNOWN_MEMBER_ID")
         member.beat()
         member.wire.close()
         running.result(30)
+    if begins == "during, without offsets":
+        accepted(world.connect(world.coordinator(1)), "EndTxn", 0, transactional_id="t", committed=False, **producer)
     assert commit_in_transaction(world, producer) == ("UNKNOWN_MEMBER_ID" if begins == "during" else "NONE")
     assert commit_in_transaction(world, producer) == "NONE"  # as for the producer's next transaction

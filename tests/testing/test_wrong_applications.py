@@ -40,7 +40,7 @@ def test_exactly_the_wrong_tests_go_red(tmp_path):
     command = [sys.executable, "-m", "pytest", "--tb=line", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     outcomes = json.loads((tmp_path / "outcomes.json").read_text())
-    assert len(outcomes) == 54, done.stdout
+    assert len(outcomes) == 55, done.stdout
     for word, outcome in ("test_wrong", "failed"), ("test_doubtful", "warned"):
         assert [name for name in outcomes if outcome in outcomes[name]] == [name for name in outcomes if word in name]
     assert outcomes["test_it.py::test_skipped"] == ["passed", "skipped", "passed"]
@@ -74,6 +74,8 @@ def outcome_of_stop(application):
         ("kill -ABRT $$", "failed"),
         ("echo signal: terminated; exit 1", "doubtful"),
         ("echo Exception in thread hook; exit 143", "doubtful"),
+        ("echo 2026/12/24 18:00:00 context canceled; exit 1", "doubtful"),
+        ("echo commit failed: context canceled; exit 1", "failed"),
         ("echo panic: context canceled; exit 2", "failed"),
     ],
 )
@@ -140,11 +142,29 @@ def test_a_function_that_runs_an_event_loop_is_stopped_as_by_ctrl_c(cluster, loo
     assert steps[-2:] == ["cleanup", "interrupted"]
 
 
+def test_a_cleanup_that_awaits_another_task_is_interrupted_again(cluster):
+    ready = threading.Event()
+
+    async def serve():
+        worker = asyncio.ensure_future(asyncio.Event().wait())
+        try:
+            ready.set()
+            await asyncio.Event().wait()
+        finally:
+            await worker
+
+    application = cluster.run(lambda: asyncio.run(serve()), stop_timeout=1)
+    ready.wait()
+    with pytest.warns(KlammWarning, match="has cancelled all its tasks"):
+        application.stop()
+
+
 def test_a_function_that_cannot_run_says_so(cluster):
     def generator():
         yield
 
-    with pytest.raises(TypeError, match="none of its code has run"):
-        cluster.run(generator).wait()
+    with pytest.raises(TypeError, match="would run none of its code"):
+        cluster.run(generator)
+    assert list(cluster.run(lambda: generator()).wait()) == [None]
     with pytest.raises(RuntimeError, match=r"For trio, use run\(trio.run, main\), or a command"):
         cluster.run(trio.sleep, 1).wait()

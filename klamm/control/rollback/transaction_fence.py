@@ -57,6 +57,9 @@ class TransactionFence:
                 return _REJECTION
         elif state.is_watching:
             (self._seen.begun.discard if api_key == apis.END_TXN else self._seen.begun.add)(producer)
+        elif api_key == apis.END_TXN and producer in state.producers:
+            # The producer's next transaction is valid. If another broker coordinates its group, it is rejected once.
+            self._seen.rejected.add(producer)
         return None
 
 
@@ -101,7 +104,7 @@ async def fenced_transactions(call: ControlCall) -> AsyncIterator[FencedTransact
 @per_engine(lambda engine: engine.fence_transactions)
 def _change(context: NodeContext, state: FenceState) -> SeenProducers:
     fence, faults = context.singleton(TransactionFence), faults_of(context.broker)
-    needed = TRANSACTION_APIS if state.is_watching else [apis.TXN_OFFSET_COMMIT] if state.producers else []
+    needed = TRANSACTION_APIS if state.is_watching else (apis.TXN_OFFSET_COMMIT, apis.END_TXN) * bool(state.producers)
     for api_key in TRANSACTION_APIS:
         faults.check_requests(api_key, fence.rejection_of if api_key in needed else None)
     return fence.change(state)

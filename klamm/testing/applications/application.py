@@ -57,6 +57,7 @@ class Application:
         self._crash: BaseException | None = None
         """The error of a crash, until it has been raised."""
         self._restarting = threading.RLock()
+        self._stop_timeout_s: float = _TIMEOUT_S
         self._start()
 
     def __repr__(self) -> str:
@@ -90,21 +91,24 @@ class Application:
         """`stop`, `kill`, `restart` and `wait` as coroutines, for async tests."""
         return AsyncApplication(self)
 
-    def stop(self, timeout: Duration = _TIMEOUT_S) -> None:
+    def stop(self, timeout: Duration | None = None) -> None:
         """Stop the application, and wait until it has ended. Does nothing if it is not running.
 
         A command gets SIGTERM, a task is cancelled, and a function gets KeyboardInterrupt, unless `run` was given
         `stop`. Raises the application's error if it has crashed, also while it was shutting down, and ApplicationError
-        if it does not end in time.
+        if it does not end in time. The default `timeout` is the `stop_timeout` of `run`.
         """
         __tracebackhide__ = True
-        timeout_s = duration_ms("timeout", timeout) / 1000
+        timeout_s = self._stop_timeout_s if timeout is None else duration_ms("timeout", timeout) / 1000
         with self._restarting:
             launch = self._launch
             if self.is_running:
                 self._check_can_wait("stop")
                 self._request_stop()
-        if not launch.ended.wait(timeout_s):
+        is_ended = launch.ended.wait(timeout_s)
+        if not is_ended and self._ask_to_stop is None and launch.insist():
+            is_ended = launch.ended.wait(timeout_s)
+        if not is_ended:
             if isinstance(launch, CommandLaunch):
                 self.kill()
             hint = launch.hint if self._ask_to_stop is None else "its stop function has not made it return"
@@ -252,7 +256,7 @@ class AsyncApplication:
     def __init__(self, application: Application) -> None:
         self._application = application
 
-    async def stop(self, timeout: Duration = _TIMEOUT_S) -> None:
+    async def stop(self, timeout: Duration | None = None) -> None:
         __tracebackhide__ = True
         await in_background(partial(self._application.stop, timeout), is_cleanup=True)
 

@@ -7,6 +7,7 @@ any other one that does not yield is ended with an error.
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import sys
 import time
@@ -33,18 +34,23 @@ def launch_function(function: partial[object], on_end: OnEnd) -> Launch:
 
 
 def _uses_librdkafka(function: Any) -> bool:
-    """Return whether a function's arguments, or the names in its module, come from confluent-kafka."""
+    """Return whether a function is given a client of confluent-kafka, or names one or its class in its own code."""
     values: list[object] = []
     while isinstance(function, partial):
         values += [*function.args, *function.keywords.values()]
         function = function.func
-    values += getattr(function, "__globals__", {}).values()
-    names = (each.__name__ if inspect.ismodule(each) else _class_of(each).__module__ for each in values)
-    return any(name.partition(".")[0] in ("confluent_kafka", "cimpl") for name in names)
-
-
-def _class_of(value: object) -> type:
-    return value if isinstance(value, type) else type(value)
+    if inspect.ismethod(function):
+        values += getattr(function.__self__, "__dict__", {}).values()
+        function = function.__func__
+    if inspect.isfunction(function):
+        names = function.__code__.co_names
+        values += [function.__globals__.get(name) for name in names]
+        with contextlib.suppress(ValueError):  # a variable has no value yet
+            values += [cell.cell_contents for cell in function.__closure__ or ()]
+        if "confluent_kafka" in names and any(name.endswith("Consumer") for name in names):
+            return True
+    classes = [each if isinstance(each, type) else type(each) for each in values]
+    return any(base.__module__ == "cimpl" and hasattr(base, "poll") for each in classes for base in each.__mro__)
 
 
 def _original(module: str, name: str) -> Any:

@@ -56,6 +56,10 @@ class Launch(ABC):
     def interrupt(self) -> None:
         """Ask the application to stop."""
 
+    def insist(self) -> bool:
+        """Interrupt an application that has not stopped in time more forcefully. Return False if there is no way."""
+        return False
+
     def call_stop(self, stop: Callable[[], object]) -> None:
         """Ask the application to stop with its own function."""
         stop()
@@ -105,6 +109,13 @@ class ThreadLaunch(Launch):
                     self._is_interruptible = False
                     raise_in_thread(self._thread_id, KeyboardInterrupt)
 
+    def insist(self) -> bool:
+        """Interrupt the function's event loop again, which cancels all its tasks, as a second Ctrl-C does."""
+        self.doubt = "it has not stopped when its main task was cancelled, so klamm has cancelled all its tasks"
+        if not (self._is_interruptible and interrupt_event_loop(self._thread_id)):
+            self.doubt = ""
+        return bool(self.doubt)
+
     def _run(self, function: Callable[[], object]) -> None:
         self._thread_id = threading.get_ident()
         self._call(function, self._has_begun.set)
@@ -121,8 +132,6 @@ class ThreadLaunch(Launch):
             if inspect.iscoroutine(self.result):
                 self.result.close()
                 raise TypeError("the function has returned a coroutine: pass the async function itself to run")
-            if inspect.isgenerator(self.result) or inspect.isasyncgen(self.result):
-                raise TypeError("the function is a generator, so none of its code has run")
         except BaseException as error:
             self._fail(error)
 
@@ -275,11 +284,13 @@ class CommandLaunch(Launch):
         if was_stopping:
             count = self._printed - self._printed_before_stop
             shutdown = shutdowns.of_command(self.result, self.output[-count:] * (count > 0), is_killed=self._is_killed)
+        if shutdown is Shutdown.FAILED:
+            self.error = ApplicationError(self._exit_text(was_stopping))
+        elif shutdown is Shutdown.DOUBTFUL:
+            self.doubt = self._exit_text(was_stopping)
+        self._end()
+
+    def _exit_text(self, was_stopping: bool) -> str:
         lines = self.last_lines()
         ending = "\n".join([". Its last output:", *lines]) if lines else ", and has printed nothing"
-        text = f"the command has exited with {status_text(self.result)}{' while it was stopped' * was_stopping}{ending}"
-        if shutdown is Shutdown.FAILED:
-            self.error = ApplicationError(text)
-        elif shutdown is Shutdown.DOUBTFUL:
-            self.doubt = text
-        self._end()
+        return f"the command has exited with {status_text(self.result)}{' while it was stopped' * was_stopping}{ending}"

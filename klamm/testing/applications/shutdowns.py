@@ -16,8 +16,14 @@ _CLEAN_STATUSES: Final = frozenset({0, -15, 143, 15, -2, 130, 0xC000013A})
 A program can treat SIGTERM like Ctrl-C. The last status is Ctrl-C on Windows.
 """
 _KILLED_STATUSES: Final = frozenset({1} if sys.platform == "win32" else {-9, 137})
-_REPORTED_SIGNAL: Final = re.compile(r"(signal:? (terminated|SIGTERM)|Terminated|Aborted!|context canceled)\s*$", re.M)
-"""How `go run`, npm, make, Click and Go's contexts report the request to stop, before they exit with an error."""
+_REPORTED_SIGNAL: Final = re.compile(
+    r"^(signal: terminated|npm \S+ signal SIGTERM|(make.*\] )?Terminated|Aborted!|([\d/:. ]*|Error: )context canceled)\r?$",
+    re.M,
+)
+"""The lines in which `go run`, npm, make, Click and Go's contexts report the request to stop, before they fail.
+
+A longer line, such as "commit failed: context canceled", reports a real failure.
+"""
 _UNCAUGHT: Final = re.compile(r"^(Traceback \(most recent call last\)|Exception in thread |panic: )", re.M)
 _SHOWN_INTERRUPTION: Final = re.compile(r"(KeyboardInterrupt|CancelledError)\s*\Z")
 

@@ -62,6 +62,8 @@ class Supervisor:
         named = function.func if isinstance(function, partial) else function
         name = getattr(named, "__qualname__", type(named).__name__).rpartition("<locals>.")[2]
         bound = partial(function, *arguments)
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f"{name} is a generator function, so calling it would run none of its code")
         if inspect.iscoroutinefunction(stop) and not inspect.iscoroutinefunction(function):
             raise TypeError(f"stop can be an async function only if the application is one, but {name} is not")
 

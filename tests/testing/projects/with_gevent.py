@@ -4,6 +4,7 @@ import asyncio
 import os
 
 import gevent
+import gevent.event
 import pytest
 from clients import use
 
@@ -22,7 +23,7 @@ def test_the_fixture(klamm_cluster):
 
 
 def test_functions_that_never_yield(klamm_cluster, monkeypatch):
-    from confluent_kafka import Consumer
+    from confluent_kafka import Consumer, KafkaException
 
     def polls(consumer):
         consumer.subscribe(["orders"])
@@ -37,6 +38,8 @@ def test_functions_that_never_yield(klamm_cluster, monkeypatch):
     with klamm_cluster.run(polls, consumer := Consumer({**klamm_cluster.client_config, "group.id": "g"})):
         klamm_cluster.wait(group="g", timeout=60)
     consumer.close()
+    event = gevent.event.Event()
+    klamm_cluster.run(lambda error: event.wait(), KafkaException).stop(5)  # it stays on a greenlet
     monkeypatch.setattr("klamm.testing.applications.greenlets._HOG_S", 0.1)
     with pytest.raises(ApplicationError, match=r"has not yielded .* run it as a command"):
         klamm_cluster.run(spins).wait()

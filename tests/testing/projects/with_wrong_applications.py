@@ -219,5 +219,12 @@ class TestSkipInTearDown(unittest.TestCase):
         self.fail()
 
 
+def test_doubtful_skip_while_handling_an_error(cluster):
+    try:
+        int("tea")
+    except ValueError:
+        lack()
+
+
 def test_skipped(cluster):
     lack()
