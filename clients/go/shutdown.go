@@ -22,7 +22,7 @@ var cleanStatuses = []int{0, 143, 15, 130}
 
 var (
 	// reportedSignal matches how "go run", npm, make, Click and contexts report the signal before they exit with an error.
-	reportedSignal    = regexp.MustCompile(`(?m)(signal:? (terminated|SIGTERM)|Terminated|Aborted!|context canceled)\s*$`)
+	reportedSignal    = regexp.MustCompile(`(?m)^(signal: terminated|npm .* SIGTERM|(make.*)?Terminated|Aborted!|(.*\d |Error: )?context canceled)\s*$`)
 	uncaught          = regexp.MustCompile(`(?m)^(Traceback \(most recent call last\)|Exception in thread |panic: )`)
 	shownInterruption = regexp.MustCompile(`(KeyboardInterrupt|CancelledError)\s*\z`)
 )

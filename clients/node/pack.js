@@ -56,6 +56,12 @@ function tarball(fields, files) {
   return storedGzip(Buffer.concat([...entries, Buffer.alloc(1024)]));
 }
 
+/** npm's trusted publishing needs the repository whose workflow publishes the package. */
+function origin() {
+  const url = process.env.KLAMM_REPOSITORY;
+  return url ? { repository: { type: "git", url: `git+${url}.git`, directory: "clients/node" } } : {};
+}
+
 function library(optionalDependencies) {
   const text = (file) => fs.readFileSync(file, "utf8").replaceAll("\r\n", "\n"); // git may convert line ends
   const filesIn = (name) => {
@@ -64,7 +70,7 @@ function library(optionalDependencies) {
     return fs.readdirSync(file).filter((each) => !each.startsWith(".")).flatMap((each) => filesIn(`${name}/${each}`));
   };
   const files = Object.fromEntries([...manifest.files, "README.md"].flatMap(filesIn));
-  const fields = { ...manifest, devDependencies: undefined, optionalDependencies };
+  const fields = { ...manifest, ...origin(), devDependencies: undefined, optionalDependencies };
   return tarball(fields, { ...files, LICENSE: text(path.join(ROOT, "LICENSE")) });
 }
 
@@ -73,7 +79,7 @@ function platformPackage(platform, archive) {
   const fields = { name: `klamm-${platform}`, version, description, license: "SEE LICENSE IN README.md" };
   const files = Object.fromEntries([archive, `${archive}.files`].map((file) => [path.basename(file), fs.readFileSync(file)]));
   files["README.md"] = `${description}.\n\nThe archive has the licences of all its parts in its folder licenses/.\n`;
-  return tarball({ ...fields, ...PLATFORMS[platform], preferUnplugged: true }, files);
+  return tarball({ ...fields, ...origin(), ...PLATFORMS[platform], preferUnplugged: true }, files);
 }
 
 function write(folder, name, content) {

@@ -42,7 +42,7 @@ def misspelling_of(name: str, known: Collection[str]) -> str | None:
     similar = similar_name(name, known)
     if similar is None or are_siblings(name, similar):
         return None
-    # Names that differ only in a short label are distinct on purpose: "groupA" and "groupB", or "eu.shop" and "us.shop".
+    # Names can differ in a short label on purpose: "groupA" and "groupB", or "eu.shop" and "us.shop".
     label = r"(?<![^-_.])[^-_.]{1,3}(?![^-_.])|(?<=[a-z])[A-Z]$"
     return None if re.sub(label, "?", name) == re.sub(label, "?", similar) else similar
 

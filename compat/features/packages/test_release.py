@@ -94,7 +94,7 @@ def test_updating_the_program_for_go_deletes_only_its_own_files(tmp_path):
 
 
 @pytest.mark.needs("node")
-def test_only_the_published_package_depends_on_the_platforms(tmp_path):
+def test_only_the_published_package_depends_on_the_platforms(tmp_path, monkeypatch):
     def pack(*options):
         run("node", ROOT / "clients/node/pack.js", *options, tmp_path)
         with tarfile.open(tmp_path / f"klamm-{__version__}.tgz") as tarball:
@@ -107,6 +107,8 @@ def test_only_the_published_package_depends_on_the_platforms(tmp_path):
             (tmp_path / f"klamm-{__version__}-{name}.{suffix}").touch()
     assert "optionalDependencies" not in pack() and set(pack()["peerDependencies"].values()) == {"*"}
     assert pack("--registry")["optionalDependencies"] == {f"klamm-{name}": __version__ for name in TARGETS}
+    monkeypatch.setenv("KLAMM_REPOSITORY", "https://example.com/klamm")
+    assert pack("--registry")["repository"]["url"] == "git+https://example.com/klamm.git"
 
 
 @pytest.mark.soak

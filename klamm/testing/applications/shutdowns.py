@@ -17,7 +17,7 @@ A program can treat SIGTERM like Ctrl-C. The last status is Ctrl-C on Windows.
 """
 _KILLED_STATUSES: Final = frozenset({1} if sys.platform == "win32" else {-9, 137})
 _REPORTED_SIGNAL: Final = re.compile(
-    r"^(signal: terminated|npm \S+ signal SIGTERM|(make.*\] )?Terminated|Aborted!|([\d/:. ]*|Error: )context canceled)\r?$",
+    r"^(signal: terminated|npm .* SIGTERM|(make.*)?Terminated|Aborted!|(.*\d |Error: )?context canceled)\s*$",
     re.M,
 )
 """The lines in which `go run`, npm, make, Click and Go's contexts report the request to stop, before they fail.
