@@ -1,8 +1,6 @@
 package dev.klamm;
 
 import java.time.Duration;
-import java.util.ArrayList;
-import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
@@ -12,7 +10,7 @@ public final class Fault implements AutoCloseable {
     private final Controls controls;
     private final long id;
     private final boolean mayAddRules;
-    /** The ids of the rules that this rule's control has added, directly or through further rules. */
+    /** The ids of the rules that this rule's control has added. */
     private final Set<Long> addedRules = new TreeSet<>();
     private Map<String, Object> lastState;
     volatile boolean isChecked;
@@ -44,13 +42,13 @@ public final class Fault implements AutoCloseable {
     /** Removes the rule, and releases what it holds. */
     public synchronized void clear() {
         if (lastState == null) {
-            lastState = cleared(id);
+            lastState = Json.objects(controls.call("clear", "id", id).get("rules")).get(0);
         }
     }
 
     /**
-     * Removes the rule, and those that its control has added. Throws AssertionError, once, if the control of one has
-     * failed, or one is required and never applied.
+     * Removes the rule. Throws AssertionError, once, if its control has failed, or it is required and never applied.
+     * The rules that its control has added stay until their test ends.
      */
     @Override
     public synchronized void close() {
@@ -61,31 +59,25 @@ public final class Fault implements AutoCloseable {
         boolean onlyWarns = mayBeUnused; // clearing the rule inspects it
         clear();
         findAddedRules();
-        List<Map<String, Object>> states = new ArrayList<>(List.of(lastState));
-        addedRules.forEach(added -> states.add(cleared(added)));
-        List<String> failures = states.stream().filter(Fault::failsTest).map(state -> Json.string(state, "text"))
-                .toList();
-        if (!failures.isEmpty() && onlyWarns && isUnused(lastState)) {
-            Controls.warn(failures.get(0) + ". If that is intended, make the rule optional");
-        } else if (!failures.isEmpty()) {
-            throw new AssertionError(String.join("\n", failures));
+        String text = Json.string(lastState, "text");
+        if (failsTest(lastState) && onlyWarns && isUnused(lastState)) {
+            Controls.warn(text + ". If that is intended, make the rule optional");
+        } else if (failsTest(lastState)) {
+            throw new AssertionError(text);
         }
     }
 
-    /** Looks up the added rules in the report. That lists only the rules since the last reset, oldest first. */
+    /** Registers the added rules, so that they are checked too. The report lists only those since the last reset. */
     synchronized void findAddedRules() {
         if (!mayAddRules) {
             return;
         }
         for (Map<String, Object> state : Json.objects(controls.within(Duration.ZERO).call("report").get("faults"))) {
-            if (state.get("added_by") instanceof Long parent && (parent == id || addedRules.contains(parent))) {
-                addedRules.add(Json.number(state, "id"));
+            long added = Json.number(state, "id");
+            if (Long.valueOf(id).equals(state.get("added_by")) && addedRules.add(added)) {
+                controls.added(new Fault(controls, added, true));
             }
         }
-    }
-
-    private Map<String, Object> cleared(long rule) {
-        return Json.objects(controls.call("clear", "id", rule).get("rules")).get(0);
     }
 
     private static boolean failsTest(Map<String, Object> state) {

@@ -302,7 +302,7 @@ public class Klamm extends Controls implements AutoCloseable {
 
     private List<AssertionError> closeFaults() {
         List<AssertionError> failures = new ArrayList<>();
-        for (Fault fault : faults) {
+        for (Fault fault; (fault = nextUnchecked()) != null;) { // closing a rule can reveal those that it has added
             try {
                 fault.close();
             } catch (AssertionError error) {
@@ -312,6 +312,10 @@ public class Klamm extends Controls implements AutoCloseable {
             }
         }
         return failures;
+    }
+
+    private Fault nextUnchecked() {
+        return faults.stream().filter(fault -> !fault.isChecked).findFirst().orElse(null);
     }
 
     /** Checks the rules of the clusters that nothing has closed. Test runners no longer show System.err by then. */

@@ -158,7 +158,7 @@ public final class Options {
         return adding("http_hosts", List.of(hosts));
     }
 
-    /** The feature levels of a release of Kafka, such as "3.9". */
+    /** The feature levels of a release of Kafka, such as "4.1". The oldest is 4.0. */
     public Options releaseVersion(String release) {
         return with("release_version", release);
     }

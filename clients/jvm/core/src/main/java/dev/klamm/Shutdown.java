@@ -14,7 +14,7 @@ enum Shutdown {
     private static final Set<Integer> CLEAN_STATUSES = Set.of(0, 143, 15, 130);
     /** How `go run`, npm, make, Click and Go's contexts report the signal before they exit with an error. */
     private static final Pattern REPORTED_SIGNAL = Pattern.compile(
-            "(?m)^(signal: terminated|npm .* SIGTERM|(make.*)?Terminated|Aborted!|(.*\\d |Error: )?context canceled)\\s*$");
+        "(?m)^(signal: terminated|npm .* SIGTERM|(make.*)?Terminated|Aborted!|(.*\\d |Error: )?context canceled)\\s*$");
     private static final Pattern UNCAUGHT =
             Pattern.compile("(?m)^(Traceback \\(most recent call last\\)|Exception in thread |panic: )");
     private static final Pattern SHOWN_INTERRUPTION = Pattern.compile("(KeyboardInterrupt|CancelledError)\\s*\\z");

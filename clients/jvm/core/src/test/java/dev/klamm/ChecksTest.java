@@ -124,9 +124,14 @@ class ChecksTest {
                 .forEach((name, rule) -> assertFails(AssertionError.class, "(" + name + ") never applied",
                         klamm.fault(rule.api("Produce").with("name", name))::close));
 
-        Fault adding = klamm.fault(Rule.run("fault hold api=Produce name=added").clientId("t"));
+        Klamm adding = Klamm.attach(klamm.controlUrl());
+        Fault parent = adding.fault(Rule.run("fault count client_id=later").clientId("t"));
         ping("t");
-        klamm.reset();
+        parent.close();
+        ping("later"); // an added rule outlives the one that has added it
+        adding.fault(Rule.run("fault hold api=Produce name=added").clientId("t"));
+        ping("t");
+        adding.reset();
         assertFails(AssertionError.class, "(added) never applied", adding::close);
 
         Klamm attached = Klamm.attach(klamm.controlUrl());

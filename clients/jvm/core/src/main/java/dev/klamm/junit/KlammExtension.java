@@ -210,7 +210,10 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     @Override
     protected void added(Fault fault) {
         super.added(fault);
-        current().faults.add(fault);
+        Use scope = current();
+        if (scope != null) { // otherwise the cluster is closing, and checks the rule itself
+            scope.faults.add(fault);
+        }
     }
 
     @Override
