@@ -19,6 +19,7 @@ CLIENT = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
 CA = x509.BasicConstraints(ca=True, path_length=None)
 AGREEMENT = x509.KeyUsage(False, False, False, False, True, False, False, False, False)
 SIGNATURE = x509.KeyUsage(True, False, False, False, False, False, False, False, False)
+ODD = x509.UnrecognizedExtension(x509.OID_SUBJECT_DIRECTORY_ATTRIBUTES, b"not DER")
 
 CASES = {  # the extensions of each certificate from the root to the client, which one is trusted, and the result
     "a CA for servers": ([[CA, SERVER], [CLIENT]], 0, True),
@@ -30,6 +31,8 @@ CASES = {  # the extensions of each certificate from the root to the client, whi
     "a trusted server's certificate": ([[SERVER]], 0, True),
     "a trusted CA for servers as the client": ([[CA, SERVER]], 0, True),
     "a key that must not sign": ([[CA], [CLIENT, AGREEMENT]], 0, False),
+    "a client with a malformed extension that is not critical": ([[CA], [CLIENT, SIGNATURE, ODD]], 0, True),
+    "a CA for servers with such an extension": ([[CA, SERVER, ODD], [CLIENT]], 0, True),
     "an issuer that is no CA": ([[SERVER], [CLIENT]], 0, False),
     "an intermediate that is no CA": ([[CA, SERVER], [CLIENT], [CLIENT]], 0, False),
     "an intermediate that must not sign certificates": ([[CA, SERVER], [CA, SIGNATURE], [CLIENT]], 0, False),

@@ -114,7 +114,7 @@ def for_any_purpose(der: bytes) -> bytes | None:
     OpenSSL does so only if the certificate's trust settings name the purpose.
     """
     try:
-        if Certificate.load(der).extended_key_usage_value is None:
+        if _extension(Certificate.load(der), "extended_key_usage") is None:
             return None
     except ValueError:  # OpenSSL decides whether it is damaged
         return None
@@ -125,8 +125,17 @@ def for_any_purpose(der: bytes) -> bytes | None:
 def _check_may_sign(text: str) -> None:
     """Check a client's key usage. Unlike Java, OpenSSL also accepts a key that is only for key agreement."""
     certificate = Certificate.load(ssl.PEM_cert_to_DER_cert(text))
-    if certificate.key_usage_value is not None and "digital_signature" not in certificate.key_usage_value.native:
+    if (usage := _extension(certificate, "key_usage")) is not None and "digital_signature" not in usage.parsed.native:
         raise ssl.SSLError(0, f"the certificate of {certificate.subject.human_friendly!r} lacks digitalSignature")
+
+
+def _extension(certificate: Certificate, name: str) -> Any:
+    """Return an extension's unparsed value, or None.
+
+    asn1crypto's properties parse all extensions, and fail on a malformed one that OpenSSL and Java ignore.
+    """
+    extensions = certificate["tbs_certificate"]["extensions"]
+    return next((each["extn_value"] for each in extensions if each["extn_id"].native == name), None)
 
 
 def _check_strength(chain: list[str]) -> None:
