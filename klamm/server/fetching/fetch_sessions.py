@@ -77,7 +77,10 @@ class FetchSession:
         self.owner = ""
         """The principal that opened a consumer's session."""
         self.authorized: tuple[int, str] | None = None
-        """The metadata offset and the client's host for which all of the session's topics were last authorized."""
+        """The metadata offset and the client's host for which all of the session's topics were last authorized.
+
+        Adding a partition resets it, because the ACLs may have changed since that request was authorized.
+        """
 
     def new_partition(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> CachedPartition:
         return CachedPartition(topic, requested)
@@ -193,6 +196,8 @@ class FetchSessions:
                     wants[key] = CachedPartition(key[0], requested)
                 else:
                     cached.update(requested)
+            if fetch.session is not None:
+                fetch.session.authorized = None
             yield
         for forgotten_keys in in_parts(_forgotten(request, by_id), _PART):
             for key in forgotten_keys:
@@ -208,7 +213,7 @@ class FetchSessions:
                 key = name, requested.partition
                 cached = session.wants.get(key)
                 if cached is None:
-                    session.wants[key] = session.new_partition(name, requested)
+                    session.wants[key], session.authorized = session.new_partition(name, requested), None
                 else:
                     cached.update(requested)
                     session.updated(key, cached)

@@ -42,8 +42,8 @@ class AccessCheck(NamedTuple):
     """A predicate that selects the requests which need the permission, or None if all do."""
     is_for_new: bool = False
     """Whether the permission is needed only for topics that do not exist yet."""
-    passes_unknown_ids: bool = False
-    """Whether the handler gets topic ids that this node does not know, because it rejects them itself.
+    passes_unknown_ids: range = range(0)
+    """The API versions in which the handler gets topic ids that this node does not know, and rejects them itself.
 
     By default they get UNKNOWN_TOPIC_ID here: they cannot be authorized, and the handler may know them a moment later.
     """

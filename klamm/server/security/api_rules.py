@@ -17,6 +17,9 @@ _CLUSTER: Final = ResourceType.CLUSTER
 _GROUP: Final = ResourceType.GROUP
 _TOPIC: Final = ResourceType.TOPIC
 _TRANSACTIONAL_ID: Final = ResourceType.TRANSACTIONAL_ID
+_ALL_VERSIONS: Final = range(1 << 15)
+_METADATA_WITHOUT_IDS: Final = range(12)
+"""The versions in which any topic id makes a Metadata request invalid, though 10 and 11 have the field."""
 
 
 def _is_from_follower(broker: Broker, fetch: Any) -> bool:
@@ -93,10 +96,10 @@ FETCH: Final[Access] = (
 )
 SHARE_FETCH: Final[Access] = (
     *on_group(Operation.READ),
-    AccessCheck(Operation.READ, _TOPIC, "topics", passes_unknown_ids=True),  # the session must keep them
+    AccessCheck(Operation.READ, _TOPIC, "topics", passes_unknown_ids=_ALL_VERSIONS),  # the session must keep them
 )
 METADATA: Final[Access] = (
-    *on_topics(Operation.DESCRIBE, listed="topics"),
+    AccessCheck(Operation.DESCRIBE, _TOPIC, "topics", listed="topics", passes_unknown_ids=_METADATA_WITHOUT_IDS),
     AccessCheck(
         Operation.CREATE,
         _TOPIC,
@@ -104,6 +107,7 @@ METADATA: Final[Access] = (
         instead=(Operation.CREATE, _CLUSTER),
         when=_creates_topics,
         is_for_new=True,
+        passes_unknown_ids=_METADATA_WITHOUT_IDS,
     ),
 )
 OFFSET_COMMIT: Final[Access] = (*on_group(Operation.READ), *on_topics(Operation.READ))

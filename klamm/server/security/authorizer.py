@@ -199,6 +199,7 @@ class Authorization:
     def _check_elements(self, check: AccessCheck, outer_index: int, holder: Any, name: str) -> Work[None]:
         allowed: list[Any] = []
         refused: dict[int, list[Any]] = {}
+        passes_unknown_ids = self._context.api_version in check.passes_unknown_ids
         for part in in_parts(getattr(holder, name), _ELEMENTS_PER_STEP):
             resources = [self._resource_of(check, element) for element in part]
             named = {resource for resource in resources if resource is not None}
@@ -208,7 +209,7 @@ class Authorization:
             for element, resource in zip(part, resources, strict=True):
                 if resource is not None and resource in denied_resources:
                     refused.setdefault(_ERRORS[resource.type], []).append(element)
-                elif resource is None and not check.passes_unknown_ids and self._has_unknown_id(element):
+                elif resource is None and not passes_unknown_ids and self._has_unknown_id(element):
                     refused.setdefault(errors.UNKNOWN_TOPIC_ID, []).append(element)
                 else:
                     allowed.append(element)

@@ -81,6 +81,14 @@ async def test_an_unknown_id_gets_the_same_response_as_without_acls():
     assert [(responses[1][key], responses[0][key]) for key in WITH_IDS if responses[1][key] != responses[0][key]] == []
 
 
+@pytest.mark.parametrize("version", [10, 11])
+async def test_an_id_is_invalid_in_metadata_before_version_12(version):
+    async with served_node("metrics", **RULES) as node:
+        request = _with_id(apis.METADATA, b"\7" * 16)
+        request.allow_auto_topic_creation = True
+        assert [topic.error_code for topic in (await node.ask(request, version)).topics] == [errors.INVALID_REQUEST]
+
+
 @pytest.mark.parametrize("key", [apis.PRODUCE, apis.FETCH, apis.SHARE_FETCH])
 async def test_an_id_that_the_authorizer_does_not_know_is_not_served(key, monkeypatch):
     """The replicas can know a topic that the node's metadata image does not."""
@@ -123,6 +131,23 @@ async def test_a_session_is_authorized_for_the_host_of_each_request():
         assert fetch_from(here, 2).error_code == errors.NONE, "another user's ACL does not end the session"
         with pytest.raises(errors.KafkaError, match="FETCH_SESSION_ID_NOT_FOUND"):
             fetch_from(elsewhere, 3)
+
+
+async def test_a_session_does_not_keep_a_topic_that_was_denied_while_it_was_being_added():
+    """The ACLs can change between the authorization of a long request and its handler, which this test calls."""
+    async with protected() as node:
+        await node.create("other")
+        await grant(node, Operation.READ, TOPIC._replace(name="other"))
+        served = node.node.broker
+        context = RequestContext(apis.FETCH, 13, "", "127.0.0.1", "SASL_PLAINTEXT", 1, "User:alice")
+        opening, adding = (
+            _with_id(apis.FETCH, served.metadata.image.topics.by_name[name].topic_id) for name in ("other", "t")
+        )
+        opening.session_epoch, adding.session_epoch = 0, 1
+        adding.session_id = fetch.handle(served, context, opening).session_id
+        with pytest.raises(errors.KafkaError, match="FETCH_SESSION_ID_NOT_FOUND"):
+            fetch.handle(served, context, adding)
+            fetch.handle(served, context, FetchRequest(session_id=adding.session_id, session_epoch=2, topics=[]))
 
 
 async def test_an_http_stream_ends_with_its_token(monkeypatch):
