@@ -78,7 +78,7 @@ class ControlPort:
         self._is_protected = _is_protected(config)
         self._tasks: set[asyncio.Task[Response]] = set()
         self._admitted: set[bytes] = set()
-        """The hashes of the credentials that a broker has accepted.
+        """The hashes of the credentials that a broker has accepted, each with its client's host, which ACLs can name.
 
         They are remembered so that these credentials still work while no broker is running.
         """
@@ -170,7 +170,7 @@ class ControlPort:
         return Response(200, b"%s[%s]%s\n" % (before, b", ".join(pieces), after), "application/json")
 
     async def _refusal(self, request: Request) -> Response | None:
-        credentials = request.headers.get("authorization", ""), request.certificate
+        credentials = request.headers.get("authorization", ""), request.certificate, request.peer
         digest = hashlib.sha256(repr(credentials).encode()).digest()
         try:
             verdict = await self._cluster.new_call(0).run_on_any_broker(_authorize, request)

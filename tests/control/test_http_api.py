@@ -114,7 +114,7 @@ def test_the_command(cluster, capsys):
     assert (status, message.endswith("start klamm with --control\n")) == (2, True)
 
 
-def test_a_secured_cluster_needs_an_administrator_also_while_it_is_stopped(tmp_path):
+def test_a_secured_cluster_needs_an_administrator_also_while_it_is_stopped(tmp_path, monkeypatch):
     with Cluster(control=True, secure="tls,scram,acl") as secured:
         context = ssl.create_default_context(cafile=secured.client_config["ssl.ca.location"])
 
@@ -128,6 +128,9 @@ def test_a_secured_cluster_needs_an_administrator_also_while_it_is_stopped(tmp_p
         options = ["--url", secured.control_url, "--command-config", str(tmp_path / "client")]
         assert main(["control", *options, "node", "kill", "id=1"]) == 0
         start = "/control/node?id=1&do=start"
+        with monkeypatch.context() as patch:  # an ACL may allow the user on one host only
+            patch.setattr("klamm.http.connection.seen_from", lambda *_: "192.0.2.1")
+            assert status_for(admin, start) == 409
         assert [status_for(pair, start) for pair in (b"", b"alice:alice-secret", admin)] == [409, 409, 200]
 
 
