@@ -1,4 +1,4 @@
-"""Pauses and schedules Python's garbage collector, which affects the whole process, and saves it work."""
+"""Pauses and schedules Python's garbage collector for the whole process, and breaks the cycles of stored errors."""
 
 from __future__ import annotations
 
@@ -37,19 +37,24 @@ def without_frames(error: E) -> E:
     return error
 
 
-def collect_periodically(call_later: Callable[[float, Callable[[], None]], object]) -> None:
-    """Run full collections on a timer, in a process whose thresholds postpone them. `call_later` takes seconds.
+def collect_fully() -> float:
+    """Run a full collection, and return the seconds until the next one is due.
 
     Steady work creates no reference cycles, but a node that was restarted or restored is one, and so is any that a bug
     leaves. A small heap is collected every minute. A large one is collected less often, but at least once an hour, and
     again after a minute if it had garbage.
     """
+    began_s = time.thread_time()
+    has_garbage = gc.collect() > _FEW_OBJECTS
+    period_s = 0.0 if has_garbage else min(_PERIOD_FACTOR * (time.thread_time() - began_s), _PERIOD_MAX_S)
+    return max(period_s, PERIOD_MIN_S)
+
+
+def collect_periodically(call_later: Callable[[float, Callable[[], None]], object]) -> None:
+    """Run full collections on a timer, in a process whose thresholds postpone them. `call_later` takes seconds."""
 
     def collect() -> None:
-        began_s = time.thread_time()
-        has_garbage = gc.collect() > _FEW_OBJECTS
-        period_s = 0.0 if has_garbage else min(_PERIOD_FACTOR * (time.thread_time() - began_s), _PERIOD_MAX_S)
-        call_later(max(period_s, PERIOD_MIN_S), collect)
+        call_later(collect_fully(), collect)
 
     call_later(PERIOD_MIN_S, collect)
 

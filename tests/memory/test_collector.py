@@ -1,6 +1,8 @@
 """The timer that runs full collections, and `without_frames`."""
 
 import gc
+import subprocess
+import sys
 import weakref
 
 import pytest
@@ -36,6 +38,26 @@ def test_a_slow_collection_is_repeated_soon_only_if_it_found_garbage(monkeypatch
         patch.setattr(gc, "collect", lambda: found)
         timers[0][1]()
     assert timers[1][0] == period_s
+
+
+def test_a_shared_process_frees_cycles_though_no_cluster_stops():
+    program = """
+import gc, io, threading, weakref
+from klamm.system import collector
+collector.PERIOD_MIN_S = collector._PERIOD_MAX_S = 0.01
+from klamm.testing.embedding import shared
+def lines():
+    for _ in range(2):
+        cycle, freed = type("Cycle", (), {}), threading.Event()
+        alive = weakref.ref(cycle, lambda _: freed.set())
+        del cycle
+        print(freed.wait(20))
+    yield b""
+shared._warm_up = gc.disable
+shared.serve(lines(), io.StringIO())
+"""
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert done.stdout.split() == ["True", "True"], done.stderr
 
 
 @pytest.mark.parametrize(("error", "is_bug"), [(KafkaError(3), False), (OSError(), False), (KeyError(), True)])

@@ -26,7 +26,7 @@ from klamm.launch.spec import ClusterSpec
 from klamm.runtime.io_thread import owner_thread
 from klamm.schemas.exact_json import Number, write_exact
 from klamm.server.config import log_levels
-from klamm.system.collector import collector_paused
+from klamm.system.collector import PERIOD_MIN_S, collect_fully, collector_paused
 from klamm.system.stand_in import StandIn, allow_waiting
 from klamm.testing.cluster_thread import STOP_S, ClusterThread
 from klamm.testing.embedding.starting import START_ERRORS, open_to_program, parse_options
@@ -234,15 +234,19 @@ class _Clusters:
         return [] if cluster.host is None else list(self._warnings.texts.pop(cluster.host.thread, ()))
 
     def collect_garbage(self) -> None:
-        """Free the stopped clusters, whose reference cycles can hold all their records. Never returns."""
+        """Run a full collection periodically, and whenever a cluster has stopped. Never returns.
+
+        The reference cycles of a stopped cluster can hold all its records.
+        """
+        period_s = PERIOD_MIN_S
         while True:
             with self._changed:
-                self._changed.wait_for(lambda: self._has_garbage)
+                has_stopped = self._changed.wait_for(lambda: self._has_garbage, period_s)
                 self._has_garbage = False
             began_s = time.thread_time()
-            gc.collect()
+            period_s = collect_fully()
             with self._changed:
-                if not self._clusters and not self._has_garbage:
+                if has_stopped and not self._clusters and not self._has_garbage:
                     gc.freeze()  # only modules and caches are left, so later collections can skip them
             time.sleep(_COLLECTION_PAUSE * (time.thread_time() - began_s))
 
