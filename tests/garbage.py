@@ -85,9 +85,12 @@ class Probed:
     def __init__(self, process, ready):
         self._process, self.ready = process, ready
 
-    def cycles(self):
-        """Return the garbage since the last call, as `collect` does."""
-        print(file=self._process.stdin, flush=True)
+    def cycles(self, *, freeze=False):
+        """Return the garbage since the last call, as `collect` does.
+
+        With `freeze`, later calls skip the objects that exist now, which makes them much faster.
+        """
+        print("freeze" if freeze else "", file=self._process.stdin, flush=True)
         return json.loads(next(line for line in self._process.stdout if line.startswith("cycles ")).partition(" ")[2])
 
     def check(self, work):
@@ -95,7 +98,7 @@ class Probed:
         work()
         self.cycles()
         work()
-        cycles = self.cycles()
+        cycles = self.cycles(freeze=True)
         assert not cycles, f"reference cycles: {cycles}"
 
 
@@ -114,16 +117,21 @@ def probed(folder, *arguments):
 
 
 def _answer():
-    for _ in sys.stdin:
-        print("cycles", json.dumps(collect()), flush=True)
+    for line in sys.stdin:
+        cycles = collect()
+        if line.strip() == "freeze":
+            gc.freeze()
+        print("cycles", json.dumps(cycles), flush=True)
 
 
 if __name__ == "__main__":
     import runpy
 
+    from klamm.console import observations, topics
     from klamm.system import collector
 
     gc.disable()
     collector.PERIOD_MIN_S = 1e6
+    observations._KEPT_FACTOR = topics._FRESH_MS = 0  # a cached result would skip the work that is being checked
     threading.Thread(target=_answer, daemon=True).start()
     runpy.run_module("klamm", run_name="__main__")

@@ -98,6 +98,7 @@ def _come_and_go(address, access):
         _send_raw(address, data)
 
 
+@pytest.mark.slow
 def test_tls_logins_and_denied_requests(tmp_path):
     with probed(tmp_path, *START, "--secure", "tls,plain,acl", "--secure-dir", str(tmp_path / "secure")) as node:
         address, tls = node.ready["bootstrap_servers"], ssl.create_default_context(cafile=tmp_path / "secure/ca.pem")
@@ -123,6 +124,7 @@ def test_the_proxy(node, tmp_path):
         proxy.check(partial(_come_and_go, proxy.ready["bootstrap_servers"], Access()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("secure", [None, pytest.param("tls,plain", marks=pytest.mark.soak)])
 def test_three_brokers(secure):
     """Replication, the quorum, remote coordinators and moving leaders. All nodes share this interpreter."""
