@@ -25,7 +25,7 @@ Json = dict[str, Any]
 ROUND_MS: Final = 250.0
 _ROWS_PER_ROUND: Final = 50
 _CHANGES_MAX: Final = 10_000
-"""How many metadata changes wait for a page that does not read."""
+"""How many metadata changes are buffered for a page that does not read. Older ones are dropped."""
 _PEERS_EVERY: Final = 4
 
 

@@ -32,7 +32,7 @@ class Observations:
         self._broker, self._peers, self._own_writes, self._started_s = broker, peers, own_writes, started_s
         self._client = ClusterClient(broker, _CLIENT_ID, _TIMEOUT_MS)
         self._kept: dict[object, tuple[float, object, list[Observation]]] = {}
-        """Each user's last result, with its expiry and the ACLs at its time, because a text can show a record's key."""
+        """The (expiry, ACLs, result) for each user and host. A result can show a record's key, so ACLs apply to it."""
 
     def page(self, parameters: Parameters) -> Work[dict[str, Any]]:
         """List the observations. With `local`, return this broker's facts for another broker's console instead."""

@@ -113,10 +113,10 @@ class HandOver:
         return self._client
 
     def require_named_cluster(self, servers: Sequence[str]) -> None:
-        """Make sure that the brokers that the user has named belong to the hand-over that this run would resume.
+        """Raise ValueError unless `servers` belong to the cluster whose hand-over this run would resume.
 
-        If they do not respond, the run goes on with the new nodes, because the old ones exit in the last step. That is
-        only right for addresses that the hand-over knows.
+        Addresses that the hand-over has stored need not respond, because the old nodes exit in the last step. Any other
+        address must respond with the stored cluster id.
         """
         if not self._nodes or {*folder.old_servers(self._options), *(one.address for one in self._nodes)} >= {*servers}:
             return

@@ -142,7 +142,7 @@ class HttpConnection(asyncio.Protocol):
     # --- a request
 
     def _advance(self) -> None:
-        """Process the received data, and read more only if it has no further request."""
+        """Process the received data, and resume reading once all of its requests have been answered."""
         self._parse()
         if self._transport and not self._transport.is_closing() and self._is_writable and not self._is_responding:
             self._transport.resume_reading()

@@ -79,7 +79,7 @@ class HttpService(Service):
     The URL is relative, because a proxy may add a path prefix.
     """
     is_for_applications: ClassVar[bool] = False
-    """Whether applications use the service, so that its errors belong into the report of a failed test."""
+    """Whether applications use the service, so that its errors belong in the report of a failed test."""
 
     usage: HttpUsage
 

@@ -6,8 +6,8 @@ they did. The exception is that Produce does not wait for an earlier Produce, to
 `klamm.lenient` is on, a long poll ends when the next request arrives.
 
 I/O: all connections of a listener read into one scratch buffer. The responses to all requests from one socket read (a
-"read event") go out in one write. If a client pipelines many requests, serving them is spread over several event loop
-iterations.
+"read event") go out in one write, unless they are large. If a client pipelines many requests, serving them is spread
+over several event loop iterations.
 
 Backpressure: reading pauses while the peer is not reading responses, too many requests are pending, the client is
 throttled, or the node is short of memory. While the peer is not reading, the requests that were already read wait too.
@@ -53,7 +53,7 @@ _SHORT_READ_BYTES: Final = 8192
 No check is needed, because serving this many bytes takes well under a millisecond.
 """
 _BATCH_BYTES, _BATCH_CHUNKS = 256 * 1024, 256
-"""The limits at which the responses of a read event are written before its remaining requests are served."""
+"""How much output may accumulate while a pipeline is served, before it is written to the transport."""
 _PIPELINED: Final = frozenset(key for key, row in ROWS.items() if row.is_pipelined)
 
 
