@@ -28,16 +28,37 @@ _WORDS: Final = (
 """The words that mark a name as that of a secret. The short ones must end the name: DB_PASS, but not auth.mode."""
 _SETTING: Final = f"(?i){_WORDS}|private"
 HIDDEN: Final = "<hidden>"
-_VALUE: Final = r"""(?:\\?"[^"\n]*"?|'[^'\n]*'?|[^\s"'&]+)"""
+_QUOTED: Final = r"""b?(?:"(?:\\.|[^"\n])*"?|'(?:\\.|[^'\n])*'?|\\"(?:\\{3}"|(?!\\").)*(?:\\")?)"""
+"""A string with its escapes. The last form is JSON inside a JSON string."""
+_VALUE: Final = rf"""(?:{HIDDEN}|{_QUOTED}|(?:[^\s"'&]|["'](?=\w)|&(?![\w.-]{{1,60}}=))+)"""
+"""A value. An ampersand ends it only before the next parameter of a URL."""
+_NAME: Final = (
+    rf"""(?:{_WORDS})(?!(?<=token)s["']? ?[:=] ?\d+\b)"""
+    r"(?![\w.-]{0,60}[._-](?:ms|seconds|count|length|enabled?|failed|endpoint.url)(?![\w.-]))[\w.-]{0,60}"
+)
+"""A secret's name, from its marking word on. `max_tokens=100` and `token.lifetime.ms` only say something about one."""
+_NOT_PROSE: Final = (
+    r"(?!(?<=[a-z] )(?:token|authorization|credentials?|cookie|auth): (?!(?:basic|bearer|digest|negotiate|token) )"
+    r"(?:(?-i:[A-Za-z][a-z]*|\d{3}),? [a-z]+(?![\w:=])|[^\w\s]{1,3}(?!\S)))"
+)
+"""Excludes sentences such as "Failed to get token: connection refused" and "Unexpected token: }".
+
+"password" gets no such exception, because a password can be an ordinary word.
+"""
+_GAP: Final = r"[ \t]{0,40}+"
 _IN_TEXT: Final = (
     r"(-----BEGIN [A-Z ]{0,30}PRIVATE KEY-----)[\s\S]*?(?=-----END|\Z)",
-    r"(://[^\s:/@]{0,200}:)[^\s/]{1,500}(?=@)",  # postgres://user:secret@host
-    r"""(?i)((?:authorization|cookie|jaas[._-]?config)\\?["']?[ \t]?[:=][ \t]?["']?)[^\n]+""",  # it has several words
-    r"(\b(?:Bearer|Basic) )(?![a-z]+\b)[\w.~+/=-]{6,}",  # but not "Basic authentication"
+    # postgres://user:secret@host, but not http://host:8081/a@b
+    r'(://[^\s:/@\[]{0,200}:)(?!\d{1,5}[/?])[^\s"]{1,500}(?=@)',
+    # These values have several words.
+    rf"""(?i)({_NOT_PROSE}(?:authorization|cookie|jaas[._-]?config)\\?["']?{_GAP}[:=]>?{_GAP}["']?)[^\n]+""",
+    r"(\b(?:Bearer|Basic) )(?![A-Z]?[a-z]+(?![\w+/=-]))[\w.~+/=-]{6,}",  # but not "Basic Authentication"
     r"()\beyJ[\w-]{5,2000}\.[\w-]+\.[\w-]*",  # a JWT
-    rf"(?i)((?:{_WORDS})[\w.-]{{0,60}}[ \t]?=[ \t]?){_VALUE}",  # sasl.password=secret
-    # Before a colon or a space, the word must end the name, or "TOPIC_AUTHORIZATION_FAILED: Not" would match.
-    rf"""(?i)((?:{_WORDS})\\?["']?:[ \t]?){_VALUE}""",  # "api_key": "secret"
+    rf"""(?i)({_NAME}(?:(?:\\?["']\]?)?{_GAP}(?:=>|:?=+)|\\?["']{_GAP}:){_GAP}){_VALUE}""",  # a=x, "a": x, 'a' => x
+    # Without quotes, few words may follow the marking one, or "TokenExpiredError: jwt" and "secrets.py:12" would match.
+    rf"(?i)({_NOT_PROSE}(?:{_WORDS})(?:[._-]?(?:key|base|id|value|hash|\d)){{0,4}}{_GAP}:{_GAP}){_VALUE}",
+    rf"""(?i)((?:[(\[]b?["']|["']-)[\w.-]{{0,60}}?{_NAME}["'],{_GAP}){_QUOTED}""",  # ('sasl.password', 'secret')
+    rf"(?i)(<[\w.:-]{{0,60}}?{_NAME}>)[^<\n]+(?=</)",  # <password>secret</password>
     rf"(?i)((?<![\w-])--?[\w.-]{{0,60}}?(?:{_WORDS}) )(?!-){_VALUE}",  # --api-key secret
     r"""((?<![\w-])(?:-u|--user)[ =]["']?[^\s:]{1,200}:)[^\s"']+""",  # curl -u user:secret
 )

@@ -79,6 +79,15 @@ def test_only_administrators_get_in() -> None:
     asyncio.run(run())
 
 
+def test_a_password_in_a_public_setting_is_hidden() -> None:
+    async def run() -> None:
+        async with protected(**{"broker.rack": "https://app:LEAK@host"}) as node:
+            page = (await ask(node, f"broker/settings?id={node.node.node_id}"))[1]
+            assert "https://app:<hidden>@host" in str(page) and "LEAK" not in str(page)
+
+    asyncio.run(run())
+
+
 def test_a_broker_and_the_sources_of_its_settings() -> None:
     async def run() -> None:
         async with protected(**{"broker.rack": "east", "message.max.bytes": "1000"}) as node:
