@@ -51,7 +51,7 @@ class NodeContext:
     def retrying_for(self, time_ms: float) -> Self:
         """Return a context whose operations retry for `time_ms` while a leader or coordinator is not available."""
         context = copy(self)
-        context._origin, context._retry_ms = self, time_ms
+        context._origin, context._retry_ms = self._origin or self, time_ms
         return context
 
     def singleton(self, kind: Callable[[Broker], R]) -> R:
@@ -64,6 +64,8 @@ class NodeContext:
     @cached_property
     def schemas(self) -> Schemas:
         """The registry's client. It keeps the compiled schemas, because Protobuf's classes are reference cycles."""
+        if self._origin is not None:  # a copy from `retrying_for` lasts for only one call
+            return self._origin.schemas
         from klamm.schemas.lookup import Schemas
 
         return Schemas(self.services["registry"].respond, self.broker.runtime)

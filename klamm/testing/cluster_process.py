@@ -22,7 +22,7 @@ from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError
 from klamm.launch.spec import ClusterSpec
 from klamm.system import processes
 from klamm.system.calls import SYSTEM
-from klamm.testing.cluster_thread import STOP_S, ClusterThread, NodeStatus
+from klamm.testing.cluster_thread import ClusterThread, NodeStatus, stop_limit_s
 from klamm.testing.threads import Cancellation, on_cancel
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ class ClusterProcess:
             raise ClusterError(f"the cluster did not start: cannot start its process: {error}") from error
         assert self._process.stdin is not None and self._process.stdout is not None
         self._calls, self._responses = self._process.stdin, self._process.stdout
-        self._parent = os.getpid()
+        self._parent, self._stop_s = os.getpid(), stop_limit_s(timeout_s)
         self._numbers, self._results = itertools.count(), dict[int, Any]()
         self._writing, self._reading = threading.Lock(), threading.Lock()
         try:
@@ -160,7 +160,7 @@ class ClusterProcess:
         with contextlib.suppress(OSError):
             self._calls.close()
         try:
-            self._process.wait(STOP_S)
+            self._process.wait(self._stop_s)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()

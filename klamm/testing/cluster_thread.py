@@ -7,13 +7,14 @@ import contextlib
 import os
 import re
 import threading
+import warnings
 import weakref
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.declarations import CONTROLS
-from klamm.control.errors import ClusterError
+from klamm.control.errors import ClusterError, KlammWarning
 from klamm.launch.node import NodeInfo, NodeInProcess, NodeRunner
 from klamm.launch.plan import NodePlan, nodes_in, plan_cluster
 from klamm.launch.ports import Ports
@@ -38,7 +39,7 @@ _real_lock: Final = threading.Lock
 TIMEOUT_S: Final = 120.0
 """The default time limit for starting a cluster or a node. The packages for other languages have the same default."""
 STOP_S: Final = 30.0
-"""How long a clean stop may take before the nodes are killed."""
+"""How long a clean stop may take before the nodes are killed, unless the user has allowed more for a startup."""
 _SLOW_START: Final = (
     "it has a quorum, but log recovery can delay a startup, and a killed broker must wait for broker.session.timeout.ms"
 )
@@ -92,6 +93,7 @@ class ClusterThread:
         self._is_settled = threading.Event()
         self._error: BaseException | None = None
         self._starts: NodeStarts | None = None
+        self._has_stop_timed_out = False
         self._thread = threading.Thread(target=self._run, name=THREAD_NAME, daemon=True)
         self._thread.start()
         try:
@@ -133,6 +135,8 @@ class ClusterThread:
         self._end(None)
         if self._error is not None:
             raise self._error
+        if self._has_stop_timed_out:
+            _warn_of_kill("the cluster", stop_limit_s(self._given_timeout_s))
 
     def begin_stop(self) -> None:
         """Ask the cluster to stop or to cancel its startup, without waiting for that."""
@@ -187,8 +191,12 @@ class ClusterThread:
             running = sum(node.is_ready or node.serving.node_id == node_id for node in voters)
             if not isinstance(error, TimeoutError):
                 raise _not_started(f"node {node_id}", error) from error
-            state = _SLOW_START if 2 * running > len(voters) else "most of the controllers must be running"
-            raise _timed_out(f"node {node_id}", self._timeout_s, state) from error
+            if 2 * running > len(voters):
+                raise _timed_out(f"node {node_id}", self._timeout_s, _SLOW_START) from error
+            raise ClusterError(
+                f"node {node_id} did not start within {self._timeout_s:g} s: a quorum needs a majority, "
+                "so start most of the controllers"
+            ) from error
 
     async def _start_node(self, node: NodeRunner) -> None:
         from klamm.control.nodes import NodeStarts
@@ -200,11 +208,12 @@ class ClusterThread:
         await self._starts.finish_with_quorum(cluster, node)
 
     def stop_node(self, node_id: int) -> None:
+        limit_s = stop_limit_s(self._given_timeout_s, self._controlled.slowness)
         try:
-            limit_s = STOP_S * self._controlled.slowness
             self._call(asyncio.wait_for(self._end_node(self._node(node_id), is_clean=True), limit_s))
         except TimeoutError:
             self.kill_node(node_id)
+            _warn_of_kill(f"node {node_id}", limit_s)
 
     def kill_node(self, node_id: int) -> None:
         self._call(self._end_node(self._node(node_id), is_clean=False))
@@ -298,8 +307,10 @@ class ClusterThread:
                 # leaders.
                 is_clean = not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None)
                 if is_clean and not self._is_killed:
-                    with contextlib.suppress(TimeoutError):
-                        await asyncio.wait_for(runner.stop(), STOP_S)
+                    try:
+                        await asyncio.wait_for(runner.stop(), stop_limit_s(self._given_timeout_s))
+                    except TimeoutError:
+                        self._has_stop_timed_out = True
         finally:
             await runner.kill()
 
@@ -347,6 +358,21 @@ def _completed(spec: ClusterSpec, *, as_processes: bool) -> ClusterSpec:
         # As with `klamm start --port 0`, a listener on port 0 reuses the last run's port if that is free.
         spec = spec._replace(settings={"listeners": f"PLAINTEXT://{DEFAULT_HOST}:0", **spec.settings})
     return spec
+
+
+def stop_limit_s(start_timeout_s: float | None, slowness: float = 1) -> float:
+    """Return how long a clean stop may take. A `start_timeout` raises the limit, because it declares a slow machine.
+
+    A startup without a limit does not, because a stop without a quorum may never finish.
+    """
+    if start_timeout_s is None or start_timeout_s >= NO_LIMIT_S:
+        return STOP_S * slowness
+    return max(STOP_S * slowness, start_timeout_s)
+
+
+def _warn_of_kill(what: str, limit_s: float) -> None:
+    text = f"{what} did not stop cleanly within {limit_s:g} s, and was killed. On a slow machine, raise start_timeout"
+    warnings.warn(text, KlammWarning, stacklevel=4)
 
 
 def _timed_out(what: str, timeout_s: float, state: str) -> ClusterError:

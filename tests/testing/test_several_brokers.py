@@ -215,5 +215,5 @@ def test_a_start_that_times_out_names_its_reason(monkeypatch: pytest.MonkeyPatch
             cluster.nodes[3].start()
         cluster.nodes[1].kill()
         cluster.nodes[2].kill()
-        with pytest.raises(ClusterError, match="most of the controllers"):
+        with pytest.raises(ClusterError, match=r"needs a majority, so start most of the controllers$"):
             cluster.nodes[3].start()

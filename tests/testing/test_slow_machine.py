@@ -8,17 +8,21 @@ import signal
 import subprocess
 import sys
 import time
+import warnings
 from functools import partial
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from klamm.client import transactions
 from klamm.control.call import ControlledCluster
+from klamm.control.node_context import NodeContext
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.launch.node import NodeInProcess
 from klamm.server.network.listener import Listener
-from klamm.testing import Cluster, ClusterError, ControlError
+from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
 from klamm.testing.embedding import shared
 from klamm.testing.embedding.starting import parse_options
 
@@ -44,6 +48,30 @@ def test_start_timeout_replaces_the_default(slow_start):
         assert cluster.nodes[1].is_running
     with pytest.raises(ValueError, match="start_timeout"):
         Cluster(start_timeout="soon")
+
+
+def test_a_slow_stop_is_a_kill_only_after_the_users_limit(monkeypatch):
+    stop = NodeInProcess.stop
+
+    async def later(node):
+        await asyncio.sleep(0.1)
+        await stop(node)
+
+    monkeypatch.setattr(NodeInProcess, "stop", later)
+    monkeypatch.setattr("klamm.testing.cluster_thread.STOP_S", 0.01)
+    with Cluster(process=False) as cluster:
+        with pytest.warns(KlammWarning, match="node 1 did not stop cleanly within 0.01 s, and was killed"):
+            cluster.nodes[1].restart()
+        with pytest.warns(KlammWarning, match="the cluster did not stop cleanly"):
+            cluster.stop()
+    with warnings.catch_warnings(action="error", category=KlammWarning), Cluster(start_timeout="1m") as cluster:
+        cluster.nodes[1].restart()
+        assert not [row for row in cluster.report()["timeline"] if "do=kill" in row["text"]]
+
+
+def test_calls_with_a_long_timeout_share_the_compiled_schemas():
+    context = NodeContext(Mock(), {"registry": Mock()})
+    assert context.retrying_for(60_000).schemas is context.retrying_for(30_000).schemas
 
 
 def test_embed_leaves_the_limit_to_its_program(slow_start):
