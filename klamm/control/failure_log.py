@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary, WeakSet
 
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
-from klamm.control.failure_rows import failure_row, http_row, rejection_row
+from klamm.control.failure_rows import failure_row, http_row, rejection_row, schema_checksum
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.message_summary import has_errors
+from klamm.kproto.request import ANONYMOUS
 from klamm.kproto.schema import Message
 from klamm.runtime.io_thread import owner_thread
 from klamm.runtime.reply import Reply
@@ -33,8 +34,12 @@ if TYPE_CHECKING:
     from klamm.server.network.rejections import Rejection
 
 _KEPT: Final = 500
-_KINDS: Final = ("errors", "events", "warnings", "served")
-"""The kinds of rows. "served" has the latest successful HTTP request for each service, method and path."""
+_KINDS: Final = ("errors", "events", "warnings", "served", "logins")
+"""The kinds of rows.
+
+"served" has the latest successful HTTP request for each service, method, path and schema. "logins" has the user of each
+authenticated connection.
+"""
 
 
 class _SavedRows:
@@ -143,12 +148,15 @@ class _Failures:
     def __init__(self, broker: Broker) -> None:
         self._broker, self._controllers = broker, broker.config.listeners.controller_names
         self.rows: deque[ReportRow] = deque(maxlen=_KEPT)
-        self.served: dict[tuple[str, str, str], int] = {}
+        self.served: dict[tuple[str, str, str, int], int] = {}
+        self.logins: dict[int, ReportRow] = {}
         self.began_ms = real_time.time_ns() // 1_000_000
         self._noted = WeakSet[Exception]()
         """The errors that `watch` has seen. The listener reports them again when it closes their connections."""
 
     def watch(self, context: RequestContext, result: object) -> None:
+        if context.principal != ANONYMOUS and context.connection_id not in self.logins:
+            self._note_login(context)
         if isinstance(result, Message):
             if has_errors(result):
                 self._note(context, result)
@@ -157,11 +165,24 @@ class _Failures:
         elif isinstance(result, Exception):
             self._note(context, result)
 
+    def _note_login(self, context: RequestContext) -> None:
+        self.logins[context.connection_id] = {
+            "time": self._broker.clock.time_ms(),
+            "node": self._broker.node_id,
+            "connection": context.connection_id,
+            "client_id": context.client_id,
+            "principal": context.principal,
+        }
+        if len(self.logins) > _KEPT:
+            del self.logins[next(iter(self.logins))]
+
     def _note(self, context: RequestContext, result: Message | Exception) -> None:
         if isinstance(result, ProtocolError):
             self._noted.add(result)
         if is_node(context.client_id) or context.listener_name in self._controllers:
             return
+        if context.principal != ANONYMOUS:  # again, so that a report with `since` has this connection's user too
+            self._note_login(context)
         header = context.api_key, context.api_version, context.client_id, self._broker.node_id
         names, now_ms = ImageNames(self._broker), self._broker.clock.time_ms()
         self.rows.append(failure_row(now_ms, *header, result, names, context.principal))
@@ -181,7 +202,7 @@ class _Failures:
         if row := http_row(now_ms, self._broker.node_id, service_title, request, response):
             self.rows.append(row)
             return
-        self.served.pop(key := (service_title, request.method, request.path[:200]), None)
+        self.served.pop(key := (service_title, request.method, request.path[:200], schema_checksum(request)), None)
         self.served[key] = now_ms
         if len(self.served) > _KEPT:
             del self.served[next(iter(self.served))]
@@ -199,6 +220,7 @@ def _clear_report(context: NodeContext) -> None:
     failures = context.singleton(_Failures)
     failures.rows.clear()
     failures.served.clear()
+    failures.logins.clear()
     failures.began_ms = real_time.time_ns() // 1_000_000 + 1
 
 
@@ -216,4 +238,5 @@ def _report_rows(context: NodeContext, since_ms: int) -> dict[str, list[ReportRo
     warnings = [row for row in list(_WARNINGS.rows.get(owner_thread(), ())) if row["time"] >= failures.began_ms]
     served = [{"time": time_ms, "request": key} for key, time_ms in failures.served.items()]
     seen = {"errors": failures.rows, "events": events, "warnings": warnings, "served": served}
+    seen["logins"] = list(failures.logins.values())
     return {kind: [row for row in rows if row["time"] > since_ms] for kind, rows in seen.items()}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import re
+import zlib
 from functools import cache
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -48,6 +49,7 @@ class HttpError(NamedTuple):
     path: str
     status: int
     message: str
+    checksum: int
 
 
 Facts: TypeAlias = ErrorResponse | HttpError | Rejection
@@ -98,9 +100,14 @@ def http_row(time_ms: int, node_id: int, service: str, request: Request, respons
         body = json.loads(content)
         message = str(body.get("message") or body.get("error_description") or "")
     message = _short(message or content.decode("utf-8", "replace"))
-    facts = HttpError(service, request.method[:10], request.path[:200], status, message)
+    facts = HttpError(service, request.method[:10], request.path[:200], status, message, schema_checksum(request))
     text = f"{facts.method} {facts.path} to the {service} at node {node_id}: {status}, {message}"
     return _row(time_ms, node_id, "HTTP", None, text, facts)
+
+
+def schema_checksum(request: Request) -> int:
+    """Return a checksum that tells the schemas in requests to a subject apart, or 0 for other requests."""
+    return zlib.crc32(request.body) if request.path.startswith("/subjects/") else 0
 
 
 def _row(time_ms: int, node_id: int, api: str, client_id: str | None, text: str, facts: Facts) -> ReportRow:

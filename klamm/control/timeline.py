@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import reprlib
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Literal
 
@@ -86,6 +86,20 @@ class Entry(NamedTuple):
         A wait that an earlier test has abandoned does not, even if it times out later.
         """
         return (self.time if self.began_ms is None else self.began_ms) > time_ms
+
+
+class FailedWaits(NamedTuple):
+    """Whether a wait or read has failed, and the topics and groups that the failed ones were about."""
+
+    has_failed: bool
+    topics: list[str]
+    groups: list[str]
+
+
+def failed_waits(entries: Iterable[Entry]) -> FailedWaits:
+    failed = [each for each in entries if each.has_failed and each.control in ("wait", "records", "offsets", "note")]
+    topics = {each.topic for each in failed if each.topic and not each.group}
+    return FailedWaits(bool(failed), sorted(topics), sorted({each.group for each in failed if each.group}))
 
 
 class Timeline:

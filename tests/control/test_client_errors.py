@@ -8,13 +8,22 @@ import socket
 import ssl
 import struct
 from contextlib import closing
+from functools import partial
 from http.client import HTTPConnection, HTTPException
 from urllib.parse import urlsplit
 
 import pytest
 from aiokafka import AIOKafkaProducer
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import (
+    AclBinding,
+    AclOperation,
+    AclPermissionType,
+    AdminClient,
+    NewTopic,
+    ResourcePatternType,
+    ResourceType,
+)
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
@@ -23,11 +32,14 @@ from compat.harness.waiting import wait_until
 from klamm.client import quotas
 from klamm.client.blocking import Client
 from klamm.control.call import ControlledCluster
+from klamm.control.reporting.overview import _listens_on
+from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.leave_group import LeaveGroupRequest
 from klamm.presets.certificates import certificates
 from klamm.system import real_time
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
+from tests.control.test_report import fetch
 from tests.proxy.test_item_errors import ask, produce
 
 QUIET = {"log_level": 0, "client.id": "app"}
@@ -224,11 +236,11 @@ def test_refused_records(clusters):
     assert "failed with INVALID_TIMESTAMP" in only_cause(cluster)
     cluster.reset()
     send(cluster, cluster.client_config, topic="new orders")
-    assert "for new orders, from client app, failed with INVALID_TOPIC_EXCEPTION" in only_cause(cluster)
+    assert "for new orders, from client app, failed with INVALID_TOPIC_EXCEPTION" in causes(cluster)[0]
     cluster.reset()
     cluster.create_topic("prices", config={"cleanup.policy": "compact"})
     send(cluster, cluster.client_config, topic="prices")
-    assert "Compacted topic cannot accept message without key" in only_cause(cluster)
+    assert "Compacted topic cannot accept message without key" in only_cause(cluster, topic="prices")
 
 
 def test_requests_that_close_their_connection():
@@ -267,7 +279,7 @@ def test_an_expected_error_is_no_cause(clusters):
     assert only_cause(cluster).startswith("No client has sent a record to any topic. klamm cannot see why")
     with pytest.raises(KafkaException):
         admin.create_topics([NewTopic("new", 1, 3)])["new"].result()
-    assert "failed with INVALID_REPLICATION_FACTOR" in only_cause(cluster)
+    assert "failed with INVALID_REPLICATION_FACTOR" in only_cause(cluster, topic="new")
 
 
 def test_mistakes_of_a_consumer(clusters):
@@ -309,7 +321,101 @@ def test_an_advertised_address_that_the_client_cannot_reach():
             with producer_of({"bootstrap.servers": f"127.0.0.1:{port}"}) as producer:
                 producer.produce("orders", b"tea")
                 wait_until(lambda: cluster.requests("Metadata"))
-            assert f"were given {wrong}, which is not an address on which a broker listens" in only_cause(cluster)
+            assert f"were given {wrong}, which differs from the address in the setting" in only_cause(cluster)
+
+
+def test_a_wildcard_listener_listens_on_the_name_of_its_machine():
+    assert _listens_on("0.0.0.0", socket.gethostname()) and _listens_on("", f"{socket.gethostname()}.example")
+    assert not _listens_on("0.0.0.0", "another-machine") and not _listens_on("192.0.2.1", "another-machine")
+
+
+def deliver(settings, topic):
+    with producer_of(settings) as producer:
+        producer.produce(topic, b"tea")
+        assert producer.flush(30) == 0
+
+
+def test_a_missing_acl_is_a_cause_until_that_user_succeeds(clusters):
+    cluster = clusters("scram,acl")
+    cluster.create_topic("t")
+    send(cluster, cluster.client_config | ALICE, topic="t")
+    deliver(cluster.client_config, "t")  # another user with the same client id
+    refusal, step = causes(cluster)
+    assert "failed with TOPIC_AUTHORIZATION_FAILED" in refusal
+    assert step.startswith("No client has sent a record to topic orders")
+    acl = AclBinding(
+        ResourceType.TOPIC, "t", ResourcePatternType.LITERAL, "User:alice", "*", AclOperation.ALL,
+        AclPermissionType.ALLOW,
+    )  # fmt: skip
+    admin = AdminClient(cluster.client_config | QUIET)
+    admin.create_acls([acl])[acl].result()
+    deliver(cluster.client_config | ALICE, "t")
+    assert only_cause(cluster) == step
+
+
+def test_a_refused_login_is_a_cause_until_that_user_logs_in(clusters):
+    cluster = clusters("scram,acl")
+    send(cluster, cluster.client_config | {"sasl.password": "mistyped"})
+    with producer_of(cluster.client_config | ALICE) as other:
+        other.list_topics(timeout=30)
+    assert "wrong password for the user admin" in only_cause(cluster)
+    deliver(cluster.client_config, "orders")
+    assert (causes(cluster), cluster.report()["errors"]) == ([], [])
+
+
+def test_a_connection_limit_is_a_cause_until_a_client_connects():
+    with Cluster(topics=["orders"], config={"max.connections.per.ip": 1}) as cluster:
+        host, _, port = cluster.bootstrap_servers.rpartition(":")
+        with socket.create_connection((host, int(port)), 30), socket.create_connection((host, int(port)), 30) as second:
+            with contextlib.suppress(ConnectionError):
+                assert second.recv(1) == b""
+            assert "a connection limit was reached" in only_cause(cluster)
+
+        def has_recovered():
+            with contextlib.suppress(OSError), WireClient(cluster.bootstrap_servers, client_id="app") as client:
+                ask(client, ApiVersionsRequest(), 0)
+            return only_cause(cluster).startswith("No client has sent a record") and not cluster.report()["errors"]
+
+        wait_until(has_recovered)
+
+
+def test_an_idle_connection_is_no_error():
+    with Cluster(config={"connections.max.idle.ms": 150}) as cluster:
+        host, _, port = cluster.bootstrap_servers.rpartition(":")
+        with socket.create_connection((host, int(port)), 30) as idle:
+            assert idle.recv(1) == b""
+        assert cluster.report()["errors"] == []
+
+
+def test_lookups_in_the_registry_are_no_errors(clusters):
+    cluster = clusters(None)
+    for path in ("/config/t-value", "/subjects/t-value/versions/latest"):
+        assert http(cluster.registry_url, "GET", path) == 404
+    report = cluster.report()
+    assert (report["causes"], report["errors"]) == ([], [])
+    assert only_cause(cluster).startswith("Clients have used this cluster's HTTP services")
+    assert "refused GET /subjects/t-value/versions/latest with 404" in only_cause(cluster, topic="t")
+
+
+def test_a_refused_schema_is_a_cause_until_it_is_registered(clusters):
+    cluster = clusters(None)
+    register = partial(http, cluster.registry_url, "POST", "/subjects/orders-value/versions")
+    assert [register({"schema": f'"{name}"'}) for name in ("string", "int", "string")] == [200, 409, 200]
+    assert "with 409" in only_cause(cluster)
+    assert http(cluster.registry_url, "PUT", "/config/orders-value", {"compatibility": "NONE"}) == 200
+    assert register({"schema": '"int"'}) == 200
+    assert "with 409" not in only_cause(cluster)
+    assert cluster.report()["errors"] == []
+
+
+@pytest.mark.parametrize("api", ["Produce", "Fetch"])
+def test_a_rule_is_not_blamed_for_the_same_error_from_the_broker(clusters, api):
+    cluster = clusters(None)
+    cluster.fault("error", api=api, error="UNKNOWN_TOPIC_OR_PARTITION")
+    with WireClient(cluster.bootstrap_servers, client_id="app") as client:
+        ask(client, produce(("orders", 0)) if api == "Produce" else fetch(0), 12)
+        ask(client, produce(("orders", 7)), 12)
+    assert [each for each in causes(cluster) if "Produce" in each][-1].endswith("or has fewer partitions.")
 
 
 def test_a_healthy_serializer_has_no_cause(clusters):

@@ -4,7 +4,8 @@ The order is that of the evidence's strength:
 
 1. the errors that clients have got (`client_errors.py`), and an outage;
 2. a crash of the application, and states that hide records, such as a mistyped name or an open transaction;
-3. only if there is nothing else, what a healthy test also has, such as a missing request (`missing_steps.py`).
+3. only if nothing else concerns the awaited topics, what a healthy test also has, such as a missing request
+   (`missing_steps.py`).
 """
 
 from __future__ import annotations
@@ -39,17 +40,17 @@ class Diagnosis:
 
     def __init__(self, errors: ClientErrors, overview: Overview, entries: Sequence[Entry], traffic: Traffic) -> None:
         self._errors, self._overview, self._entries, self._traffic = errors, overview, entries, traffic
-        failed = [
-            each for each in entries if each.has_failed and each.control in ("wait", "records", "offsets", "note")
-        ]
-        self._has_failed = bool(failed)
+        self._has_failed, self._awaited_topics, self._awaited_groups = errors.waits
         self.causes = errors.final()
-        self._awaited_topics = sorted({each.topic for each in failed if each.topic and not each.group})
-        self._awaited_groups = sorted({each.group for each in failed if each.group})
+
+    @property
+    def _is_explained(self) -> bool:
+        """Whether there is a cause, apart from errors on topics that the test has not waited for."""
+        return not self._errors.elsewhere.issuperset(self.causes)
 
     async def check_retries(self) -> None:
         """Add the errors that a client has not recovered from."""
-        self.causes += await self._errors.transient(self._traffic, self._overview, has_failed=self._has_failed)
+        self.causes += await self._errors.transient(self._traffic, self._overview)
 
     def check_state(self) -> None:
         """Add the causes that need no further request."""
@@ -78,17 +79,17 @@ class Diagnosis:
         if has_requests:
             self.causes += await self._unknown_topics()
             self.causes += await self._started_at_latest()
-            if self._has_failed and not self.causes:
+            if self._has_failed and not self._is_explained:
                 self.causes += [*await self._repeated_fetches(), *await self._slow_polls(), *await self._throttled()]
-        if not self.causes:
+        if not self._is_explained:
             has_working_client = has_requests and bool(await self._traffic.of("Metadata"))
             self.causes += self._errors.unexplained(least=_UNEXPLAINED_MIN if has_working_client else 1)
-        if self._has_failed and not self.causes:
+        if self._has_failed and not self._is_explained:
             self.causes += filter(None, map(_idle_members, self._overview.groups.values()))
 
     async def check_missing_steps(self, *, has_requests: bool, has_http: bool) -> None:
         """If there is no cause so far, add the first step that has not happened. It needs a complete request log."""
-        if self.causes or not self._has_failed:
+        if self._is_explained or not self._has_failed:
             return
         if has_requests:
             steps = MissingSteps(self._traffic, self._overview, self._entries)

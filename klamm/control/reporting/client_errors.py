@@ -1,8 +1,8 @@
 """Turns the errors that clients have got into likely causes.
 
 An error is not a cause if it is a normal step of the protocol, or if the client has recovered from it. Errors are
-*final* if a retry cannot help, as with a wrong password. The others are *transient*, and count only if the request log
-shows no later success.
+*transient* if clients retry them, and count only if the request log shows no later success. The others are *final*, as
+with a wrong password, and count unless `recoveries.py` finds that the refusal has ended.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.control.failure_rows import ErrorResponse, HttpError
 from klamm.control.reporting import advice
+from klamm.control.reporting.recoveries import is_later, is_lookup, is_settled, topic_of
 from klamm.control.reporting.traffic import listed, partitions, served
 from klamm.kproto import errors
 from klamm.server.network.rejections import UNEXPLAINED, Problem, Rejection
@@ -21,14 +22,17 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.control.engine_interface import ReportRow
     from klamm.control.reporting.overview import Overview
+    from klamm.control.reporting.recoveries import Recoveries
     from klamm.control.reporting.traffic import Traffic
     from klamm.control.results import LoggedRequest
+    from klamm.control.timeline import FailedWaits
 
 _RECONNECTS: Final = frozenset({Problem.SESSION_EXPIRED, Problem.IDLE, Problem.CLOSED})
 """Problems after which a healthy client connects again."""
 _CAUSES_MAX: Final = 5
 _WRITES: Final = frozenset({"Produce", "OffsetCommit", "TxnOffsetCommit", "EndTxn"})
 _BY_PARTITION: Final = frozenset({"Produce", "Fetch", "ShareFetch", "ListOffsets", "OffsetCommit", "TxnOffsetCommit"})
+_BY_TOPIC: Final = frozenset({"Metadata", "CreateTopics", "DeleteTopics", "CreatePartitions"})
 _MEMBERSHIP: Final = frozenset(
     {"UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS", "FENCED_MEMBER_EPOCH", "STALE_MEMBER_EPOCH"}
 )
@@ -59,58 +63,88 @@ class _Error(NamedTuple):
     principal: str
     times: int
     last: ReportRow
+    is_injected: bool
 
     @property
     def topics(self) -> list[str]:
         """The topics of the partitions in `places`."""
         return [each.rpartition("-")[0] for each in self.places] if self.api in _BY_PARTITION else []
 
+    @property
+    def resources(self) -> list[str]:
+        """The topic, group or transactional id of each of the `places`."""
+        return self.topics or self.places
+
 
 class ClientErrors:
-    """Finds the causes in the report's `errors` and `served` rows.
+    """Finds the causes in the report's `errors` rows. Call `drop_recovered` first."""
 
-    `injected` has the names of the errors that fault rules have injected. If `expects_refusals` is set, the test has
-    made tokens expire, so clients are refused until they have new ones.
-    """
-
-    def __init__(
-        self, rows: Sequence[ReportRow], http_served: Sequence[ReportRow], injected: Collection[str], *,
-        expects_refusals: bool,
-    ) -> None:  # fmt: skip
-        self._rows, self._served, self._injected = rows, http_served, injected
+    def __init__(self, rows: Sequence[ReportRow], recoveries: Recoveries, waits: FailedWaits) -> None:
+        self._rows, self._recoveries, self.waits = rows, recoveries, waits
         self._errors = _errors_of(rows)
         self._rejections = _grouped(rows, Rejection)
-        self._reconnects = _RECONNECTS | ({Problem.LOGIN} if expects_refusals else set())
+        self._reconnects = _RECONNECTS | ({Problem.LOGIN} if recoveries.expects_refusals else set())
         self.topics: set[str] = set()
         """The topics that the causes are about."""
+        self.elsewhere: set[str] = set()
+        """The causes that are only about topics that the test has not waited for."""
+
+    async def drop_recovered(self) -> None:
+        """Forget the refusals that have ended. The rows of such connections get the key `is_recovered`."""
+        for rows in list(self._rejections):
+            if await self._recoveries.has_connected(rows[-1]):
+                self._rejections.remove(rows)
+                for row in rows:
+                    row["is_recovered"] = True
+        self._errors = [left for each in self._errors if (left := await self._still_refused(each))]
+
+    async def _still_refused(self, error: _Error) -> _Error | None:
+        """Return the error with only the places where it still applies, or None if there is none."""
+        if error.name == "SASL_AUTHENTICATION_FAILED":
+            return None if await self._recoveries.has_logged_in(error.last) else error
+        if not error.name.endswith("_AUTHORIZATION_FAILED"):
+            return error
+        left = [
+            place
+            for place, resource in zip(error.places or [""], error.resources or [""], strict=True)
+            # A refused batch is lost, so the awaited topic lacks it even if later ones succeed.
+            if (error.api == "Produce" and resource in self.waits.topics)
+            or not await self._recoveries.is_allowed(error.last, error.name, resource)
+        ]
+        return error._replace(places=[*filter(None, left)]) if left else None
 
     def final(self) -> list[str]:
-        """Return the causes that need no look at the request log."""
+        """Return the causes for the errors that clients do not retry."""
         causes = [
             _rejection_text(rows)
             for rows in self._rejections
             if rows[0]["facts"].problem not in UNEXPLAINED | self._reconnects
         ]
-        causes += [self._error_text(each) for each in self._errors if not self._is_transient(each)]
-        causes += [_http_text(rows) for rows in _grouped(self._rows, HttpError) if not self._has_succeeded(rows[-1])]
-        return causes[:_CAUSES_MAX]
+        causes += [self._error_text(each) for each in self._errors if not _is_transient(each)]
+        for rows in _grouped(self._rows, HttpError):
+            topics = [*filter(None, [topic_of(error := rows[-1]["facts"])])]
+            # A failed lookup is evidence only if the test then misses something that may depend on it.
+            is_harmless = is_lookup(error) and (not self.waits.has_failed or self._is_elsewhere(topics))
+            if not is_harmless and not is_settled(rows[-1], self._recoveries.served):
+                causes.append(self._about(topics, _http_text(rows)))
+        return sorted(dict.fromkeys(causes), key=self.elsewhere.__contains__)[:_CAUSES_MAX]
 
-    async def transient(self, traffic: Traffic, overview: Overview, *, has_failed: bool) -> list[str]:
+    async def transient(self, traffic: Traffic, overview: Overview) -> list[str]:
         """Return the causes for the errors that a client has not recovered from."""
-        causes = []
+        causes, has_failed = [], self.waits.has_failed
         for rows in self._rejections:
             last, problem = rows[-1], rows[-1]["facts"].problem
             if problem in self._reconnects and (has_failed or problem is Problem.CLOSED):
                 apis = [last["api"]] if last["api"] != "connection" else _apis_after(last["facts"])
-                later = [each for each in await traffic.of(*apis) if _is_later(each, last)]
+                later = [each for each in await traffic.of(*apis) if is_later(each, last)]
                 if not any(each["response"] and not each["errors"] for each in later):
                     causes.append(_rejection_text(rows))
-        for error in filter(self._is_transient, self._errors):
-            if error.name == "OFFSET_OUT_OF_RANGE" and error.name not in self._injected:
+        for error in filter(_is_transient, self._errors):
+            if error.name == "OFFSET_OUT_OF_RANGE" and not error.is_injected:
                 causes += self._out_of_range(error, await traffic.of(error.api), overview)
             # A single error on a lookup or a read is usually the first half of a retry.
-            elif error.times > 1 or error.api in _WRITES or (has_failed and error.name in self._injected):
-                later = [each for each in await traffic.of(error.api) if _is_later(each, error.last)]
+            elif error.times > 1 or error.api in _WRITES or (has_failed and error.is_injected):
+                later = [each for each in await traffic.of(error.api) if is_later(each, error.last)]
                 if not any(_is_success(each, error) for each in later):
                     causes.append(self._error_text(error))
         return causes[:_CAUSES_MAX]
@@ -123,29 +157,19 @@ class ClientErrors:
             if rows[0]["facts"].problem in UNEXPLAINED and len(rows) >= least
         ]
 
-    def _is_transient(self, error: _Error) -> bool:
-        is_retriable = errors.info(getattr(errors, error.name, errors.UNKNOWN_SERVER_ERROR)).retriable
-        # A refused batch is lost, even if later ones succeed.
-        return is_retriable or error.name in _RECOVERED or (error.name in self._injected and error.api != "Produce")
+    def _is_elsewhere(self, topics: Collection[str]) -> bool:
+        return bool(topics and self.waits.topics) and set(topics).isdisjoint(self.waits.topics)
 
-    def _has_succeeded(self, row: ReportRow) -> bool:
-        """Return whether a later HTTP request has succeeded where this one has failed."""
-        failed: HttpError = row["facts"]
-        if failed.status == 404 and (failed.method == "DELETE" or failed.path.startswith(("/config", "/mode"))):
-            return True  # a cleanup, or a subject that inherits its settings
-        for each in self._served:
-            service, method, path = each["request"]
-            # A serializer may look a schema up before it registers it.
-            is_registered = failed.status == 404 and _subject_of(path) == _subject_of(failed.path) != ""
-            is_repeated = (method, path) == (failed.method, failed.path) and failed.status not in (409, 422)
-            if service == failed.service and each["time"] >= row["time"] and (is_registered or is_repeated):
-                return True
-        return False
+    def _about(self, topics: Collection[str], cause: str) -> str:
+        """Note which topics a cause is about, and return it."""
+        if self._is_elsewhere(topics):
+            self.elsewhere.add(cause)
+        return cause
 
     def _out_of_range(self, error: _Error, fetches: Sequence[LoggedRequest], overview: Overview) -> Iterator[str]:
         """Describe a fetch outside the log, unless the consumer has gone on to read that partition."""
         own = [each for each in fetches if each["client_id"] == error.last["client_id"]]
-        read = {key for each in own if _is_later(each, error.last) for key in served(each)}
+        read = {key for each in own if is_later(each, error.last) for key in served(each)}
         ranges = {key: each for topic in overview.topics.values() for key, each in topic.ranges.items()}
         for each in reversed([each for each in own if error.name in each["errors"]]):
             for key, row in partitions(each["request"]):
@@ -153,10 +177,11 @@ class ClientErrors:
                 # After a reset, a consumer is ahead of its empty topic, and misses nothing.
                 if f"{key[0]}-{key[1]}" in error.places and key not in read and end:
                     self.topics.add(key[0])
-                    yield (
+                    yield self._about(
+                        [key[0]],
                         f"Consumer {each['client_id']} has got OFFSET_OUT_OF_RANGE for offset {row['fetch_offset']} of "
                         f"{key[0]}-{key[1]}, which now begins at {start} and ends at {end}. "
-                        f"{advice.FOR_ERROR[error.name]}"
+                        f"{advice.FOR_ERROR[error.name]}",
                     )
                     return
 
@@ -169,11 +194,18 @@ class ClientErrors:
         client = f"{error.last['client_id']}{error.principal and ' as '}{error.principal}"
         what = advice.FOR_ERROR.get(f"{error.api}: {error.name}") or advice.FOR_ERROR.get(error.name, "")
         message = f" ({error.message})" if error.message else ""
-        if error.name in self._injected:
+        if error.is_injected:
             message, what = "", "A fault rule injects that error."
         elif not what and not message and hasattr(errors, error.name):
             what = errors.info(getattr(errors, error.name)).message
-        return f"{requests}{subject or ''}, from client {client}, failed with {error.name}{message}. {what}".rstrip()
+        text = f"{requests}{subject or ''}, from client {client}, failed with {error.name}{message}. {what}".rstrip()
+        return self._about(error.places if error.api in _BY_TOPIC else error.topics, text)
+
+
+def _is_transient(error: _Error) -> bool:
+    is_retriable = errors.info(getattr(errors, error.name, errors.UNKNOWN_SERVER_ERROR)).retriable
+    # A refused batch is lost, even if later ones succeed.
+    return is_retriable or error.name in _RECOVERED or (error.is_injected and error.api != "Produce")
 
 
 def _errors_of(rows: Sequence[ReportRow]) -> list[_Error]:
@@ -186,10 +218,11 @@ def _errors_of(rows: Sequence[ReportRow]) -> list[_Error]:
             if _HARMLESS.fullmatch(f"{api}: {name}") or (name in _MEMBERSHIP and api not in _WRITES):
                 continue
             own = [each for each in facts.errors if each.name == name]
-            before = found.get(key := (api, name, row["client_id"], facts.principal))
+            is_injected = name in row.get("injected", ())
+            before = found.get(key := (api, name, row["client_id"], facts.principal, is_injected))
             places = dict.fromkeys([*(before.places if before else ()), *(each.where for each in own if each.where)])
             times = before.times + 1 if before else 1
-            found[key] = _Error(api, name, list(places), own[0].message or "", facts.principal, times, row)
+            found[key] = _Error(api, name, list(places), own[0].message or "", facts.principal, times, row, is_injected)
     return list(found.values())
 
 
@@ -211,17 +244,9 @@ def _apis_after(rejection: Rejection) -> list[str]:
     return work if rejection.problem is Problem.CLOSED else [*work, "Metadata"]
 
 
-def _is_later(request: LoggedRequest, row: ReportRow) -> bool:
-    return bool(request["client_id"] == row["client_id"] and (request["response_time"] or 0) >= row["time"])
-
-
 def _is_success(request: LoggedRequest, error: _Error) -> bool:
     is_about = not error.topics or not set(error.topics).isdisjoint(request["topics"])
     return is_about and request["response"] is not None and error.name not in request["errors"]
-
-
-def _subject_of(path: str) -> str:
-    return path.partition("/subjects/")[2].partition("/")[0]
 
 
 def _times(rows: Sequence[ReportRow]) -> str:
@@ -238,7 +263,7 @@ def _rejection_text(rows: Sequence[ReportRow]) -> str:
 
 
 def _http_text(rows: Sequence[ReportRow]) -> str:
-    service, method, path, status, message = rows[-1]["facts"]
+    service, method, path, status, message, _ = rows[-1]["facts"]
     what = advice.FOR_STATUS.get(status, "")
     return (
         f"The {service} has refused {method} {path} with {status}{_times(rows)}: {message.rstrip('.')}. {what}".rstrip()

@@ -48,8 +48,8 @@ class MissingSteps:
         if not addresses or await self._traffic.of("Produce", "Fetch", "ListOffsets", "JoinGroup", "*Heartbeat"):
             return ""
         return (
-            f"Clients have only looked up the brokers, and were given {listed(addresses)}, which is not an address on "
-            "which a broker listens. If they cannot reach it, correct advertised.listeners."
+            f"Clients have only looked up the brokers, and were given {listed(addresses)}, which differs from the "
+            "address in the setting listeners. If they cannot reach it, correct advertised.listeners."
         )
 
     async def _not_fetched(self, awaited: Sequence[str]) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import AsyncIterator, Collection, Mapping
 from typing import TYPE_CHECKING, Final
 
@@ -70,7 +71,7 @@ class Overview:
         self.stopped: list[int] = []
         self.has_broker = self.has_quorum = True
         self.foreign_addresses: list[str] = []
-        """The addresses that brokers advertise, but do not listen on."""
+        """The addresses that brokers advertise, and that differ from those of their listeners."""
         self.topic_names: list[str] | None = None
         self.group_ids: list[str] | None = None
         self.topics: dict[str, TopicFacts] = {}
@@ -162,9 +163,14 @@ def _foreign_addresses(context: NodeContext) -> list[str]:
     return [
         address_text(each.host, each.port) if each.port else each.host
         for each in listeners.advertised_broker
-        if (own := bound.get(each.name))
-        and (each.port not in (0, own.port) or each.host not in ("", own.host, *LOOPBACK))
+        if (own := bound.get(each.name)) and (each.port not in (0, own.port) or not _listens_on(own.host, each.host))
     ]
+
+
+def _listens_on(bound: str, host: str) -> bool:
+    """Return whether a listener is known to accept connections to `host`. It avoids DNS, which can block."""
+    is_this_machine = host.lower().partition(".")[0] == socket.gethostname().lower().partition(".")[0]
+    return host in ("", bound, *LOOPBACK) or (is_this_machine and bound in ("", "0.0.0.0", "::"))
 
 
 def _topics(context: NodeContext, preferred: Collection[str]) -> Work[tuple[list[str], list[TopicFacts]]]:

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.failure_log import recorded_rows
-from klamm.control.failure_rows import ErrorResponse
-from klamm.control.timeline import Entry, Timeline
-from klamm.kproto.errors import name_of
+from klamm.control.failure_rows import ErrorResponse, HttpError
+from klamm.control.timeline import Entry, Timeline, failed_waits
 from klamm.proxy.secrets import redact
-from klamm.server.network.rejections import UNEXPLAINED
+from klamm.server.network.rejections import UNEXPLAINED, Problem
 
 if TYPE_CHECKING:
     from klamm.control import results
@@ -31,25 +30,26 @@ _NORMAL_ERRORS: Final = frozenset(
     }
 )  # fmt: skip
 """The error codes that are normal steps of the protocol, some only for one API."""
+_INTERNAL_KEYS: Final = frozenset({"id", "facts", "place", "injected", "is_recovered"})
 
 
 async def report(call: ControlCall, *, since: int | None) -> results.Report:
     cluster, since = call.cluster, since or 0
     recorded = await recorded_rows(cluster, since)
     timeline = cluster.singleton(Timeline)
+    first_ms = max(since, timeline.reset_ms)
     entries = [each for each in timeline.entries if each.is_after(since)]
     entries += [Entry(row["time"], "group", row["text"]) for row in recorded["events"]]
     faults: list[results.RuleState] = []
-    injected: set[str] = set()
     if "faults" in cluster.repeated:
         from klamm.control.faults import FaultLedger
+        from klamm.control.reporting.injections import mark_injected
 
         ledger = cluster.singleton(FaultLedger)
         faults = await ledger.describe_since(cluster, since)
-        injected = {name_of(ledger.rule(row["id"]).error) for row in faults if row["hits"]}
+        recorded["errors"] = mark_injected(recorded["errors"], ledger, first_ms)
         entries += [hit for hit in ledger.hits if hit.time > since]
     entries.sort(key=lambda each: each.time)
-    errors = [row for row in recorded["errors"] if not _is_normal(row, injected)]
     warnings = _merged(recorded["warnings"])
     result: results.Report = {
         "causes": [],
@@ -57,14 +57,17 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
         "timeline": [{"time": each.time, "kind": each.kind, "text": each.text} for each in entries],
         "topics": [],
         "groups": [],
-        "errors": _merged(errors)[-_SHOWN:],
+        "errors": [],
         "events": _entries(recorded["events"])[-_SHOWN:],
         "warnings": [{**row, "text": redact(row["text"])} for row in warnings[-_SHOWN:]],
         "faults": faults,
         "text": "",
     }
-    has_requests = bool(call.timeout_s) and await _diagnose(call, result, since, recorded, injected)
-    lines = list(_lines(result, len(_merged(errors)), len(warnings)))
+    has_requests = bool(call.timeout_s) and await _diagnose(call, result, since, recorded)
+    waits = failed_waits(each for each in entries if each.is_after(first_ms))
+    errors = _merged(_listed_errors(recorded, has_failed=waits.has_failed))
+    result["errors"] = errors[-_SHOWN:]
+    lines = list(_lines(result, len(errors), len(warnings)))
     if down := [str(node_id) for node_id, node in cluster.nodes.items() if not node.is_ready]:
         lines.append(f"nodes that are not running: {', '.join(down)}")
     has_activity = bool(recorded["events"] if is_earlier("report") else has_requests or entries)
@@ -74,17 +77,14 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
 
 
 async def _diagnose(
-    call: ControlCall,
-    result: results.Report,
-    since_ms: int,
-    recorded: Mapping[str, list[ReportRow]],
-    injected: set[str],
+    call: ControlCall, result: results.Report, since_ms: int, recorded: Mapping[str, list[ReportRow]]
 ) -> bool:
     """Add the topics, groups, causes and observations. Returns whether a client has sent a request after `since_ms`."""
     from klamm.control.reporting.causes import Diagnosis
     from klamm.control.reporting.client_errors import ClientErrors
     from klamm.control.reporting.observing import observations
     from klamm.control.reporting.overview import LastFailure, limited_step, take_overview
+    from klamm.control.reporting.recoveries import Recoveries
     from klamm.control.reporting.traffic import Traffic
     from klamm.control.requests.listing import last_request_ms
 
@@ -108,8 +108,12 @@ async def _diagnose(
     entries = [each for each in timeline.entries if each.is_after(since_ms if is_before_reset else first_ms)]
     rows, served = ([row for row in recorded[kind] if row["time"] <= overview.time_ms] for kind in ("errors", "served"))
     expects_refusals = any(each.control == "expire_tokens" for each in entries)
-    errors = ClientErrors(rows, served, injected, expects_refusals=expects_refusals)
-    diagnosis = Diagnosis(errors, overview, entries, Traffic(call, first_ms, overview.time_ms))
+    traffic = Traffic(call, first_ms, overview.time_ms)
+    recoveries = Recoveries(traffic, served, recorded["logins"], expects_refusals=expects_refusals)
+    errors = ClientErrors(rows, recoveries, failed_waits(entries))
+    async with limited_step(call):
+        await errors.drop_recovered()
+    diagnosis = Diagnosis(errors, overview, entries, traffic)
     async with limited_step(call):
         await diagnosis.check_retries()
     diagnosis.check_state()
@@ -118,7 +122,8 @@ async def _diagnose(
         if not is_before_reset:
             await diagnosis.check_requests(has_requests=has_requests)
             if _is_log_complete(call.cluster, first_ms, served):
-                await diagnosis.check_missing_steps(has_requests=has_requests, has_http=bool(served))
+                has_http = bool(served) or any(isinstance(row["facts"], HttpError) for row in rows)
+                await diagnosis.check_missing_steps(has_requests=has_requests, has_http=has_http)
     result["causes"] = diagnosis.causes
     if has_requests:
         async with limited_step(call, _OBSERVING_S):
@@ -133,21 +138,33 @@ def _is_log_complete(cluster: ControlledCluster, since_ms: int, served: Sequence
     return not has_crashed and not uses_rest and cluster.unsaved_ms <= since_ms
 
 
-def _is_normal(row: ReportRow, injected: set[str]) -> bool:
+def _listed_errors(recorded: Mapping[str, list[ReportRow]], *, has_failed: bool) -> Iterator[ReportRow]:
+    """Yield the rows for `errors`, which is empty for a healthy client."""
+    for row in recorded["errors"]:
+        if isinstance(facts := row["facts"], HttpError):
+            from klamm.control.reporting.recoveries import is_lookup, is_settled
+
+            if not is_settled(row, recorded["served"]) and (has_failed or not is_lookup(facts)):
+                yield row
+        elif not _is_normal(row) and not row.get("is_recovered"):
+            yield row
+
+
+def _is_normal(row: ReportRow) -> bool:
     if not isinstance(facts := row["facts"], ErrorResponse):
-        return getattr(facts, "problem", None) in UNEXPLAINED
+        return getattr(facts, "problem", None) in {*UNEXPLAINED, Problem.IDLE, Problem.SESSION_EXPIRED}
     return all(
-        name not in injected and not _NORMAL_ERRORS.isdisjoint((name, f"{row['api']}: {name}"))
+        name not in row.get("injected", ()) and not _NORMAL_ERRORS.isdisjoint((name, f"{row['api']}: {name}"))
         for name, _, _ in facts.errors
     )
 
 
 def _entries(rows: Sequence[ReportRow]) -> list[Any]:
     """Return rows as `ReportEntry`, without the keys that only klamm itself needs."""
-    return [{key: each for key, each in row.items() if key not in ("id", "facts", "place")} for row in rows]
+    return [{key: each for key, each in row.items() if key not in _INTERNAL_KEYS} for row in rows]
 
 
-def _merged(rows: Sequence[ReportRow]) -> list[results.ReportEntry]:
+def _merged(rows: Iterable[ReportRow]) -> list[results.ReportEntry]:
     """Merge rows that have the same text. Only the last such row is kept, and its `count` says how many there were."""
     last: dict[str, ReportRow] = {}
     for row in rows:
