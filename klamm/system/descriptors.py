@@ -55,6 +55,7 @@ class Descriptors:
         self._count = self._loans = 0
         self._spares: list[int] = []
         self._null = -1
+        self._last_import = ""
         self._lock = threading.Lock()
 
     def reserve(self, count: int | None = None) -> None:
@@ -62,7 +63,7 @@ class Descriptors:
         if count is None:
             count = min(_RESERVE_MAX, SYSTEM.descriptor_limit() // 8)
         with self._lock:
-            self._count = count
+            self._count, self._last_import = count, ""
             self._fill()
             while len(self._spares) > count:
                 os.close(self._spares.pop())
@@ -78,17 +79,22 @@ class Descriptors:
         This is an import hook: while there is a reserve, this object is the first finder in `sys.meta_path`. It never
         finds a module itself.
         """
+        self._last_import = name
         try:
             os.close(os.dup(self._null))
         except OSError as error:
             while is_out_of_descriptors(error) and self._release():
                 pass
 
+    def _is_lent(self) -> bool:
+        """Return whether the free descriptors must stay free. Python has a lock for a module until it is imported."""
+        return bool(self._loans) or self._last_import in getattr(sys.modules["_frozen_importlib"], "_module_locks", ())
+
     def _fill(self) -> None:
         try:
             if self._null < 0:
                 self._null = os.open(os.devnull, os.O_RDONLY)
-            while len(self._spares) < self._count and not self._loans:
+            while len(self._spares) < self._count and not self._is_lent():
                 self._spares.append(os.dup(self._null))
         except OSError:
             pass  # closing files refills the reserve
@@ -151,7 +157,7 @@ class Descriptors:
     def close(self, fd: int) -> None:
         """Close a file. Its descriptor is reserved again if the reserve is not full."""
         with self._lock:
-            if len(self._spares) < self._count and self._null >= 0 and not self._loans:
+            if len(self._spares) < self._count and self._null >= 0 and not self._is_lent():
                 os.dup2(self._null, fd, inheritable=False)  # atomic: no other thread can get the number in between
                 self._spares.append(fd)
                 return
@@ -166,7 +172,7 @@ There is only one because the descriptor limit applies to all nodes in the proce
 importing: Final = DESCRIPTORS.lend
 """A context manager for imports that a running node cannot retry.
 
-`find_spec` frees the reserved descriptors for any import that needs them, but another thread may reserve them again
-before the import opens its file. `with importing():` prevents that. Each use takes up to 64 system calls, so do not use
-it for ordinary requests.
+`find_spec` frees the reserved descriptors for any import that needs them, but they are reserved again only when a file
+is closed. `with importing():` reserves them again at once. Each use takes up to 64 system calls, so do not use it for
+ordinary requests.
 """

@@ -203,6 +203,24 @@ def test_any_import_works_without_a_free_descriptor(tmp_path: Path, use_up: Any,
     assert DESCRIPTORS not in sys.meta_path
 
 
+def test_no_file_takes_the_descriptors_of_a_running_import(tmp_path: Path, use_up: Any, monkeypatch: Any) -> None:
+    class UsesAFile:
+        """Does what another thread may do after the reserve was freed, and before the module is read."""
+
+        @staticmethod
+        def find_spec(*_: object) -> None:
+            DESCRIPTORS.use(lambda: os.close(os.dup(0)))
+
+    (tmp_path / "imported_beside_a_thread.py").write_text("VALUE = 7")
+    monkeypatch.syspath_prepend(tmp_path)
+    sys.meta_path.insert(1, UsesAFile)
+    try:
+        use_up()
+        assert __import__("imported_beside_a_thread").VALUE == 7
+    finally:
+        sys.meta_path.remove(UsesAFile)
+
+
 def test_a_last_attempt_to_flush_is_reported_once(harness: Any, caplog: pytest.LogCaptureFixture) -> None:
     harness.disk = FaultyDisk()
     log = harness.open()
