@@ -102,7 +102,9 @@ func (c *Cluster) newApplication(name string, begin func(*launch) (func() error,
 
 func (a *Application) start() error {
 	c, l := a.cluster, &launch{ended: make(chan struct{})}
-	a.note(a.name+" starts", false)
+	if line, err := c.note(a.name+" starts", false); err == nil && a.current.Load() == nil {
+		a.name = strings.TrimSuffix(line, " starts") // the cluster recognizes more secrets than commandName
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.isClosed {
@@ -160,7 +162,14 @@ func (a *Application) takeCrash() error {
 }
 
 func (a *Application) note(text string, isCause bool) {
-	_ = a.cluster.NoteWith(context.Background(), text, NoteOptions{IsCause: isCause}) // the cluster may have stopped
+	_, _ = a.cluster.note(text, isCause) // the cluster may have stopped
+}
+
+// note adds a line to the timeline, and returns it with its secrets hidden.
+func (c *Cluster) note(text string, isCause bool) (string, error) {
+	args := Args{"text": strings.ToValidUTF8(text, "\uFFFD"), "is_cause": isCause}
+	entry, err := call[struct{ Text string }](context.Background(), c, "note", args)
+	return entry.Text, err
 }
 
 // IsRunning reports whether the application is running.
@@ -261,8 +270,8 @@ func (c *Cluster) guard(ctx context.Context, run func(context.Context) error) (e
 	}
 	defer func() {
 		c.mu.Lock()
-		defer c.mu.Unlock()
 		c.waits = slices.DeleteFunc(c.waits, func(other *wait) bool { return other == w })
+		c.mu.Unlock()
 		if w.crash != nil {
 			err = w.crash
 		} else if failure := (*ControlError)(nil); errors.As(err, &failure) && failure.Status == http.StatusRequestTimeout {
@@ -272,11 +281,16 @@ func (c *Cluster) guard(ctx context.Context, run func(context.Context) error) (e
 	return run(ctx)
 }
 
-// lastOutputs returns the last lines of the running commands, which may explain a timeout. The caller holds the lock.
+// lastOutputs returns the last lines of the running commands, which may explain a timeout.
 func (c *Cluster) lastOutputs() (text string) {
-	for _, a := range c.applications {
-		if p := a.current.Load().process; p != nil && a.IsRunning() && p.lastLines() != "" {
-			text += fmt.Sprintf("\nThe last output of %s:\n%s", a.name, p.lastLines())
+	c.mu.Lock()
+	all := slices.Clone(c.applications)
+	c.mu.Unlock()
+	for _, a := range all {
+		if p := a.current.Load().process; p != nil && a.IsRunning() {
+			if last := p.lastLines(c); last != "" {
+				text += fmt.Sprintf("\nThe last output of %s:\n%s", a.name, last)
+			}
 		}
 	}
 	return text

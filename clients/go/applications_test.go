@@ -103,6 +103,14 @@ func TestApplications(t *testing.T) {
 		contains(t, must(c.Report(ctx, time.Time{})).Timeline, shown)
 	})
 
+	t.Run("an error hides the secrets in a command's name and output", func(t *testing.T) {
+		words := []string{"sh", "-c", `echo "$0"; seq 1000 | xargs; exit 1`, "api_key: LEAK x"}
+		crash := must(c.RunCommand(klamm.Command{Args: words})).Wait(ctx)
+		contains(t, crash, "api_key: <hidden> x` has crashed")
+		contains(t, crash, "output:\napi_key: <hidden> x\n1 2 ")
+		contains(t, crash, " 999 1000")
+	})
+
 	t.Run("an unseen crash and a rule's failed control fail the test", func(t *testing.T) {
 		test := &recorder{TB: t}
 		c.Watch(test)

@@ -72,7 +72,7 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 			return nil, fmt.Errorf("klamm: cannot run %s: %w", words[0], err)
 		}
 		l.process, l.interrupt = p, p.terminate
-		return func() error { return p.await(l) }, nil
+		return func() error { return p.await(l, c) }, nil
 	})
 	if err := a.start(); err != nil {
 		return nil, err
@@ -191,7 +191,7 @@ func (p *process) kill() {
 }
 
 // await blocks until the command has exited, kills the processes that it has left, and returns its crash.
-func (p *process) await(l *launch) error {
+func (p *process) await(l *launch, c *Cluster) error {
 	err := p.cmd.Wait()
 	l.isEnding.Store(true)
 	wasStopping, wasKilled := l.isStopping.Load(), p.isKilled.Load()
@@ -210,7 +210,7 @@ func (p *process) await(l *launch) error {
 		return nil
 	}
 	ending := ", and has printed nothing"
-	if last := p.lastLines(); last != "" {
+	if last := p.lastLines(c); last != "" {
 		ending = ". Its last output:\n" + last
 	}
 	if outcome == doubtful {
@@ -220,9 +220,17 @@ func (p *process) await(l *launch) error {
 	return fmt.Errorf("the command has ended with %w%s%s", err, when, ending)
 }
 
-func (p *process) lastLines() string {
+// lastLines returns the end of the output, in which the cluster has hidden the secrets.
+func (p *process) lastLines(c *Cluster) string {
 	output := p.printed()
-	lines := strings.Split(strings.TrimSpace(output[max(len(output)-copiedMax, 0):]), "\n")
+	if output = strings.TrimSpace(output[max(len(output)-copiedMax, 0):]); output == "" {
+		return ""
+	}
+	output, err := c.note("klamm:redact\n"+output, false) // the prefix keeps the note out of the timeline
+	if err != nil {
+		return "(omitted: the cluster could not hide its secrets)"
+	}
+	lines := strings.Split(output, "\n")
 	return strings.Join(lines[max(len(lines)-shownLines, 0):], "\n")
 }
 

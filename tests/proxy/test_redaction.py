@@ -83,6 +83,12 @@ def test_the_request_log_hides_a_password_in_a_public_setting():
     assert "https://app:<hidden>@host" in logged and "LEAK" not in logged
 
 
+def test_the_output_that_a_package_sends_is_returned_but_not_recorded():
+    with Cluster() as cluster:
+        assert cluster.note(f"klamm:redact\n{'x' * 5000} token=LEAK")["text"] == f"{'x' * 5000} token=<hidden>"
+        assert cluster.report()["timeline"] == []
+
+
 def test_no_way_into_the_report_shows_a_secret():
     long_url = f"postgres://app:LEAK{'x' * 80}LEAK@db"
     with Cluster() as cluster:

@@ -40,7 +40,7 @@ class Supervisor {
   }
 
   async run(what, options, isOfTest) {
-    const { name, launch } = typeof what === "function" ? ofFunction(what, options) : ofCommand(what, options, this.#cluster);
+    const { name, launch } = typeof what === "function" ? ofFunction(what, options) : ofCommand(what, options, this.#cluster, this);
     const application = new Application(this, `the application${name && ` ${name}`}`, launch, isOfTest);
     await application.restart();
     return application;
@@ -51,8 +51,14 @@ class Supervisor {
     this.#applications.add(application);
   }
 
+  /** Adds a line to the timeline. Returns it with its secrets hidden, or undefined if the cluster has stopped. */
   async note(text, isCause = false) {
-    await this.#cluster.note(wellFormed(text), { isCause }).catch(() => {}); // the cluster has stopped
+    return (await this.#cluster.note(wellFormed(text), { isCause }).catch(() => {}))?.text;
+  }
+
+  /** Has the cluster hide the secrets in a command's output. The prefix keeps the note out of the timeline. */
+  async redact(output) {
+    return (await this.note(`klamm:redact\n${output}`)) ?? "(omitted: the cluster could not hide its secrets)";
   }
 
   /** Gives a crash to the running waits. It is kept if there are none, or if `stop` is about to throw it. */
@@ -97,7 +103,7 @@ class Supervisor {
       };
       const fail = settled(reject);
       this.#waits.set(fail, wait);
-      wait(controller.signal).then(settled(resolve), (error) => fail(this.#explained(error)));
+      wait(controller.signal).then(settled(resolve), (error) => this.#explained(error).then(fail));
     });
   }
 
@@ -114,9 +120,9 @@ class Supervisor {
   }
 
   /** Adds the last output of the running commands to a timeout, because they may have logged the reason. */
-  #explained(error) {
+  async #explained(error) {
     if (!(error instanceof ControlError) || error.status !== 408) return error;
-    const outputs = [...this.#applications].map((application) => application.lastOutput()).filter(Boolean);
+    const outputs = (await Promise.all([...this.#applications].map((application) => application.lastOutput()))).filter(Boolean);
     return outputs.length === 0 ? error : new ControlError([error.message, ...outputs].join("\n"), 408, error.saw);
   }
 
@@ -176,8 +182,8 @@ class Application {
     return this.#launch.pid;
   }
 
-  lastOutput() {
-    const lines = this.#isRunning && this.#launch.lastLines?.();
+  async lastOutput() {
+    const lines = this.#isRunning && (await this.#launch.lastLines?.());
     return lines ? `The last output of ${this.name}:\n${lines}` : "";
   }
 
@@ -220,7 +226,8 @@ class Application {
 
   async #start() {
     this.#supervisor.starting(this);
-    await this.#supervisor.note(`${this.name} starts`);
+    const line = await this.#supervisor.note(`${this.name} starts`);
+    this.name = line?.replace(/ starts$/, "") ?? this.name; // the cluster recognizes more secrets than `withoutSecrets`
     this.#launch = await this.#newLaunch();
     this.#isRunning = true;
     this.#ended = this.#follow(this.#launch);
@@ -274,7 +281,7 @@ function ofFunction(main, options) {
   return { name: main.name, launch: () => new FunctionLaunch(main) };
 }
 
-function ofCommand(command, options, { bootstrapServers, registry }) {
+function ofCommand(command, options, { bootstrapServers, registry }, supervisor) {
   if (!Array.isArray(command) || command.length === 0) {
     throw new TypeError('run needs a function that it can call, or a command as an array such as ["node", "billing.js"]');
   }
@@ -287,7 +294,7 @@ function ofCommand(command, options, { bootstrapServers, registry }) {
   for (const name of registry ? REGISTRY_VARIABLES : []) env[name] = registry.split(",")[0];
   for (const [name, value] of Object.entries(own)) env[name] = value === undefined ? value : filled(value);
   const shown = [path.basename(words[0]), ...withoutSecrets(words.slice(1))].join(" ").split("\n")[0].slice(0, NAME_MAX);
-  return { name: `\`${shown}\``, launch: () => CommandLaunch.start(words, { env, cwd }) };
+  return { name: `\`${shown}\``, launch: () => CommandLaunch.start(words, { env, cwd }, (output) => supervisor.redact(output)) };
 }
 
 /** Hides the values in arguments such as `--password x` and `-Dsasl.password=x`. */

@@ -57,22 +57,24 @@ class CommandLaunch {
   isStopping = false;
   isEnding = false;
   #child;
+  #redact;
   #output = "";
   /** The number of characters printed since `interrupt`. */
   #sinceStop = 0;
   #isKilled = false;
   #isOver = false;
 
-  static async start([program, ...words], options) {
+  static async start([program, ...words], options, redact) {
     // On POSIX, `detached` gives the command its own process group.
     const child = spawn(program, words, { ...options, stdio: ["ignore", "pipe", "pipe"], detached: !IS_WINDOWS, windowsHide: true });
-    if (child.pid) return new CommandLaunch(child);
+    if (child.pid) return new CommandLaunch(child, redact);
     const [error] = await once(child, "error");
     const place = options.cwd === undefined ? "" : ` in ${options.cwd}`;
     throw new ApplicationError(`cannot run ${program}${place}: ${error.message}`);
   }
 
-  constructor(child) {
+  constructor(child, redact) {
+    this.#redact = redact;
     this.#child = child;
     this.pid = child.pid;
     const watchdog = IS_WINDOWS ? undefined : startWatchdog(child.pid);
@@ -95,8 +97,9 @@ class CommandLaunch {
     return this.#output.slice(-OUTPUT_MAX);
   }
 
-  lastLines() {
-    return this.output.slice(-COPIED_MAX).trim().split("\n").slice(-SHOWN_LINES).join("\n");
+  async lastLines() {
+    const end = this.output.slice(-COPIED_MAX).trim();
+    return (end && (await this.#redact(end))).split("\n").slice(-SHOWN_LINES).join("\n");
   }
 
   interrupt() {
@@ -126,7 +129,8 @@ class CommandLaunch {
     if (wasKilled || (status === 0 && !wasStopping)) return { result: status };
     const lastWords = this.#output.slice(Math.max(this.#output.length - this.#sinceStop, 0));
     const shutdown = wasStopping ? shutdownOf(signal ?? status, lastWords) : "failed";
-    const lines = this.lastLines();
+    if (shutdown === "clean") return { result: status };
+    const lines = await this.lastLines();
     const ending = lines ? `. Its last output:\n${lines}` : ", and has printed nothing";
     const how = `${signal ?? `status ${status}`}${wasStopping ? " after SIGTERM" : ""}`;
     const text = `the command has exited with ${how}${ending}`;

@@ -178,6 +178,14 @@ test("the report hides a command's secrets", async () => {
   assert.equal((await cluster.report()).timeline.at(-2)?.text, `the application ${shown}`);
 });
 
+test("an error hides the secrets in a command's name and output", async () => {
+  const application = await cluster.run(["sh", "-c", 'echo "$0"; seq 1000 | xargs; exit 1', "api_key: LEAK x"]);
+  await assert.rejects(application.wait(slow), /output:\napi_key: <hidden> x\n1 2 .* 1000$/);
+  const running = await cluster.run(["sh", "-c", "exec sleep 300", "api_key: LEAK x"]);
+  await assert.rejects(running.wait({ timeout: 1 }), /api_key: <hidden> x` is still running/);
+  await running.stop();
+});
+
 test("only the end of a long output is kept", async (t) => {
   const write = process.stdout.write.bind(process.stdout);
   // The test runner writes Buffers, and the command's output is copied as strings.

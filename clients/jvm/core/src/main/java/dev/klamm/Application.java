@@ -24,7 +24,7 @@ public final class Application implements AutoCloseable {
     private static final Duration TIMEOUT = Duration.ofSeconds(10);
 
     private final Supervisor supervisor;
-    private final String name;
+    private volatile String name;
     private final Supplier<Launch> newLaunch;
     private volatile Launch launch;
     private Thread thread;
@@ -90,7 +90,8 @@ public final class Application implements AutoCloseable {
     public synchronized void restart(Duration timeout) {
         stop(timeout);
         supervisor.starting(this);
-        supervisor.note(name + " starts", false);
+        // The cluster recognizes more secrets than Command does.
+        supervisor.note(name + " starts", false).ifPresent(line -> name = line.replaceFirst(" starts$", ""));
         Launch started = newLaunch.get();
         launch = started;
         thread = Supervisor.newThread(() -> follow(started));

@@ -21,13 +21,15 @@ final class CommandLaunch extends Launch {
     private static final int OUTPUT_MS = 1000;
 
     final ProcessTree processes;
+    private final Supervisor supervisor;
     private final StringBuffer output = new StringBuffer();
     private final CompletableFuture<Boolean> copied = new CompletableFuture<>();
     /** The number of characters printed since {@link #interrupt}. */
     private final AtomicLong sinceStop = new AtomicLong();
     private volatile boolean isKilled;
 
-    CommandLaunch(Command command) {
+    CommandLaunch(Command command, Supervisor supervisor) {
+        this.supervisor = supervisor;
         try {
             processes = new ProcessTree(command);
         } catch (IOException error) {
@@ -42,7 +44,8 @@ final class CommandLaunch extends Launch {
 
     String lastLines() {
         String all = output();
-        List<String> lines = all.substring(Math.max(all.length() - COPIED_MAX, 0)).strip().lines().toList();
+        String end = all.substring(Math.max(all.length() - COPIED_MAX, 0)).strip();
+        List<String> lines = (end.isEmpty() ? end : supervisor.redact(end)).lines().toList();
         return String.join("\n", lines.subList(Math.max(lines.size() - SHOWN_LINES, 0), lines.size()));
     }
 
@@ -86,6 +89,9 @@ final class CommandLaunch extends Launch {
         String all = output();
         String lastWords = all.substring((int) Math.max(all.length() - sinceStop.get(), 0));
         Shutdown shutdown = wasStopping ? Shutdown.of(status, lastWords) : Shutdown.FAILED;
+        if (shutdown == Shutdown.CLEAN) {
+            return null;
+        }
         String lines = lastLines();
         String text = "the command has exited with status " + status + (wasStopping ? " after SIGTERM" : "")
                 + (lines.isEmpty() ? ", and has printed nothing" : ". Its last output:\n" + lines);

@@ -205,7 +205,7 @@ public class Klamm extends Controls implements AutoCloseable {
     public Application run(Command command) {
         String registry = ready().get(Service.REGISTRY.key()) == null ? null : url(Service.REGISTRY);
         Command completed = command.forCluster(bootstrapServers(), registry);
-        return startApplication("`" + completed + "`", () -> new CommandLaunch(completed));
+        return startApplication("`" + completed + "`", () -> new CommandLaunch(completed, supervisor));
     }
 
     private Application startApplication(String name, Supplier<Launch> newLaunch) {

@@ -6,6 +6,7 @@ import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -43,12 +44,19 @@ final class Supervisor {
         applications.remove(application);
     }
 
-    void note(String text, boolean isCause) {
+    /** Adds a line to the timeline. Returns it with its secrets hidden, or nothing if the cluster has stopped. */
+    Optional<String> note(String text, boolean isCause) {
         try {
-            controls.note(Json.wellFormed(text), isCause, null);
+            Object entry = controls.control("note", Map.of("text", Json.wellFormed(text), "is_cause", isCause));
+            return Optional.of((String) ((Map<?, ?>) entry).get("text"));
         } catch (KlammException | IllegalStateException stopped) {
-            // The cluster has stopped, so there is no report that needs the line.
+            return Optional.empty();
         }
+    }
+
+    /** Has the cluster hide the secrets in a command's output. The prefix keeps the note out of the timeline. */
+    String redact(String output) {
+        return note("klamm:redact\n" + output, false).orElse("(omitted: the cluster could not hide its secrets)");
     }
 
     /** Gives a crash to the running waits. It is kept if there are none, or if a stop is about to throw it. */
@@ -129,8 +137,12 @@ final class Supervisor {
     }
 
     /** Returns the last lines of the running commands, which may explain a timeout. */
-    private synchronized String lastOutputs() {
-        return applications.stream().map(Application::lastOutput).collect(Collectors.joining());
+    private String lastOutputs() {
+        List<Application> all;
+        synchronized (this) {
+            all = List.copyOf(applications);
+        }
+        return all.stream().map(Application::lastOutput).collect(Collectors.joining());
     }
 
     /** Refuses new applications, and returns the current ones, latest first. */

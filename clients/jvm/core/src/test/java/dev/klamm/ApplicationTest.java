@@ -119,6 +119,14 @@ class ApplicationTest {
     }
 
     @Test
+    void anErrorHidesTheSecretsInTheNameAndOutputOfACommand() {
+        Command command = Command.of("sh", "-c", "echo \"$0\"; seq 1000 | xargs; exit 1", "api_key: LEAK x");
+        String message = assertThrows(ApplicationException.class, klamm.run(command)::waitFor).getMessage();
+        assertTrue(message.contains("output:\napi_key: <hidden> x\n1 2 ") && message.endsWith(" 1000"), message);
+        assertFalse(message.contains("LEAK"), message);
+    }
+
+    @Test
     void aCommandIsKilledRestartedAndStoppedWithItsChildren() throws Exception {
         Path held = pipe();
         String child = "trap 'sleep 0.1; echo closed; exit' TERM; "
