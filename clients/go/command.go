@@ -226,7 +226,7 @@ func (p *process) lastLines(c *Cluster) string {
 	if output = strings.TrimSpace(output[max(len(output)-copiedMax, 0):]); output == "" {
 		return ""
 	}
-	output, err := c.note("klamm:redact\n"+output, false) // the prefix keeps the note out of the timeline
+	output, err := c.redact(output)
 	if err != nil {
 		return "(omitted: the cluster could not hide its secrets)"
 	}

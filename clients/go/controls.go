@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 )
 
@@ -292,6 +293,13 @@ func (c *Cluster) Note(ctx context.Context, text string) error {
 // NoteWith is Note with options.
 func (c *Cluster) NoteWith(ctx context.Context, text string, options NoteOptions) error {
 	return c.Control(ctx, "note", Args{"text": text, "is_cause": options.IsCause, "topic": unless(options.Topic, "")}, nil)
+}
+
+// redact has the cluster hide the secrets in a command's output.
+func (c *Cluster) redact(output string) (string, error) {
+	ctx, text := context.Background(), strings.ToValidUTF8(output, "\uFFFD")
+	entry, err := call[struct{ Text string }](ctx, c, "note", Args{"text": text, "is_recorded": false})
+	return entry.Text, err
 }
 
 // Fault adds a rule. The test or [Cluster.Close] fails if the rule never applies and is not optional,

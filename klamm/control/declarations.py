@@ -546,7 +546,13 @@ class Controls(ABC, Generic[FaultHandle]):
 
     @control("timeline", "text")
     def note(
-        self, text: str, *, is_cause: bool = False, topic: str | None = None, timeout: Duration | None = None
+        self,
+        text: str,
+        *,
+        is_cause: bool = False,
+        topic: str | None = None,
+        is_recorded: bool = True,
+        timeout: Duration | None = None,
     ) -> results.TimelineEntry:
         """Add a line to the report's timeline.
 
@@ -554,6 +560,7 @@ class Controls(ABC, Generic[FaultHandle]):
             text: What has happened.
             is_cause: Also list the line among the likely causes of a failure.
             topic: A topic whose records the test has waited for in vain. The report then looks for the reason.
+            is_recorded: If false, only return the text with its secrets hidden, as for a command's output.
 
         Example:
             ```python

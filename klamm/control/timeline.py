@@ -21,11 +21,6 @@ if TYPE_CHECKING:
 
 ENDED: Final = "has ended without an error"
 """The end of the note about an application that has returned by itself."""
-_ONLY_REDACT: Final = "klamm:redact\n"
-"""The prefix of a note that is returned with its secrets hidden, but not recorded.
-
-The packages for Java, Node and Go send a command's last output in this way, so they need no copies of the patterns.
-"""
 _OUTPUT_MAX: Final = 100_000
 _KEPT: Final = 1000
 _TEXT_MAX: Final = 1000
@@ -153,10 +148,11 @@ def _shown(value: object) -> str:
     return redact(str(value)) if is_word else _SHORT.repr(value)
 
 
-async def note(call: ControlCall, *, text: str, is_cause: bool, topic: str | None) -> results.TimelineEntry:
-    if text.startswith(_ONLY_REDACT):
-        output = text.removeprefix(_ONLY_REDACT)[-_OUTPUT_MAX:]
-        return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": redact(output)}
+async def note(
+    call: ControlCall, *, text: str, is_cause: bool, topic: str | None, is_recorded: bool
+) -> results.TimelineEntry:
+    if not is_recorded:
+        return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": redact(text[-_OUTPUT_MAX:])}
     text = redact(text[: 2 * _TEXT_MAX])[:_TEXT_MAX]
     entry = Entry(call.cluster.clock.time_ms(), "note", text, "note", topic, has_failed=bool(topic), is_cause=is_cause)
     call.cluster.singleton(Timeline).entries.append(entry)

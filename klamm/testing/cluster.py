@@ -223,6 +223,7 @@ class Cluster(Controls["testing.Fault"]):
         provider: Where Apache Kafka comes from: "containers", "jars" or "auto".
         kafka_home: The directory of a Kafka installation to run instead.
         start_timeout: How long the cluster or one of its nodes may take to start. The default is two minutes.
+            A longer time also extends the 30 s that a clean stop may take.
 
     Raises:
         ValueError: An argument is invalid. The error is also a `ClusterError`.

@@ -85,7 +85,8 @@ def test_the_request_log_hides_a_password_in_a_public_setting():
 
 def test_the_output_that_a_package_sends_is_returned_but_not_recorded():
     with Cluster() as cluster:
-        assert cluster.note(f"klamm:redact\n{'x' * 5000} token=LEAK")["text"] == f"{'x' * 5000} token=<hidden>"
+        entry = cluster.note(f"{'x' * 5000} token=LEAK", is_recorded=False)
+        assert entry["text"] == f"{'x' * 5000} token=<hidden>"
         assert cluster.report()["timeline"] == []
 
 

@@ -49,7 +49,8 @@ _DESCRIPTIONS: Final = {
         "brokers": "The number of [brokers](../guides/clusters.md). The default is a single node.",
         "controllers": "The number of dedicated controllers. By default, the brokers are also the controllers.",
         "restart": "Restarts a node that dies. This requires `brokers`, and works only with `klamm start`.",
-        "start_timeout": "How long the cluster or one of its nodes may take to start. The default is two minutes.",
+        "start_timeout": "How long the cluster or one of its nodes may take to start. The default is two minutes. "
+        "A longer time also extends the 30 s that a clean stop may take.",
         "process": "`True` runs each node in a child process that exits with the test process. Without `data_dir`, "
         "the data is then in a temporary directory. `False` runs all nodes in the test process, and fails if that is "
         "impossible. By default, klamm uses the test process "

@@ -56,9 +56,11 @@ class Supervisor {
     return (await this.#cluster.note(wellFormed(text), { isCause }).catch(() => {}))?.text;
   }
 
-  /** Has the cluster hide the secrets in a command's output. The prefix keeps the note out of the timeline. */
+  /** Has the cluster hide the secrets in a command's output. */
   async redact(output) {
-    return (await this.note(`klamm:redact\n${output}`)) ?? "(omitted: the cluster could not hide its secrets)";
+    if (!output) return "";
+    const entry = await this.#cluster.note(wellFormed(output), { isRecorded: false }).catch(() => {});
+    return entry?.text ?? "(omitted: the cluster could not hide its secrets)";
   }
 
   /** Gives a crash to the running waits. It is kept if there are none, or if `stop` is about to throw it. */

@@ -298,6 +298,11 @@ public abstract class Controls {
         call("note", "text", text, "is_cause", isCause, "topic", topic);
     }
 
+    String redact(String output) {
+        String text = Json.wellFormed(output);
+        return Json.string(call("note", "text", text, "is_recorded", false), "text");
+    }
+
     /**
      * Adds a fault rule, which ends with its try-with-resources block, its JUnit test or its cluster. That throws
      * AssertionError if the rule's control has failed, or if the rule has never applied and is not optional.

@@ -54,9 +54,13 @@ final class Supervisor {
         }
     }
 
-    /** Has the cluster hide the secrets in a command's output. The prefix keeps the note out of the timeline. */
+    /** Has the cluster hide the secrets in a command's output. */
     String redact(String output) {
-        return note("klamm:redact\n" + output, false).orElse("(omitted: the cluster could not hide its secrets)");
+        try {
+            return output.isEmpty() ? "" : controls.redact(output);
+        } catch (KlammException | IllegalStateException stopped) {
+            return "(omitted: the cluster could not hide its secrets)";
+        }
     }
 
     /** Gives a crash to the running waits. It is kept if there are none, or if a stop is about to throw it. */
