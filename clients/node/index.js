@@ -1,7 +1,7 @@
 // A Kafka-compatible cluster for a test. index.d.ts describes the interface.
 "use strict";
 
-const { types } = require("node:util");
+const { inspect, types } = require("node:util");
 const { DISPOSE, Supervisor } = require("./lib/applications.js");
 const { ControlError, describe, post } = require("./lib/control-port.js");
 const { embed } = require("./lib/embedded.js");
@@ -52,7 +52,7 @@ class Cluster {
 
   async control(name, args = {}) {
     if (this.#isStopped) throw new Error(`${name} failed: the cluster has been stopped`);
-    const [url, body] = [this.#url, toArguments({ ...args })];
+    const [url, body] = [this.#url, toArguments({ ...optionsOf(args) })];
     body.timeout ??= LONG_TIMEOUTS[name];
     if (name === "reset" || name === "restore") await watcherOf().resetting(this);
     const send = (signal, timeout) => post(url, name, timeout ? { ...body, ...toArguments({ timeout }) } : body, signal);
@@ -73,19 +73,19 @@ class Cluster {
   }
 
   async createTopic(topic, options) {
-    await this.control("create_topic", { topic, ...options });
+    await this.control("create_topic", { topic, ...optionsOf(options) });
   }
 
   addPartitions(topic, total, options) {
-    return this.control("add_partitions", { topic, total, ...options });
+    return this.control("add_partitions", { topic, total, ...optionsOf(options) });
   }
 
   async deleteTopic(topic, options) {
-    await this.control("delete_topic", { topic, ...options });
+    await this.control("delete_topic", { topic, ...optionsOf(options) });
   }
 
   deleteRecords(topic, options) {
-    return this.control("delete_records", { topic, ...options });
+    return this.control("delete_records", { topic, ...optionsOf(options) });
   }
 
   async produce(topic, what, ...others) {
@@ -97,34 +97,34 @@ class Cluster {
   }
 
   endTransaction(transactionalId, options) {
-    return this.control("end_transaction", { transactionalId, ...options });
+    return this.control("end_transaction", { transactionalId, ...optionsOf(options) });
   }
 
   seek(group, position) {
-    return this.control("seek", { group, ...position });
+    return this.control("seek", { group, ...optionsOf(position) });
   }
 
   offsets(group, options) {
-    return this.control("offsets", { group, ...options });
+    return this.control("offsets", { group, ...optionsOf(options) });
   }
 
   requests(api, options) {
-    return this.control("requests", { api, ...options });
+    return this.control("requests", { api, ...optionsOf(options) });
   }
 
   wait(condition) {
-    return this.control("wait", { ...condition, fault: idOf(condition?.fault) });
+    return this.control("wait", { ...optionsOf(condition), fault: idOf(condition?.fault) });
   }
 
   async records(topic, options) {
     if (typeof options?.where === "function") {
       return this.#supervisor.guard((signal, timeout = options.timeout) => matchingRecords(this, topic, { ...options, timeout }, signal));
     }
-    return (await this.control("records", { topic, ...options })).map((record) => toRecord(record, options?.decode));
+    return (await this.control("records", { topic, ...optionsOf(options) })).map((record) => toRecord(record, options?.decode));
   }
 
   events(group, options) {
-    return this.control("events", { group, ...options });
+    return this.control("events", { group, ...optionsOf(options) });
   }
 
   report(options) {
@@ -132,30 +132,30 @@ class Cluster {
   }
 
   note(text, options) {
-    return this.control("note", { text, ...options });
+    return this.control("note", { text, ...optionsOf(options) });
   }
 
   async fault(action, keys) {
-    const { id } = await this.control("fault", { do: action, ...keys });
+    const { id } = await this.control("fault", { do: action, ...optionsOf(keys) });
     Object.assign(watcherOf().rules.find(this, id) ?? {}, { isByName: false });
     const clear = async () => (await this.clear(id)).hits;
     return { id, clear, hits: async () => (await this.wait({ fault: id, hits: 0 })).hits, [DISPOSE]: clear };
   }
 
   clear(fault, options) {
-    return this.control("clear", { id: idOf(fault), ...options });
+    return this.control("clear", { id: idOf(fault), ...optionsOf(options) });
   }
 
   expel(group, options) {
-    return this.control("expel", { group, ...options });
+    return this.control("expel", { group, ...optionsOf(options) });
   }
 
   rebalance(group, options) {
-    return this.control("rebalance", { group, ...options });
+    return this.control("rebalance", { group, ...optionsOf(options) });
   }
 
   compact(topic, options) {
-    return this.control("compact", { topic, ...options });
+    return this.control("compact", { topic, ...optionsOf(options) });
   }
 
   move(what) {
@@ -163,7 +163,7 @@ class Cluster {
   }
 
   node(id, action, options) {
-    return this.control("node", { id, do: action, ...options });
+    return this.control("node", { id, do: action, ...optionsOf(options) });
   }
 
   outage(options) {
@@ -175,15 +175,15 @@ class Cluster {
   }
 
   expireSessions(user, options) {
-    return this.control("expire_sessions", { user, ...options });
+    return this.control("expire_sessions", { user, ...optionsOf(options) });
   }
 
   expireTokens(user, options) {
-    return this.control("expire_tokens", { user, ...options });
+    return this.control("expire_tokens", { user, ...optionsOf(options) });
   }
 
   advance(by, options) {
-    return this.control("advance", { by, ...options });
+    return this.control("advance", { by, ...optionsOf(options) });
   }
 
   snapshot(options) {
@@ -191,7 +191,7 @@ class Cluster {
   }
 
   restore(snapshot, options) {
-    return this.control("restore", { id: idOf(snapshot), ...options });
+    return this.control("restore", { id: idOf(snapshot), ...optionsOf(options) });
   }
 
   stop() {
@@ -209,6 +209,12 @@ class Cluster {
     await this.#end();
     if (failures.length > 0) throw new Error(failures.join("\n"));
   }
+}
+
+/** Spreading a function or a number gives no fields, so the control would ignore it. */
+function optionsOf(given) {
+  if (given === undefined || given === null || (typeof given === "object" && !Array.isArray(given))) return given;
+  throw new TypeError(`the options must be an object such as { count, where } or { timeout }, not ${inspect(given)}`);
 }
 
 function idOf(handle) {

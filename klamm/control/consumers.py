@@ -10,7 +10,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Hashable, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
@@ -83,6 +83,10 @@ class ConsumerNotes:
         if in_a_row > 1:
             settled_ms = max(settled_ms, at_ms + _RETRY_MAX_MS)
         return min(settled_ms, assigned_ms + _UNSETTLED_MAX_MS)
+
+    def has_lookup(self, partitions: Collection[TopicPartition]) -> bool:
+        """Return whether a client has asked for the end of one of these partitions."""
+        return any(partition in partitions for _, partition in self._lookups)
 
     def note(self, connection: Hashable, api_key: int, request: Any, response: Any) -> None:
         """Record a request of one of the `NOTED_APIS`."""
@@ -182,6 +186,10 @@ def consumer_notes(context: NodeContext) -> ConsumerFacts:
 
 def _forget_subscriptions(context: NodeContext) -> None:
     consumer_notes(context).topics.clear()
+
+
+def has_looked_up_end(context: NodeContext, partitions: Collection[TopicPartition]) -> bool:
+    return consumer_notes(context).has_lookup(partitions)
 
 
 def former_topics(context: NodeContext, group_id: str) -> Work[list[str]]:

@@ -89,6 +89,7 @@ class ConsumerFacts(Protocol):
     groups: dict[Hashable, str]
 
     def settled_ms(self, connection: Hashable, partition: TopicPartition, assigned_ms: float) -> float: ...
+    def has_lookup(self, partitions: Collection[TopicPartition]) -> bool: ...
 
 
 class Engine(Protocol):

@@ -94,6 +94,8 @@ def shortage(topic: str, count: int, wanted: int, filtered: tuple[int, Record | 
         return f"topic {topic} has {count} of {wanted} committed records"
     total, last = filtered
     example = "" if last is None else f"; the last one has the key {last.key!r:.80} and the value {last.value!r:.200}"
+    if last is not None and last.headers:
+        example += f", with the headers {', '.join(name for name, _ in last.headers):.200}"
     return f"topic {topic} has {count} of {wanted} matching records, among {total} committed records{example}"
 
 

@@ -149,7 +149,7 @@ def _shown(value: object) -> str:
 
 
 async def note(
-    call: ControlCall, *, text: str, is_cause: bool, topic: str | None, is_recorded: bool
+    call: ControlCall, *, text: str, is_cause: bool, topic: str | None, is_recorded: bool = True
 ) -> results.TimelineEntry:
     if not is_recorded:
         return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": redact(text[-_OUTPUT_MAX:])}

@@ -14,9 +14,10 @@ from typing import Final
 from klamm.client import groups, offsets
 from klamm.client.operation import FindLeaders, Operation
 from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
+from klamm.client.topics import list_topics
 from klamm.control import results
 from klamm.control.call import ControlCall
-from klamm.control.consumers import former_topics
+from klamm.control.consumers import former_topics, has_looked_up_end
 from klamm.control.counting import committed_reader, count_records, held_back
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.engine_interface import PartitionReader
@@ -349,13 +350,35 @@ async def _wait_for_lag(
         return _existing(_check_lag(call, group_id, allowed, topic, partition))
 
     try:
-        return await call.retry(attempt)
+        state = await call.retry(attempt)
     except TimeoutError:
         if topic is not None:
             raise
-    from klamm.control.assigned_lag import lag_of_assigned
+        from klamm.control.lag_doubts import lag_of_assigned
 
-    return await call.retry(lambda: lag_of_assigned(call, attempt(), allowed))  # the deadline allows one more attempt
+        return await call.retry(lambda: lag_of_assigned(call, attempt(), allowed))  # this makes one more attempt
+    with contextlib.suppress(KafkaError):  # a broker is stopping
+        await _warn_if_nothing_was_read(call, state)
+    return state
+
+
+async def _warn_if_nothing_was_read(call: ControlCall, state: results.GroupLag) -> None:
+    """Warn if a group has no lag only because it has a mistyped, empty topic, or has skipped all records."""
+    if committed := {(row["topic"], row["partition"]) for row in state["partitions"] if row["offset"]}:
+        if any(await call.cluster.run_on_running_brokers(has_looked_up_end, committed)):
+            from klamm.control.lag_doubts import warn_if_skipped
+
+            await warn_if_skipped(call, state)
+    elif not state["lag"]:
+        own = {row["topic"] for row in state["partitions"]}
+        others = set(await call.run_on_any_broker(_topic_names)) - own
+        for name in sorted(own):
+            if meant := misspelling_of(name, others):
+                call.warnings.append(f"wait: group {state['group']} reads the empty topic {name}, and not {meant}")
+
+
+def _topic_names(context: NodeContext) -> Work[list[str]]:
+    return [topic.name for topic in (yield from context.run(list_topics()))]
 
 
 async def _check_lag(

@@ -14,7 +14,7 @@ import threading
 from collections.abc import Generator, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder
 from typing import TYPE_CHECKING, Any, Final, get_args
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
 import pytest
 
@@ -247,12 +247,17 @@ class _Watcher:
         """The fault rules of each running cluster."""
         self._applications: list[Application] = []
         """The applications that the current test and its function-scoped fixtures have started."""
-        self._shared_applications = WeakSet["Application"]()
+        self._shared_applications = WeakKeyDictionary["Application", str]()
+        """The other applications, each with the name of the fixture that has started it, or an empty string."""
+        self._crashed: list[Application] = []
+        """The shared applications that have crashed before the current test."""
         self._item: pytest.Item | None = None
         """The current test, from its setup until its teardown begins."""
         self.is_tearing_down = False
         """Whether the current test is over, so that only its teardown can still fail."""
         self._failures: list[str] = []
+        self._fixture = ""
+        """The name of the fixture that is being set up."""
         self._wider_fixtures = 0
         """The number of class, module or session fixtures that are being set up at the moment.
 
@@ -300,7 +305,7 @@ class _Watcher:
             with contextlib.suppress(AssertionError):  # a hook has started it before pytest's own setup of the test
                 self._item.addfinalizer(application.close)
         else:
-            self._shared_applications.add(application)
+            self._shared_applications[application] = self._fixture
 
     def _raise_crash(self) -> None:
         __tracebackhide__ = True
@@ -374,12 +379,16 @@ class _Watcher:
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         self._item = item
+        used = [each for each, name in self._shared_applications.items() if name in getattr(item, "fixturenames", ())]
+        self._crashed = [each for each in used if each._has_reported_crash]
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any) -> Generator[None, Any, None]:
         is_wider = fixturedef.scope != "function"
         self._wider_fixtures += is_wider
+        outer, self._fixture = self._fixture, fixturedef.argname
         yield
+        self._fixture = outer
         for rules in list(self._rules.values()) if is_wider else ():
             rules.discover(is_shared=True)
         self._wider_fixtures -= is_wider
@@ -392,6 +401,8 @@ class _Watcher:
         """
         __tracebackhide__ = True
         self._raise_crash()
+        for application in self._crashed:
+            application._warn_if_crashed()
         __tracebackhide__ = False  # otherwise pytest adds a hint about hidden frames to the failures below
         for rules in list(self._rules.values()):
             self._failures += rules.failures()

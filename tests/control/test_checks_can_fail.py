@@ -6,11 +6,13 @@ The first tests compare the tables with the declarations, so a new control, argu
 import json
 import time
 import warnings
+from contextlib import nullcontext
 from typing import get_args
 from urllib.request import urlopen
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
+from kafka import KafkaConsumer
 
 from compat.harness.waiting import wait_until
 from klamm.cli.main import main
@@ -261,6 +263,27 @@ def test_the_lag_of_a_consumer_that_assigns_itself_partitions(assigned):
         else:
             with pytest.raises(ControlError, match="a lag of 1, in t-1"):
                 cluster.wait(group="g", lag=0, timeout=0)
+
+
+@pytest.mark.parametrize("start", ["earliest", "latest"])
+def test_a_group_that_catches_up_by_skipping_gets_a_warning(start):
+    with Cluster(topics=["t"]) as cluster:
+        cluster.produce("t", values=["tea", "milk"])
+        consumer = KafkaConsumer("t", group_id="g", auto_offset_reset=start, **cluster.kafka_python_config)
+        wait_until(lambda: (consumer.poll(10), consumer.assignment())[1])
+        consumer.end_offsets(consumer.assignment())
+        wait_until(lambda: (consumer.poll(10), consumer.position(*consumer.assignment()) == 2)[1])
+        consumer.commit()
+        consumer.close()
+        with pytest.raises(KlammWarning, match="no client has fetched") if start == "latest" else nullcontext():
+            cluster.wait(group="g", lag=0)
+
+
+def test_a_group_on_a_mistyped_empty_topic_gets_a_warning():
+    with Cluster(topics=["order", "orders"]) as cluster, member(cluster, topic="order"):
+        cluster.produce("orders", "tea")
+        with pytest.raises(KlammWarning, match="reads the empty topic order, and not orders"):
+            cluster.wait(group="g", lag=0)
 
 
 # -- fault rules --

@@ -41,8 +41,10 @@ def test_exactly_the_wrong_tests_go_red(tmp_path):
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     outcomes = json.loads((tmp_path / "outcomes.json").read_text())
     assert len(outcomes) == 55, done.stdout
-    for word, outcome in ("test_wrong", "failed"), ("test_doubtful", "warned"):
-        assert [name for name in outcomes if outcome in outcomes[name]] == [name for name in outcomes if word in name]
+    failed = [name for name in outcomes if "failed" in outcomes[name]]
+    assert failed == [name for name in outcomes if "test_wrong" in name]
+    warned = [name for name in outcomes if "warned" in outcomes[name] and name not in failed]
+    assert warned == [name for name in outcomes if "test_doubtful" in name]
     assert outcomes["test_it.py::test_skipped"] == ["passed", "skipped", "passed"]
 
 

@@ -200,3 +200,10 @@ test("the startup rule of a cluster that nothing stops fails a file in Jest, and
     assert.equal(status, expected, `${stdout}${stderr}`);
   }
 });
+
+test("options that are no object are refused instead of ignored", async () => {
+  for (const options of [() => false, 5, "paid", [5]]) {
+    await assert.rejects(cluster.records("orders", options), /the options must be an object/);
+  }
+  await assert.rejects(cluster.report(5), /the options must be an object/);
+});

@@ -77,6 +77,14 @@ class Application:
         return not self.is_running and self._crash is None
 
     @property
+    def _has_reported_crash(self) -> bool:
+        return self._is_finished and self._launch.error is not None and not self._launch.is_stopping
+
+    def _warn_if_crashed(self) -> None:
+        if self._has_reported_crash:
+            warn(f"the test has passed while {self._name} was not running, because it has crashed in an earlier test")
+
+    @property
     def output(self) -> str:
         """What a command has printed since its latest start, on standard output and standard error."""
         return self._command("output").output

@@ -34,9 +34,12 @@ public final class RecordQuery {
 
     /**
      * Selects the records that have these fields: any of "key", "value", "headers", "partition", "offset" and
-     * "timestamp". A JSON object may have further fields.
+     * "timestamp". A JSON object may have further fields. A second call replaces the filter.
      */
     public RecordQuery where(Map<String, ?> fields) {
+        if (arguments.get("where") instanceof Map<?, ?> earlier && !fields.keySet().containsAll(earlier.keySet())) {
+            Controls.warn("where replaces the earlier filter for " + earlier.keySet() + ": put all fields in one map");
+        }
         return with("where", Json.data(fields));
     }
 

@@ -114,6 +114,13 @@ class ChecksTest {
     }
 
     @Test
+    void aSecondFilterThatDropsAFieldGetsAWarning() {
+        RecordQuery query = RecordQuery.of("orders").where(Map.of("key", "alice"));
+        assertTrue(warningsOf(() -> query.where(Map.of("value", "tea"))).contains("replaces the earlier filter"));
+        assertEquals("", warningsOf(() -> query.where(Map.of("key", "bob"))));
+    }
+
+    @Test
     void anUnusedRuleFails() throws IOException {
         Map.ofEntries(entry("fault.error", Rule.error("NOT_ENOUGH_REPLICAS")), entry("fault.hold", Rule.hold()),
                 entry("fault.lose_request", Rule.loseRequest()), entry("fault.lose_response", Rule.loseResponse()),

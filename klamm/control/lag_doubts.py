@@ -1,11 +1,11 @@
-"""Decides a wait for a group's lag whose consumers have assigned themselves only some partitions of a topic.
+"""Consults the request log where a group's offsets alone cannot tell whether a wait for its lag should return.
 
-klamm cannot tell whether such a consumer leaves out the other partitions on purpose, or whether their consumer has not
-started yet. So the wait counts all partitions until its timeout, and only then leaves those out, with a warning.
+A correct and a wrong application can look the same here, so the wait returns with a warning.
 """
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING
 
 from klamm.control.consumers import former_topics
@@ -22,7 +22,11 @@ if TYPE_CHECKING:
 
 
 async def lag_of_assigned(call: ControlCall, check: Awaitable[results.GroupLag], allowed: int) -> results.GroupLag:
-    """Await a `check` of the lag in all partitions. If it fails, try without those that were never fetched."""
+    """Await a `check` of the lag in all partitions. If it fails, try without those that were never fetched.
+
+    A consumer that uses `assign` may leave partitions out on purpose, or their consumer may not have started yet. So
+    call this only at the wait's timeout.
+    """
     try:
         return await check
     except NotYet as missing:
@@ -53,14 +57,36 @@ async def _without_unfetched(call: ControlCall, state: results.GroupLag, allowed
 
 async def _fetched_without_membership(call: ControlCall, group_id: str) -> set[TopicPartition]:
     """Return the partitions that were fetched by the clients that commit for a group without being its members."""
-
-    async def logged(api: str, group: str | None) -> results.RequestLog:
-        return await requests(call, api=api, topic=None, group=group, client_id=None, node=None, since=0, complete=True)
-
-    commits = await logged("OffsetCommit", group_id)
+    commits = await _logged(call, "OffsetCommit", group_id)
     if any(each["request"].get("generation_id_or_member_epoch", -1) >= 0 for each in commits):
         return set()
     clients = {each["client_id"] for each in commits}
-    fetches = [each["request"] for each in await logged("Fetch", None) if each["client_id"] in clients]
+    fetches = [each["request"] for each in await _logged(call, "Fetch") if each["client_id"] in clients]
     topics = [topic for fetch in fetches for topic in fetch.get("topics", ())]
     return {(topic.get("topic", ""), row["partition"]) for topic in topics for row in topic["partitions"]}
+
+
+async def warn_if_skipped(call: ControlCall, state: results.GroupLag) -> None:
+    """Warn if the group has caught up by starting at `latest`, which Java and kafka-python commit without reading."""
+    committed = {(row["topic"], row["partition"]): row["offset"] for row in state["partitions"] if row["offset"]}
+    with contextlib.suppress(ControlError):  # the request log is incomplete or not offered
+        ends = {
+            ((topic["name"], row["partition_index"]), row.get("offset"))
+            for each in await _logged(call, "ListOffsets")
+            for topic in (each["response"] or {}).get("topics", ())
+            for row in topic["partitions"]
+        }
+        if committed.items() <= ends and not any(
+            row.get("records") and (topic.get("topic"), row["partition_index"]) in committed
+            for each in await _logged(call, "Fetch")
+            for topic in (each["response"] or {}).get("responses", ())
+            for row in topic["partitions"]
+        ):
+            call.warnings.append(
+                f"wait: group {state['group']} has caught up, but no client has fetched a record of "
+                f"{partition_names(committed)}. To read the existing records, set auto.offset.reset to earliest"
+            )
+
+
+async def _logged(call: ControlCall, api: str, group: str | None = None) -> results.RequestLog:
+    return await requests(call, api=api, topic=None, group=group, client_id=None, node=None, since=0, complete=True)
