@@ -123,7 +123,7 @@ func (a *Application) start() error {
 		if err := await(); err != nil {
 			summary, rest, _ := strings.Cut(err.Error(), "\n")
 			if l.process != nil && rest != "" {
-				summary += " " + rest[strings.LastIndex(rest, "\n")+1:]
+				summary += "\n" + l.process.outputEnd() // the cluster chooses the line to quote
 			}
 			a.note(fmt.Sprintf("T%s has crashed: %s", a.name[1:], summary), true)
 			a.crashWith(fmt.Errorf("klamm: %s has crashed: %w", a.name, err))

@@ -3,6 +3,7 @@ package klamm_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -52,6 +53,7 @@ func TestApplications(t *testing.T) {
 		_, err = c.FindRecords(ctx, "orders", klamm.Query{Count: 1})
 		contains(t, err, "exit status 3. Its last output:\nlast words")
 		contains(t, must(c.Report(ctx, time.Time{})).Causes[0], "has crashed: broken")
+		contains(t, fmt.Sprint(must(c.Report(ctx, time.Time{})).Causes), "Its last output: last words")
 		_, err = c.RunCommand(klamm.Command{Args: []string{"/absent"}})
 		contains(t, err, "cannot run /absent")
 	})

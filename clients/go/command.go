@@ -94,8 +94,11 @@ func commandName(words []string) string {
 		}
 		line += " " + urlPassword.ReplaceAllString(word, "${1}<hidden>@")
 	}
-	line, _, _ = strings.Cut(line, "\n")
-	return fmt.Sprintf("`%.100s`", line)
+	shown, _, _ := strings.Cut(fmt.Sprintf("%.100s", line), "\n")
+	if shown != line {
+		shown += "..."
+	}
+	return "`" + shown + "`"
 }
 
 // Output returns the last 4 MB that a command has printed since its latest start, on standard output and standard error.
@@ -220,10 +223,16 @@ func (p *process) await(l *launch, c *Cluster) error {
 	return fmt.Errorf("the command has ended with %w%s%s", err, when, ending)
 }
 
+// outputEnd returns the end of the output, with its secrets.
+func (p *process) outputEnd() string {
+	output := p.printed()
+	return strings.TrimSpace(output[max(len(output)-copiedMax, 0):])
+}
+
 // lastLines returns the end of the output, in which the cluster has hidden the secrets.
 func (p *process) lastLines(c *Cluster) string {
-	output := p.printed()
-	if output = strings.TrimSpace(output[max(len(output)-copiedMax, 0):]); output == "" {
+	output := p.outputEnd()
+	if output == "" {
 		return ""
 	}
 	output, err := c.redact(output)

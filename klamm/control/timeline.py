@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 ENDED: Final = "has ended without an error"
 """The end of the note about an application that has returned by itself."""
+_BEFORE_OUTPUT: Final = "Its last output:\n"
+"""In the note about a crashed command, this ends the first line, and the command's output follows."""
 _OUTPUT_MAX: Final = 100_000
 _KEPT: Final = 1000
 _TEXT_MAX: Final = 1000
@@ -153,6 +155,11 @@ async def note(
 ) -> results.TimelineEntry:
     if not is_recorded:
         return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": redact(text[-_OUTPUT_MAX:])}
+    summary, has_output, output = text.partition(_BEFORE_OUTPUT)
+    if is_cause and has_output:
+        from klamm.control.reporting.crash_output import quote
+
+        text = summary + quote(redact(output[-_OUTPUT_MAX:]))
     text = redact(text[: 2 * _TEXT_MAX])[:_TEXT_MAX]
     entry = Entry(call.cluster.clock.time_ms(), "note", text, "note", topic, has_failed=bool(topic), is_cause=is_cause)
     call.cluster.singleton(Timeline).entries.append(entry)

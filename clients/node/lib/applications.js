@@ -239,7 +239,8 @@ class Application {
     const { result, error } = await launch.outcome;
     if (error) {
       const [first, ...others] = String(error.message).split("\n");
-      const summary = error instanceof ApplicationError ? [first, ...others.slice(-1)].join(" ") : `${error.name}: ${first}`;
+      const output = others.length && launch instanceof CommandLaunch ? `\n${launch.outputEnd}` : ""; // the cluster quotes a line
+      const summary = error instanceof ApplicationError ? first + output : `${error.name}: ${first}`;
       await this.#supervisor.note(`T${this.name.slice(1)} has crashed: ${summary}`, true);
       this.#supervisor.crashed(this, error, launch.isStopping);
     } else if (!launch.isStopping) {
@@ -295,7 +296,9 @@ function ofCommand(command, options, { bootstrapServers, registry }, supervisor)
   for (const name of ADDRESS_VARIABLES) env[name] = bootstrapServers;
   for (const name of registry ? REGISTRY_VARIABLES : []) env[name] = registry.split(",")[0];
   for (const [name, value] of Object.entries(own)) env[name] = value === undefined ? value : filled(value);
-  const shown = [path.basename(words[0]), ...withoutSecrets(words.slice(1))].join(" ").split("\n")[0].slice(0, NAME_MAX);
+  const whole = [path.basename(words[0]), ...withoutSecrets(words.slice(1))].join(" ");
+  const start = whole.split("\n")[0].slice(0, NAME_MAX);
+  const shown = start === whole ? whole : `${start}...`;
   return { name: `\`${shown}\``, launch: () => CommandLaunch.start(words, { env, cwd }, (output) => supervisor.redact(output)) };
 }
 

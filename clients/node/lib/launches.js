@@ -98,8 +98,12 @@ class CommandLaunch {
   }
 
   async lastLines() {
-    const end = this.output.slice(-COPIED_MAX).trim();
+    const end = this.outputEnd;
     return (end && (await this.#redact(end))).split("\n").slice(-SHOWN_LINES).join("\n");
+  }
+
+  get outputEnd() {
+    return this.output.slice(-COPIED_MAX).trim();
   }
 
   interrupt() {

@@ -139,6 +139,7 @@ test("a crash ends the current or next wait, once", async () => {
   const message = "the command has exited with status 3. Its last output:\nlast words";
   await assert.rejects(cluster.records("empty", { count: 1, ...slow }), { name: "ApplicationError", message });
   assert.ok((await cluster.report()).causes.includes("The application has crashed: Error: broken"));
+  assert.match((await cluster.report()).text, /Its last output: last words/);
   await assert.rejects(cluster.run(["/absent"]), ApplicationError);
 });
 

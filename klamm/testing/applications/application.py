@@ -195,12 +195,11 @@ class Application:
 
     def _on_end(self, launch: Launch) -> None:
         if (error := launch.error) is not None:
-            first, *others = (str(error) or " ").splitlines()
-            summary = (
-                " ".join([first, *others[-1:]])
-                if isinstance(error, ApplicationError)
-                else f"{type(error).__name__}: {first}"
-            )
+            summary, *others = (str(error) or " ").splitlines()
+            if not isinstance(error, ApplicationError):
+                summary = f"{type(error).__name__}: {summary}"
+            elif others and isinstance(launch, CommandLaunch):  # the cluster chooses the line to quote
+                summary += f"\n{launch.output_end}"
             self._listener.note(f"{self._name[:1].upper()}{self._name[1:]} has crashed: {summary}", is_cause=True)
             if testing.trial is not None and not launch.is_stopping and testing.trial.restarts(error):
                 self._start()

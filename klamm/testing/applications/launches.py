@@ -249,9 +249,13 @@ class CommandLaunch(Launch):
     def output(self) -> str:
         return "".join(self._chunks.copy())
 
+    @property
+    def output_end(self) -> str:
+        return self.output[-_COPIED_MAX:]
+
     def last_lines(self) -> list[str]:
         """Return the end of the output for an error message, with secrets hidden."""
-        return redact(self.output[-_COPIED_MAX:]).strip().splitlines()[-_SHOWN_LINES:]
+        return redact(self.output_end).strip().splitlines()[-_SHOWN_LINES:]
 
     def interrupt(self) -> None:
         self._printed_before_stop = self._printed

@@ -96,8 +96,9 @@ class Supervisor:
             except OSError as error:
                 raise ApplicationError(f"cannot run {words[0]}: {error}") from None
 
-        shown = shlex.join([os.path.basename(words[0]), *without_secrets(words[1:])]).partition("\n")[0][:_NAME_MAX]
-        return Application(f"the application `{shown}`", launch, None, self)
+        whole = shlex.join([os.path.basename(words[0]), *without_secrets(words[1:])])
+        shown = whole.partition("\n")[0][:_NAME_MAX]
+        return Application(f"the application `{shown}{'...' * (shown != whole)}`", launch, None, self)
 
     def started(self, application: Application) -> None:
         with self._lock:  # finished applications are dropped, or a shared cluster would keep the output of all tests

@@ -166,8 +166,9 @@ public final class Application implements AutoCloseable {
                 boolean isExit = followed instanceof CommandLaunch;
                 String message = name + " has crashed: " + (isExit ? error.getMessage() : error);
                 String[] lines = message.split("\n");
-                String lastOutput = isExit && lines.length > 1 ? " " + lines[lines.length - 1] : "";
-                supervisor.note("T" + lines[0].substring(1) + lastOutput, true);
+                // The cluster chooses the line to quote.
+                String output = isExit && lines.length > 1 ? "\n" + ((CommandLaunch) followed).outputEnd() : "";
+                supervisor.note("T" + lines[0].substring(1) + output, true);
                 supervisor.crashed(this, new ApplicationException(message, isExit ? null : error), followed.isStopping);
             } else if (!followed.isStopping) {
                 supervisor.note(name + " has ended without an error", false);

@@ -77,7 +77,8 @@ public final class Command {
             all.append(' ').append(SECRET_OPTION.matcher(words.get(i - 1)).matches() ? "<hidden>"
                     : SECRET_ASSIGNMENT.matcher(words.get(i)).replaceFirst("$1<hidden>"));
         }
-        String line = URL_PASSWORD.matcher(all).replaceAll("$1<hidden>@").split("\n", 2)[0];
-        return line.substring(0, Math.min(line.length(), NAME_MAX));
+        String whole = URL_PASSWORD.matcher(all).replaceAll("$1<hidden>@");
+        String shown = whole.substring(0, Math.min(whole.length(), NAME_MAX)).split("\n", 2)[0];
+        return shown.equals(whole) ? shown : shown + "...";
     }
 }

@@ -43,10 +43,14 @@ final class CommandLaunch extends Launch {
     }
 
     String lastLines() {
-        String all = output();
-        String end = all.substring(Math.max(all.length() - COPIED_MAX, 0)).strip();
+        String end = outputEnd();
         List<String> lines = (end.isEmpty() ? end : supervisor.redact(end)).lines().toList();
         return String.join("\n", lines.subList(Math.max(lines.size() - SHOWN_LINES, 0), lines.size()));
+    }
+
+    String outputEnd() {
+        String all = output();
+        return all.substring(Math.max(all.length() - COPIED_MAX, 0)).strip();
     }
 
     private void copyOutput() {

@@ -69,6 +69,7 @@ class ApplicationTest {
         klamm.run(Command.of("sh", "-c", "echo last words >&2; exit 3"));
         assertFails("status 3. Its last output:\nlast words", () -> patient.records(RecordQuery.of("empty").count(1)));
         assertTrue(klamm.reportDetails(Instant.EPOCH).causes().get(0).endsWith("has crashed: " + broken));
+        assertTrue(klamm.reportDetails(Instant.EPOCH).causes().toString().contains("Its last output: last words"));
         assertFails("cannot run absent", () -> klamm.run(Command.of("absent")));
     }
 
