@@ -231,6 +231,7 @@ def _report_rows(context: NodeContext, since_ms: int) -> dict[str, list[ReportRo
         {
             "time": event.time_ms,
             "group": event.group_id,
+            "kind": event.kind,
             "text": ", ".join(filter(None, (f"group {event.group_id}: {event.kind}", event.member_id, event.text))),
         }
         for event in (context.broker.groups.events.after(0) if context.broker.has_groups else ())

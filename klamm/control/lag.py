@@ -106,7 +106,7 @@ def explanations(lags: Mapping[TopicPartition, Lag]) -> list[str]:
     """Return the reasons, other than a slow consumer, why these lags may never reach zero."""
     behind = {partition: lag for partition, lag in lags.items() if lag.total}
     reasons = {
-        "there is no committed offset in {}, so all records there count. The consumer may not commit at all; one that "
+        "there is no committed offset in {}, so all records there count. A consumer that "
         "starts at latest commits only after it has read a record in that partition": [
             partition for partition, lag in behind.items() if lag.offset is None
         ],

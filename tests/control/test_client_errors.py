@@ -29,12 +29,15 @@ from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerialize
 from confluent_kafka.serialization import MessageField, SerializationContext
 
 from compat.harness.waiting import wait_until
-from klamm.client import quotas
+from klamm.client import quotas, users
 from klamm.client.blocking import Client
 from klamm.control.call import ControlledCluster
 from klamm.control.reporting.overview import _listens_on
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
+from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
+from klamm.kproto.messages.join_group import JoinGroupRequest
 from klamm.kproto.messages.leave_group import LeaveGroupRequest
+from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.presets.certificates import certificates
 from klamm.system import real_time
 from klamm.testing import Cluster, ControlError
@@ -218,6 +221,7 @@ def test_errors_of_the_registry(clusters):
     cluster = clusters("plain")
     assert http(cluster.registry_url, "GET", "/subjects") == 401
     assert "credentials are missing or wrong" in only_cause(cluster)
+    assert "with 401: Unauthorized" in only_cause(cluster)
 
 
 def test_a_rest_client_is_a_client(clusters):
@@ -299,6 +303,55 @@ def test_mistakes_of_a_consumer(clusters):
     with closing(Consumer(cluster.client_config | QUIET | ALICE | {"group.id": "billing"})) as consumer:
         until_error(cluster, lambda: consumer.poll(0.01))
         assert "as User:alice, failed with GROUP_AUTHORIZATION_FAILED" in only_cause(cluster, group="billing")
+        assert " for group billing, from client app" in only_cause(cluster, group="billing")
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_a_consumer_that_leaves_with_records_unprocessed(clusters, protocol):
+    cluster = clusters(None)
+    cluster.create_topic("invoices")
+    deliver(cluster.client_config, "orders")
+    assert only_cause(cluster, topic="invoices").endswith(
+        "app has sent records to orders, which no client has fetched."
+    )
+    own = {"group.id": "g", "group.protocol": protocol, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    with closing(Consumer(cluster.client_config | QUIET | own | {"fetch.wait.max.ms": 10})) as consumer:
+        consumer.subscribe(["orders"])
+        wait_until(lambda: consumer.poll(0.01))
+    cause = only_cause(cluster, topic="invoices")
+    assert cause.startswith("No client has sent a record to topic invoices. The last member of group g left")
+    assert " ms after the last assignment, and the group is empty with a lag of 1." in cause
+
+
+@pytest.mark.parametrize(("member_id", "has_left"), [(None, True), ("", True), ("another", False)])
+def test_a_commit_after_leaving_the_group(clusters, member_id, has_left):
+    cluster = clusters(None)
+    cluster.produce("orders", "tea")
+    protocols = [JoinGroupRequest.JoinGroupRequestProtocol(name="range", metadata=b"")]
+    join = JoinGroupRequest(group_id="g", session_timeout_ms=30000, protocol_type="other", protocols=protocols)
+    row = OffsetCommitRequest.OffsetCommitRequestTopic.OffsetCommitRequestPartition(
+        partition_index=0, committed_offset=1
+    )
+    topics = [OffsetCommitRequest.OffsetCommitRequestTopic(name="orders", partitions=[row])]
+    with WireClient(cluster.bootstrap_servers, client_id="app") as client:
+        wait_until(lambda: not ask(client, FindCoordinatorRequest(key="g"), 1).error_code)
+        joined = wait_until(lambda: ask(client, join, 0).member_id)
+        ask(client, LeaveGroupRequest(group_id="g", member_id=joined), 1)
+        member_id = joined if member_id is None else member_id
+        commit = OffsetCommitRequest(group_id="g", generation_id_or_member_epoch=1, member_id=member_id, topics=topics)
+        ask(client, commit, 7)
+    cause = only_cause(cluster, topic="orders", group="g", lag=0)
+    assert "failed with UNKNOWN_MEMBER_ID" in cause
+    assert ("had left group g by itself" in cause and "max.poll.interval.ms" in cause) == has_left
+    assert "may not commit" not in cluster.report()["text"]
+
+
+@pytest.mark.parametrize(("client_id", "count"), [("klamm", 0), ("app", 1)])
+def test_a_lookup_by_a_klamm_command_is_no_error(clusters, client_id, count):
+    cluster = clusters(None)
+    with Client([cluster.bootstrap_servers], real_time, client_id=client_id) as admin:
+        assert admin.run(users.list_users(["carol"])) == {}
+    assert len(cluster.report()["errors"]) == count
 
 
 def test_stopped_nodes():

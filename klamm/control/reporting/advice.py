@@ -39,6 +39,10 @@ _NOT_A_MEMBER: Final = (
     "The consumer is not a current member of the group: it has left or was removed, the group has rebalanced, or it "
     "commits for a group that it has not joined."
 )
+AFTER_LEAVING: Final = (
+    "The usual reason is that the time between two polls has exceeded max.poll.interval.ms: poll more often, or raise "
+    "that setting."
+)
 _STATIC: Final = "Another consumer has the same group.instance.id."
 _REPLICAS: Final = "The partition has fewer in-sync replicas than min.insync.replicas."
 _TOO_LARGE: Final = "The batch is too large: see the topic's max.message.bytes and segment.bytes."

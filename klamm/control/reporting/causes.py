@@ -20,6 +20,7 @@ from klamm.control.reporting.missing_steps import MissingSteps, no_client
 from klamm.control.reporting.traffic import NAMES_MAX, listed, partitions
 
 if TYPE_CHECKING:
+    from klamm.control.engine_interface import ReportRow
     from klamm.control.reporting.client_errors import ClientErrors
     from klamm.control.reporting.overview import GroupFacts, Overview, TopicFacts
     from klamm.control.reporting.traffic import Traffic
@@ -87,12 +88,12 @@ class Diagnosis:
         if self._has_failed and not self._is_explained:
             self.causes += filter(None, map(_idle_members, self._overview.groups.values()))
 
-    async def check_missing_steps(self, *, has_requests: bool, has_http: bool) -> None:
+    async def check_missing_steps(self, events: Sequence[ReportRow], *, has_requests: bool, has_http: bool) -> None:
         """If there is no cause so far, add the first step that has not happened. It needs a complete request log."""
         if self._is_explained or not self._has_failed:
             return
         if has_requests:
-            steps = MissingSteps(self._traffic, self._overview, self._entries)
+            steps = MissingSteps(self._traffic, self._overview, self._entries, events)
             step = await steps.first(self._awaited_topics, self._awaited_groups)
         else:
             step = no_client(self._entries, has_http=has_http)

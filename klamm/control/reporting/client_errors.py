@@ -8,8 +8,8 @@ with a wrong password, and count unless `recoveries.py` finds that the refusal h
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Hashable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.failure_rows import ErrorResponse, HttpError
 from klamm.control.reporting import advice
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 _RECONNECTS: Final = frozenset({Problem.SESSION_EXPIRED, Problem.IDLE, Problem.CLOSED})
 """Problems after which a healthy client connects again."""
 _CAUSES_MAX: Final = 5
+_ID_MAX: Final = 300
 _WRITES: Final = frozenset({"Produce", "OffsetCommit", "TxnOffsetCommit", "EndTxn"})
 _BY_PARTITION: Final = frozenset({"Produce", "Fetch", "ShareFetch", "ListOffsets", "OffsetCommit", "TxnOffsetCommit"})
 _BY_TOPIC: Final = frozenset({"Metadata", "CreateTopics", "DeleteTopics", "CreatePartitions"})
@@ -54,7 +55,10 @@ _HARMLESS: Final = re.compile(
 
 
 class _Error(NamedTuple):
-    """The responses of one API to one client that had the same error. `last` is the latest of their rows."""
+    """The responses of one API to one client that had the same error. `last` is the latest of their rows.
+
+    `owner` is the requests' group or transactional id, as in "group billing", if the responses do not name it.
+    """
 
     api: str
     name: str
@@ -64,6 +68,7 @@ class _Error(NamedTuple):
     times: int
     last: ReportRow
     is_injected: bool
+    owner: str = ""
 
     @property
     def topics(self) -> list[str]:
@@ -97,6 +102,14 @@ class ClientErrors:
                 for row in rows:
                     row["is_recovered"] = True
         self._errors = [left for each in self._errors if (left := await self._still_refused(each))]
+
+    async def add_owners(self, traffic: Traffic) -> None:
+        """Look up the group or transactional id of the refused requests, because most responses omit it."""
+        for index, error in enumerate(self._errors):
+            is_about_owner = error.name.startswith(("GROUP_", "TRANSACTIONAL_ID_"))
+            if not _is_transient(error) and (not error.places or (error.topics and is_about_owner)):
+                owners = (_owner(each["request"], error.name) for each in await _requests_with(error, traffic))
+                self._errors[index] = error._replace(owner=listed(filter(None, owners)))
 
     async def _still_refused(self, error: _Error) -> _Error | None:
         """Return the error with only the places where it still applies, or None if there is none."""
@@ -146,7 +159,7 @@ class ClientErrors:
             elif error.times > 1 or error.api in _WRITES or (has_failed and error.is_injected):
                 later = [each for each in await traffic.of(error.api) if is_later(each, error.last)]
                 if not any(_is_success(each, error) for each in later):
-                    causes.append(self._error_text(error))
+                    causes.append(self._error_text(error, await _commit_after_leaving(error, traffic)))
         return causes[:_CAUSES_MAX]
 
     def unexplained(self, *, least: int) -> list[str]:
@@ -185,17 +198,21 @@ class ClientErrors:
                     )
                     return
 
-    def _error_text(self, error: _Error) -> str:
+    def _error_text(self, error: _Error, explanation: str = "") -> str:
         self.topics.update(error.topics)
         subject = (
             f" for topic {listed(error.topics)}" if error.topics else error.places and f" for {listed(error.places)}"
         )
+        if error.owner:
+            subject = f"{subject} and {error.owner}" if subject else f" for {error.owner}"
         requests = f"{error.times} {error.api} request{'s' * (error.times != 1)}"
         client = f"{error.last['client_id']}{error.principal and ' as '}{error.principal}"
         what = advice.FOR_ERROR.get(f"{error.api}: {error.name}") or advice.FOR_ERROR.get(error.name, "")
         message = f" ({error.message})" if error.message else ""
         if error.is_injected:
             message, what = "", "A fault rule injects that error."
+        elif explanation:
+            what = explanation
         elif not what and not message and hasattr(errors, error.name):
             what = errors.info(getattr(errors, error.name)).message
         text = f"{requests}{subject or ''}, from client {client}, failed with {error.name}{message}. {what}".rstrip()
@@ -206,6 +223,46 @@ def _is_transient(error: _Error) -> bool:
     is_retriable = errors.info(getattr(errors, error.name, errors.UNKNOWN_SERVER_ERROR)).retriable
     # A refused batch is lost, even if later ones succeed.
     return is_retriable or error.name in _RECOVERED or (error.is_injected and error.api != "Produce")
+
+
+async def _requests_with(error: _Error, traffic: Traffic) -> list[LoggedRequest]:
+    """Return the client's logged requests that have got the error."""
+    logged = await traffic.of(error.api)
+    return [each for each in logged if each["client_id"] == error.last["client_id"] and error.name in each["errors"]]
+
+
+def _owner(request: Mapping[str, Any], error_name: str) -> str:
+    group_id, transactional_id = request.get("group_id"), request.get("transactional_id")
+    if key := request.get("key"):  # FindCoordinator
+        group_id, transactional_id = (None, key) if request.get("key_type") else (key, None)
+    if group_id and (not transactional_id or error_name.startswith("GROUP_")):
+        return f"group {group_id[:_ID_MAX]}"
+    return f"transactional id {transactional_id[:_ID_MAX]}" if transactional_id else ""
+
+
+async def _commit_after_leaving(error: _Error, traffic: Traffic) -> str:
+    """Explain a refused commit, if the request log shows that its consumer had left the group by itself."""
+    if error.api != "OffsetCommit" or error.name not in _MEMBERSHIP:
+        return ""
+    if not (commits := await _requests_with(error, traffic)):
+        return ""
+    commit = commits[-1]
+    group_id, member_id = commit["request"]["group_id"], commit["request"].get("member_id")
+    for each in reversed(await traffic.of("JoinGroup", "LeaveGroup", "ConsumerGroupHeartbeat")):
+        request = each["request"]
+        if each["time"] > commit["time"] or request["group_id"] != group_id or each["client_id"] != commit["client_id"]:
+            continue
+        # librdkafka forgets its member id when it leaves, so only the connection identifies it.
+        is_same_connection = (each["node"], each["connection"]) == (commit["node"], commit["connection"])
+        member_ids = [member.get("member_id") for member in request.get("members") or [request]]
+        if member_id in member_ids if member_id else is_same_connection:
+            if each["errors"] or (each["api"] != "LeaveGroup" and request.get("member_epoch", 0) >= 0):
+                return ""
+            return (
+                f"The consumer had left group {group_id} by itself {commit['time'] - each['time']:.0f} ms before it "
+                f"committed. {advice.AFTER_LEAVING}"
+            )
+    return ""
 
 
 def _errors_of(rows: Sequence[ReportRow]) -> list[_Error]:

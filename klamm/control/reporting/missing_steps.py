@@ -9,12 +9,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from klamm.client import groups
-from klamm.control.reporting.traffic import listed
+from klamm.control.reporting.traffic import NAMES_MAX, listed
 from klamm.control.timeline import ENDED
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from klamm.control.engine_interface import ReportRow
     from klamm.control.reporting.overview import Overview
     from klamm.control.reporting.traffic import Traffic
     from klamm.control.timeline import Entry
@@ -34,14 +35,36 @@ def no_client(entries: Sequence[Entry], *, has_http: bool) -> str:
 class MissingSteps:
     """Follows the records from the test to the awaited topics and groups, and describes the first missing step."""
 
-    def __init__(self, traffic: Traffic, overview: Overview, entries: Sequence[Entry]) -> None:
-        self._traffic, self._overview, self._entries = traffic, overview, entries
+    def __init__(
+        self, traffic: Traffic, overview: Overview, entries: Sequence[Entry], events: Sequence[ReportRow]
+    ) -> None:
+        self._traffic, self._overview, self._entries, self._events = traffic, overview, entries, events
 
     async def first(self, topics: Sequence[str], group_ids: Sequence[str]) -> str:
         steps = [await self._not_connected(), await self._not_fetched(topics)]
         steps += [await self._not_produced(name) for name in topics]
         steps += [await self._not_committed(group_id) for group_id in group_ids]
-        return "" if self._traffic.has_dropped else next(filter(None, steps), "")
+        step = "" if self._traffic.has_dropped else next(filter(None, steps), "")
+        # Any group may be the one that feeds an awaited topic.
+        departures = [*filter(None, map(self._departure, self._overview.groups if topics else group_ids))]
+        return " ".join(filter(None, [step, *departures[:NAMES_MAX]]))
+
+    def _departure(self, group_id: str) -> str:
+        """Say how a group has lost its last member, if it has left records unprocessed."""
+        facts = self._overview.groups.get(group_id)
+        own = [row for row in self._events if row["group"] == group_id]
+        ends = [row for row in own if row["kind"] in ("leave", "remove")]
+        if facts is None or facts.group.members or not facts.offsets["lag"] or not ends:
+            return ""
+        last = ends[-1]
+        earlier = [row for row in own[: own.index(last)] if row["kind"] in ("join", "assign")]
+        when = ""
+        if earlier and earlier[-1]["kind"] == "assign":
+            when = f" {last['time'] - earlier[-1]['time']} ms after the last assignment"
+        return (
+            f"The last member of group {group_id} {'left' if last['kind'] == 'leave' else 'was removed'}{when}, and "
+            f"the group is empty with a lag of {facts.offsets['lag']}. The application's output may say why."
+        )
 
     async def _not_connected(self) -> str:
         addresses = self._overview.foreign_addresses
@@ -56,7 +79,7 @@ class MissingSteps:
         produced = {each.topic for each in self._entries if each.control == "produce" and not each.has_failed}
         if not (produced := (produced & self._overview.topics.keys()).difference(awaited)):
             return ""
-        fetched = {name for each in await self._traffic.of("Fetch", "ShareFetch") for name in each["topics"]}
+        fetched = await self._fetched_topics()
         if produced & fetched:
             return ""
         others = [f"Consumers have fetched only {listed(sorted(fetched))}."] if fetched else self._idle_groups()
@@ -64,6 +87,9 @@ class MissingSteps:
             f"The test has produced to {listed(sorted(filter(None, produced)))}, but no client has fetched from there."
         )
         return " ".join([seen, *others])
+
+    async def _fetched_topics(self) -> set[str]:
+        return {name for each in await self._traffic.of("Fetch", "ShareFetch") for name in each["topics"]}
 
     def _idle_groups(self) -> list[str]:
         sentences = []
@@ -82,8 +108,13 @@ class MissingSteps:
             if any(each["response"] or not each["request"]["acks"] for each in own):
                 return ""
             return f"Client {own[-1]['client_id']} has sent records to topic {name}, but has got no response."
-        if written := sorted({each for request in sent for each in request["topics"]}):
-            return f"No client has sent a record to topic {name}. Clients have sent records to {listed(written)}."
+        if written := {each for request in sent for each in request["topics"]}:
+            seen = f"No client has sent a record to topic {name}."
+            # A topic that is being read is probably the application's input, and not its output under a wrong name.
+            if unread := sorted(written - await self._fetched_topics()):
+                clients = listed(str(each["client_id"]) for each in sent if not set(unread).isdisjoint(each["topics"]))
+                seen += f" Client {clients} has sent records to {listed(unread)}, which no client has fetched."
+            return seen
         return (
             "No client has sent a record to any topic. klamm cannot see why: if the application has produced one, "
             "check the result of that call, and what its producer still holds in its buffer."

@@ -30,7 +30,7 @@ _NORMAL_ERRORS: Final = frozenset(
     }
 )  # fmt: skip
 """The error codes that are normal steps of the protocol, some only for one API."""
-_INTERNAL_KEYS: Final = frozenset({"id", "facts", "place", "injected", "is_recovered"})
+_INTERNAL_KEYS: Final = frozenset({"id", "facts", "kind", "place", "injected", "is_recovered"})
 
 
 async def report(call: ControlCall, *, since: int | None) -> results.Report:
@@ -113,6 +113,7 @@ async def _diagnose(
     errors = ClientErrors(rows, recoveries, failed_waits(entries))
     async with limited_step(call):
         await errors.drop_recovered()
+        await errors.add_owners(traffic)
     diagnosis = Diagnosis(errors, overview, entries, traffic)
     async with limited_step(call):
         await diagnosis.check_retries()
@@ -123,7 +124,8 @@ async def _diagnose(
             await diagnosis.check_requests(has_requests=has_requests)
             if _is_log_complete(call.cluster, first_ms, served):
                 has_http = bool(served) or any(isinstance(row["facts"], HttpError) for row in rows)
-                await diagnosis.check_missing_steps(has_requests=has_requests, has_http=has_http)
+                events = [row for row in recorded["events"] if row["time"] <= overview.time_ms]
+                await diagnosis.check_missing_steps(events, has_requests=has_requests, has_http=has_http)
     result["causes"] = diagnosis.causes
     if has_requests:
         async with limited_step(call, _OBSERVING_S):
@@ -153,8 +155,11 @@ def _listed_errors(recorded: Mapping[str, list[ReportRow]], *, has_failed: bool)
 def _is_normal(row: ReportRow) -> bool:
     if not isinstance(facts := row["facts"], ErrorResponse):
         return getattr(facts, "problem", None) in {*UNEXPLAINED, Problem.IDLE, Problem.SESSION_EXPIRED}
+    # klamm's commands check whether a user or group exists, and print their own error if it has to.
+    is_own_lookup = row["client_id"] == "klamm" and "Describe" in row["api"]
     return all(
-        name not in row.get("injected", ()) and not _NORMAL_ERRORS.isdisjoint((name, f"{row['api']}: {name}"))
+        name not in row.get("injected", ())
+        and (not _NORMAL_ERRORS.isdisjoint((name, f"{row['api']}: {name}")) or (is_own_lookup and "NOT_FOUND" in name))
         for name, _, _ in facts.errors
     )
 
