@@ -76,7 +76,7 @@ class Cluster {
     await this.control("create_topic", { topic, ...optionsOf(options) });
   }
 
-  addPartitions(topic, total, options) {
+  async addPartitions(topic, total, options) {
     return this.control("add_partitions", { topic, total, ...optionsOf(options) });
   }
 
@@ -84,7 +84,7 @@ class Cluster {
     await this.control("delete_topic", { topic, ...optionsOf(options) });
   }
 
-  deleteRecords(topic, options) {
+  async deleteRecords(topic, options) {
     return this.control("delete_records", { topic, ...optionsOf(options) });
   }
 
@@ -96,23 +96,23 @@ class Cluster {
     return this.control("produce", { topic, ...fields });
   }
 
-  endTransaction(transactionalId, options) {
+  async endTransaction(transactionalId, options) {
     return this.control("end_transaction", { transactionalId, ...optionsOf(options) });
   }
 
-  seek(group, position) {
+  async seek(group, position) {
     return this.control("seek", { group, ...optionsOf(position) });
   }
 
-  offsets(group, options) {
+  async offsets(group, options) {
     return this.control("offsets", { group, ...optionsOf(options) });
   }
 
-  requests(api, options) {
+  async requests(api, options) {
     return this.control("requests", { api, ...optionsOf(options) });
   }
 
-  wait(condition) {
+  async wait(condition) {
     return this.control("wait", { ...optionsOf(condition), fault: idOf(condition?.fault) });
   }
 
@@ -123,7 +123,7 @@ class Cluster {
     return (await this.control("records", { topic, ...optionsOf(options) })).map((record) => toRecord(record, options?.decode));
   }
 
-  events(group, options) {
+  async events(group, options) {
     return this.control("events", { group, ...optionsOf(options) });
   }
 
@@ -131,7 +131,7 @@ class Cluster {
     return this.control("report", options);
   }
 
-  note(text, options) {
+  async note(text, options) {
     return this.control("note", { text, ...optionsOf(options) });
   }
 
@@ -142,19 +142,19 @@ class Cluster {
     return { id, clear, hits: async () => (await this.wait({ fault: id, hits: 0 })).hits, [DISPOSE]: clear };
   }
 
-  clear(fault, options) {
+  async clear(fault, options) {
     return this.control("clear", { id: idOf(fault), ...optionsOf(options) });
   }
 
-  expel(group, options) {
+  async expel(group, options) {
     return this.control("expel", { group, ...optionsOf(options) });
   }
 
-  rebalance(group, options) {
+  async rebalance(group, options) {
     return this.control("rebalance", { group, ...optionsOf(options) });
   }
 
-  compact(topic, options) {
+  async compact(topic, options) {
     return this.control("compact", { topic, ...optionsOf(options) });
   }
 
@@ -162,7 +162,7 @@ class Cluster {
     return this.control("move", what);
   }
 
-  node(id, action, options) {
+  async node(id, action, options) {
     return this.control("node", { id, do: action, ...optionsOf(options) });
   }
 
@@ -174,15 +174,15 @@ class Cluster {
     return this.control("end_outage", options);
   }
 
-  expireSessions(user, options) {
+  async expireSessions(user, options) {
     return this.control("expire_sessions", { user, ...optionsOf(options) });
   }
 
-  expireTokens(user, options) {
+  async expireTokens(user, options) {
     return this.control("expire_tokens", { user, ...optionsOf(options) });
   }
 
-  advance(by, options) {
+  async advance(by, options) {
     return this.control("advance", { by, ...optionsOf(options) });
   }
 
@@ -190,7 +190,7 @@ class Cluster {
     return this.control("snapshot", options);
   }
 
-  restore(snapshot, options) {
+  async restore(snapshot, options) {
     return this.control("restore", { id: idOf(snapshot), ...optionsOf(options) });
   }
 
@@ -213,7 +213,7 @@ class Cluster {
 
 /** Spreading a function or a number gives no fields, so the control would ignore it. */
 function optionsOf(given) {
-  if (given === undefined || given === null || (typeof given === "object" && !Array.isArray(given))) return given;
+  if (!given || (typeof given === "object" && !Array.isArray(given))) return given;
   throw new TypeError(`the options must be an object such as { count, where } or { timeout }, not ${inspect(given)}`);
 }
 

@@ -166,8 +166,10 @@ class _Failures:
             self._note(context, result)
 
     def _note_login(self, context: RequestContext) -> None:
+        now_ms = self._broker.clock.time_ms()
         self.logins[context.connection_id] = {
-            "time": self._broker.clock.time_ms(),
+            "time": now_ms,
+            "login_time": self.logins.get(context.connection_id, {}).get("login_time", now_ms),
             "node": self._broker.node_id,
             "connection": context.connection_id,
             "client_id": context.client_id,

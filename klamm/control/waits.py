@@ -254,9 +254,7 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
         return _Stable(state, 0, set(), set())
     absent = _disconnected(context, described)
     static = {each.member_id for each in members if each.instance_id and count is not None}
-    if absent and static.issuperset(absent):  # the test may be checking that a static member keeps its seat
-        return _Stable(state, 0, set(), set(), f"the static member {absent[0]} of group {group_id} is not connected")
-    if absent:
+    if not static.issuperset(absent):  # the test may be checking that a static member keeps its seat
         way_out = "If its process was killed, call expel, or the group waits until its session times out"
         raise NotYet(f"member {absent[0]} of group {group_id} is not connected. {way_out}", state)
     try:
@@ -281,7 +279,8 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
         if start <= committed[partition_key].offset <= end
     }
     unplaced = {key for key in held if key[1] not in placed}
-    return _Stable(state, _changed_ms(context, group_id), unplaced, awaited)
+    warning = f"the static member {absent[0]} of group {group_id} is not connected" if absent else ""
+    return _Stable(state, _changed_ms(context, group_id), unplaced, awaited, warning)
 
 
 @per_engine(lambda engine: engine.disconnected)

@@ -37,8 +37,12 @@ _NAME: Final = (
     r"(?![\w.-]{0,60}[._-](?:ms|seconds|count|length|enabled?|failed|endpoint.url)(?![\w.-]))[\w.-]{0,60}"
 )
 """A secret's name, from its marking word on. `max_tokens=100` and `token.lifetime.ms` only say something about one."""
+_AFTER_FAILURE: Final = "|".join(
+    f"(?<={words} )" for words in ("to get", "to fetch", "to obtain", "to refresh", "to read", "during", "unexpected")
+)
 _NOT_PROSE: Final = (
-    r"(?!(?<=[a-z] )(?:token|authorization|credentials?|cookie|auth): (?!(?:basic|bearer|digest|negotiate|token) )"
+    rf"(?!(?:{_AFTER_FAILURE})"
+    r"(?:token|authorization|credentials?|cookie|auth): (?!(?:basic|bearer|digest|negotiate|token) )"
     r"(?:(?-i:[A-Za-z][a-z]*|\d{3}),? [a-z]+(?![\w:=])|[^\w\s]{1,3}(?!\S)))"
 )
 """Excludes sentences such as "Failed to get token: connection refused" and "Unexpected token: }".
@@ -52,7 +56,7 @@ _IN_TEXT: Final = (
     r'(://[^\s:/@\[]{0,200}:)(?!\d{1,5}[/?])[^\s"]{1,500}(?=@)',
     # These values have several words.
     rf"""(?i)({_NOT_PROSE}(?:authorization|cookie|jaas[._-]?config)\\?["']?{_GAP}[:=]>?{_GAP}["']?)[^\n]+""",
-    r"(\b(?:Bearer|Basic) )(?![A-Z]?[a-z]+(?![\w+/=-]))[\w.~+/=-]{6,}",  # but not "Basic Authentication"
+    r"(\b(?:Bearer|Basic) )(?!(?:[a-z]+|Auth(?:entication|orization)|Tokens?)(?![\w+/=-]))[\w.~+/=-]{6,}",
     r"()\beyJ[\w-]{5,2000}\.[\w-]+\.[\w-]*",  # a JWT
     rf"""(?i)({_NAME}(?:(?:\\?["']\]?)?{_GAP}(?:=>|:?=+)|\\?["']{_GAP}:){_GAP}){_VALUE}""",  # a=x, "a": x, 'a' => x
     # Without quotes, few words may follow the marking one, or "TokenExpiredError: jwt" and "secrets.py:12" would match.

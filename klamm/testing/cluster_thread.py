@@ -7,14 +7,13 @@ import contextlib
 import os
 import re
 import threading
-import warnings
 import weakref
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.declarations import CONTROLS
-from klamm.control.errors import ClusterError, KlammWarning
+from klamm.control.errors import ClusterError
 from klamm.launch.node import NodeInfo, NodeInProcess, NodeRunner
 from klamm.launch.plan import NodePlan, nodes_in, plan_cluster
 from klamm.launch.ports import Ports
@@ -371,8 +370,10 @@ def stop_limit_s(start_timeout_s: float | None, slowness: float = 1) -> float:
 
 
 def _warn_of_kill(what: str, limit_s: float) -> None:
-    text = f"{what} did not stop cleanly within {limit_s:g} s, and was killed. On a slow machine, raise start_timeout"
-    warnings.warn(text, KlammWarning, stacklevel=4)
+    from klamm.testing.doubts import warn
+
+    way_out = "A clean stop needs a quorum of controllers. On a slow machine, raise start_timeout"
+    warn(f"{what} did not stop cleanly within {limit_s:g} s, and was killed. {way_out}")
 
 
 def _timed_out(what: str, timeout_s: float, state: str) -> ClusterError:

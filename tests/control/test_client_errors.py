@@ -75,7 +75,7 @@ def until_error(cluster, step=lambda: None):
 
 @contextlib.contextmanager
 def producer_of(settings):
-    producer = Producer(settings | QUIET)
+    producer = Producer(QUIET | settings)
     try:
         yield producer
     finally:
@@ -408,12 +408,22 @@ def test_a_missing_acl_is_a_cause_until_that_user_succeeds(clusters):
 
 def test_a_refused_login_is_a_cause_until_that_user_logs_in(clusters):
     cluster = clusters("scram,acl")
-    send(cluster, cluster.client_config | {"sasl.password": "mistyped"})
-    with producer_of(cluster.client_config | ALICE) as other:
+    own = cluster.client_config
+    send(cluster, own | {"sasl.password": "mistyped"})
+    with producer_of(own | ALICE) as other:
         other.list_topics(timeout=30)
     assert "wrong password for the user admin" in only_cause(cluster)
-    deliver(cluster.client_config, "orders")
+    deliver(own, "orders")
     assert (causes(cluster), cluster.report()["errors"]) == ([], [])
+
+
+def test_the_login_of_the_test_does_not_hide_that_of_an_application_with_the_same_default_client_id(clusters):
+    cluster = clusters("scram,acl")
+    settings = cluster.client_config | {"client.id": "rdkafka"}
+    send(cluster, settings | {"sasl.password": "mistyped"})
+    with producer_of(settings) as own:
+        own.list_topics(timeout=30)
+    assert "wrong password for the user admin" in only_cause(cluster)
 
 
 def test_a_connection_limit_is_a_cause_until_a_client_connects():

@@ -47,6 +47,11 @@ def test_a_secret_in_text_is_hidden(text):
     assert redact(redact(text)) == redact(text)
 
 
+@pytest.mark.parametrize("text", ["login with token: changeme expired", "using auth: changeme now", "Bearer Changeme"])
+def test_a_secret_that_is_an_ordinary_word_is_hidden(text):
+    assert "hangeme" not in redact(text)
+
+
 @pytest.mark.parametrize("text", HARMLESS)
 def test_other_text_is_kept(text):
     assert redact(text) == text

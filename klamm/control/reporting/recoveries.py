@@ -41,12 +41,12 @@ class Recoveries:
         if rejection.problem is Problem.LIMIT:  # the client is unknown, because it could not send a request
             first_requests = [each for each in await self._traffic.of("ApiVersions") if each["node"] == row["node"]]
             return any(each["time"] >= row["time"] + 1 and each["response"] for each in first_requests)
-        if rejection.problem is not Problem.LOGIN:
+        if rejection.problem is not Problem.LOGIN or not self._is_identified(row):
             return False
         users = {each["principal"] for each in self._logins if _follows(each, row)}
         if named := re.search(r"for the user (\S+)", rejection.detail):
             return f"User:{named[1]}" in users
-        return bool(users) and self._is_identified(row)
+        return bool(users)
 
     async def has_logged_in(self, row: ReportRow) -> bool:
         """Return whether a client has got metadata after Kafka, as the engine, has refused its login."""
@@ -75,7 +75,7 @@ def is_later(request: LoggedRequest, row: ReportRow) -> bool:
 
 
 def _follows(login: ReportRow, row: ReportRow) -> bool:
-    return bool(login["client_id"] == row["client_id"] and login["time"] >= row["time"])
+    return bool(login["client_id"] == row["client_id"] and login["login_time"] >= row["time"])
 
 
 # -- HTTP --

@@ -115,7 +115,7 @@ class Application:
                 self._request_stop()
         is_ended = launch.ended.wait(timeout_s)
         if not is_ended and self._ask_to_stop is None and launch.insist():
-            is_ended = launch.ended.wait(timeout_s)
+            is_ended, timeout_s = launch.ended.wait(timeout_s), 2 * timeout_s
         if not is_ended:
             if isinstance(launch, CommandLaunch):
                 self.kill()
