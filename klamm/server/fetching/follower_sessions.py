@@ -39,9 +39,13 @@ class FollowerPartition(CachedPartition):
     ) -> None:
         self.session = session
         self.partition: Partition | None = None
+        self.leader_epoch = requested.current_leader_epoch
         super().__init__(topic, requested)
 
     def update(self, requested: FetchRequest.FetchTopic.FetchPartition) -> None:
+        if requested.current_leader_epoch != self.leader_epoch:
+            # The follower discards a response from before the new epoch, so the next one must have the offsets again.
+            self.high_watermark = -1
         super().update(requested)
         self.follower_log_start = requested.log_start_offset
 

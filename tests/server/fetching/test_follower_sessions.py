@@ -24,13 +24,13 @@ class FollowerConnection:
     def __init__(self, harness: ReplicationHarness) -> None:
         self.harness = harness
         self.session_id = self.session_epoch = 0
-        self.offset = 0
+        self.offset = self.leader_epoch = 0
         self.high_watermark = -1
 
     def send(self, *, wait_ms: int = 10_000) -> asyncio.Future[FetchResponse]:
         """Fetch from the offset that the responses have reached. The position is sent only when it has changed."""
         asked = FetchRequest.FetchTopic.FetchPartition(
-            partition=0, current_leader_epoch=0, fetch_offset=self.offset, partition_max_bytes=1 << 20
+            partition=0, current_leader_epoch=self.leader_epoch, fetch_offset=self.offset, partition_max_bytes=1 << 20
         )
         request = FetchRequest(
             replica_state=FetchRequest.ReplicaState(replica_id=2, replica_epoch=self.harness[2].epoch),
@@ -131,3 +131,16 @@ async def test_two_sessions_that_both_fetch_are_both_told(harness: ReplicationHa
         assert await other.take(other.send()) > 0
         await one.settle()
         await other.settle()
+
+
+async def test_the_high_watermark_is_reported_again_in_a_new_leader_epoch(harness: ReplicationHarness) -> None:
+    """A follower discards the response that is on its way when the leader epoch changes."""
+    follower = FollowerConnection(harness)
+    harness[1].produce()
+    await follower.settle()
+    harness.change(leader=1)
+    await eventually(lambda: harness[1].replicas.get("t", 0).leader_epoch == 1)
+    follower.leader_epoch, follower.is_moved = 1, True
+    response = await asyncio.wait_for(follower.send(wait_ms=0), 5)
+    rows = [(row.error_code, row.high_watermark) for topic in response.responses for row in topic.partitions]
+    assert rows == [(errors.NONE, 1)]
