@@ -157,7 +157,7 @@ async def note(
         return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": redact(text[-_OUTPUT_MAX:])}
     summary, has_output, output = text.partition(_BEFORE_OUTPUT)
     if is_cause and has_output:
-        from klamm.control.reporting.crash_output import quote
+        from klamm.control.crash_output import quote
 
         text = summary + quote(redact(output[-_OUTPUT_MAX:]))
     text = redact(text[: 2 * _TEXT_MAX])[:_TEXT_MAX]
