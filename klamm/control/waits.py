@@ -254,9 +254,10 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
         return _Stable(state, 0, set(), set())
     absent = _disconnected(context, described)
     static = {each.member_id for each in members if each.instance_id and count is not None}
-    if not static.issuperset(absent):  # the test may be checking that a static member keeps its seat
+    # A static member may be absent, because the test may be checking that it keeps its seat.
+    if missed := [member_id for member_id in absent if member_id not in static]:
         way_out = "If its process was killed, call expel, or the group waits until its session times out"
-        raise NotYet(f"member {absent[0]} of group {group_id} is not connected. {way_out}", state)
+        raise NotYet(f"member {missed[0]} of group {group_id} is not connected. {way_out}", state)
     try:
         _check_assigned(context, described)
     except NotYet as missing:
@@ -278,7 +279,8 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
         for partition_key, (start, end) in ranges.items()
         if start <= committed[partition_key].offset <= end
     }
-    unplaced = {key for key in held if key[1] not in placed}
+    idle = {partition for each in members if each.member_id in absent for partition in each.partitions}
+    unplaced = {key for key in held if key[1] not in placed and key[1] not in idle}
     warning = f"the static member {absent[0]} of group {group_id} is not connected" if absent else ""
     return _Stable(state, _changed_ms(context, group_id), unplaced, awaited, warning)
 

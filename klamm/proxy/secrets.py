@@ -38,7 +38,19 @@ _NAME: Final = (
 )
 """A secret's name, from its marking word on. `max_tokens=100` and `token.lifetime.ms` only say something about one."""
 _AFTER_FAILURE: Final = "|".join(
-    f"(?<={words} )" for words in ("to get", "to fetch", "to obtain", "to refresh", "to read", "during", "unexpected")
+    f"(?<={words} {kind})"
+    for words in (
+        "to get",
+        "to fetch",
+        "to obtain",
+        "to refresh",
+        "to read",
+        "to load",
+        "checking",
+        "during",
+        "unexpected",
+    )
+    for kind in ("", "access ")
 )
 _NOT_PROSE: Final = (
     rf"(?!(?:{_AFTER_FAILURE})"
@@ -49,6 +61,7 @@ _NOT_PROSE: Final = (
 
 "password" gets no such exception, because a password can be an ordinary word.
 """
+_WORD_END: Final = r"(?![\w~+/=-]|\.\w)"
 _GAP: Final = r"[ \t]{0,40}+"
 _IN_TEXT: Final = (
     r"(-----BEGIN [A-Z ]{0,30}PRIVATE KEY-----)[\s\S]*?(?=-----END|\Z)",
@@ -56,7 +69,8 @@ _IN_TEXT: Final = (
     r'(://[^\s:/@\[]{0,200}:)(?!\d{1,5}[/?])[^\s"]{1,500}(?=@)',
     # These values have several words.
     rf"""(?i)({_NOT_PROSE}(?:authorization|cookie|jaas[._-]?config)\\?["']?{_GAP}[:=]>?{_GAP}["']?)[^\n]+""",
-    r"(\b(?:Bearer|Basic) )(?!(?:[a-z]+|Auth(?:entication|orization)|Tokens?)(?![\w+/=-]))[\w.~+/=-]{6,}",
+    rf"(\bBasic )(?![A-Z]?[a-z]+{_WORD_END})[\w.~+/=-]{{6,}}",  # Base64, but not "Basic Authentication"
+    rf"(\bBearer )(?!(?i:auth(?:entication|orization)|tokens?|credentials?|headers?){_WORD_END})[\w.~+/=-]{{6,}}",
     r"()\beyJ[\w-]{5,2000}\.[\w-]+\.[\w-]*",  # a JWT
     rf"""(?i)({_NAME}(?:(?:\\?["']\]?)?{_GAP}(?:=>|:?=+)|\\?["']{_GAP}:){_GAP}){_VALUE}""",  # a=x, "a": x, 'a' => x
     # Without quotes, few words may follow the marking one, or "TokenExpiredError: jwt" and "secrets.py:12" would match.

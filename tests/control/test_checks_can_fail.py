@@ -212,8 +212,7 @@ def test_a_wait_does_not_accept_a_member_whose_connection_has_closed(kind):
 def test_a_static_member_that_keeps_its_seat_gets_a_warning():
     with Cluster(topics=["t"]) as cluster:
         with member(cluster, **{"group.instance.id": "one"}):
-            cluster.produce("t", "tea")
-            cluster.wait(group="g", lag=0)
+            cluster.wait(group="g")
         with pytest.warns(KlammWarning, match="static member .* is not connected"):
             assert cluster.wait(group="g", members=1)["state"] == "Stable"
         with pytest.raises(ControlError, match="is not connected"):

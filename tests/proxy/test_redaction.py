@@ -47,9 +47,31 @@ def test_a_secret_in_text_is_hidden(text):
     assert redact(redact(text)) == redact(text)
 
 
-@pytest.mark.parametrize("text", ["login with token: changeme expired", "using auth: changeme now", "Bearer Changeme"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "login with token: changeme expired",
+        "using auth: changeme now",
+        "Bearer Changeme",
+        "Bearer changeme",
+        "Bearer Tokens.changeme",
+    ],
+)
 def test_a_secret_that_is_an_ordinary_word_is_hidden(text):
     assert "hangeme" not in redact(text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Failed to get access token: connection refused",
+        "Failed to load credentials: file not found",
+        "Error checking authorization: connection refused",
+        "Basic Consumer started",
+    ],
+)
+def test_an_error_about_a_secret_keeps_its_cause(text):
+    assert redact(text) == text
 
 
 @pytest.mark.parametrize("text", HARMLESS)
