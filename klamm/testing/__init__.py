@@ -10,8 +10,11 @@ plugin provides the fixtures `klamm_cluster`, `klamm_module_cluster` and `klamm_
 `klamm`.
 
 To read the code, begin with `cluster.py`. `cluster_thread.py` runs the nodes on a thread of the test process, and
-`cluster_process.py` runs that thread in a child process instead.
+`cluster_process.py` runs that thread in a child process instead. The pytest plugin and `--klamm-explore` reach all
+clusters through `hook`, below.
 """
+
+from __future__ import annotations
 
 import sys
 from importlib import import_module
@@ -31,26 +34,73 @@ _ELSEWHERE = {
 }
 """Maps each public name that cannot be imported from `cluster.py` to the module that defines it."""
 
-prefers_child = False
-"""Whether a cluster that has no `process` argument runs in a child process. The pytest plugin sets this."""
-engine_choice: dict[str, str] = {}
-"""The defaults for `Cluster`'s arguments `engine`, `provider` and `kafka_home`. The pytest plugin sets them."""
-reset_keeps: list[str] = []
-"""The default for `reset`'s argument `keep`. The pytest plugin sets it."""
-watchers: list[Any] = []
-"""The objects that observe all clusters. The pytest plugin registers one.
 
-A cluster calls their methods `started`, `resetting` and `stopping`, `added` for a new fault rule, `inspected` when
-the test gets the hits of rules, `launched` for a new application, and `lacks` if Kafka lacks a feature that it needs.
-"""
-trial: Any = None
-"""The current repetition of a test under `pytest --klamm-explore`: see `klamm/explore/under_pytest/trial.py`."""
+class Hook:
+    """The defaults for all clusters, and their watchers. The pytest plugin installs one for each run."""
+
+    def __init__(
+        self,
+        watchers: Iterable[Watcher] = (),
+        *,
+        prefers_child: bool = False,
+        engine_choice: Mapping[str, str] | None = None,
+        reset_keeps: Sequence[str] = (),
+    ) -> None:
+        self.watchers = list(watchers)
+        self.prefers_child = prefers_child
+        """Whether a cluster that has no `process` argument runs in a child process."""
+        self.engine_choice = dict(engine_choice or {})
+        """The defaults for `Cluster`'s arguments `engine`, `provider` and `kafka_home`."""
+        self.reset_keeps = reset_keeps
+        """The default for `reset`'s argument `keep`."""
+
+
+class Watcher:
+    """Receives the events of all clusters and their applications. Each method does nothing by default."""
+
+    def started(self, cluster: Cluster) -> None:
+        """Handle a cluster that has begun to serve."""
+
+    def stopping(self, cluster: Cluster) -> None:
+        """Handle a cluster that is about to stop. Its controls still work."""
+
+    def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
+        """Act before a control runs. This may change its `arguments`."""
+
+    def resetting(self, cluster: Cluster) -> None:
+        """Act before a reset or restore."""
+
+    def was_reset(self, cluster: Cluster) -> None:
+        """Handle a reset or restore, which has removed the cluster's fault rules."""
+
+    def added(self, fault: Fault, *, is_by_name: bool) -> None:
+        """Handle a new fault rule. With `is_by_name`, it comes from `Cluster.control`, which returns no handle."""
+
+    def inspected(self, cluster: Cluster, rule_ids: list[int]) -> None:
+        """Note that the test has got the hits of these rules."""
+
+    def lacks(self, reason: str) -> None:
+        """Handle a test's use of a feature that Apache Kafka lacks. If this returns, the test gets an error."""
+
+    def launched(self, application: Application) -> None:
+        """Handle an application that `Cluster.run` has started."""
+
+    def restarts(self, crashed: Launch) -> bool:
+        """Return whether to restart an application that has crashed, instead of raising its error in the test."""
+        return False
+
+
+hook = Hook()
+"""The only state that all clusters of a process share. The pytest plugin replaces it during a run."""
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
     from klamm.control.errors import ApplicationError, KlammWarning
     from klamm.control.results import Record
     from klamm.schemas.record_json import DecodedRecord
     from klamm.testing.applications.application import Application
+    from klamm.testing.applications.launches import Launch
     from klamm.testing.cluster import Cluster, ClusterError, ClusterNode, ControlError, ControlTimeoutError
     from klamm.testing.faults import Fault
 else:

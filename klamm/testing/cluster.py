@@ -326,7 +326,7 @@ class Cluster(Controls["testing.Fault"]):
             # cryptography caches the first `datetime` class it sees, and freezegun's fake would break later tests.
             if self._spec.secure and getattr(sys.modules.get("freezegun.api"), "freeze_factories", None):
                 return True
-            return testing.prefers_child or bool(patched) or fake_files.is_in_use() or is_crowded
+            return testing.hook.prefers_child or bool(patched) or fake_files.is_in_use() or is_crowded
         if self._process:
             return bool(patched) or fake_files.is_in_use()
         if not patched.isdisjoint({"threading", "thread"}):
@@ -468,10 +468,8 @@ class Cluster(Controls["testing.Fault"]):
             self._owner = os.getpid()
             _RUNNING[host] = self._owner
             self._nodes = {node_id: ClusterNode(host, node) for node_id, node in host.nodes().items()}
-            for watcher in testing.watchers:
+            for watcher in testing.hook.watchers:
                 watcher.started(self)
-            if testing.trial is not None:
-                testing.trial.started(self)
         return self
 
     def stop(self) -> None:
@@ -489,7 +487,7 @@ class Cluster(Controls["testing.Fault"]):
 
     def _stop_nodes(self) -> None:
         try:
-            for watcher in testing.watchers if self._host is not None and os.getpid() == self._owner else ():
+            for watcher in testing.hook.watchers if self._host is not None and os.getpid() == self._owner else ():
                 watcher.stopping(self)
         finally:
             host, self._host = self._host, None
@@ -663,10 +661,8 @@ class Cluster(Controls["testing.Fault"]):
             command = [*command_words(application), *arguments]
             started = supervisor.run_command(command, variables, None if cwd is None else os.fspath(cwd), servers)
         started._stop_timeout_s = stop_timeout_s
-        for watcher in testing.watchers:
+        for watcher in testing.hook.watchers:
             watcher.launched(started)
-        if testing.trial is not None:
-            testing.trial.launched(started)
         return started
 
     def topics(self) -> list[str]:
@@ -697,13 +693,13 @@ class Cluster(Controls["testing.Fault"]):
         from klamm.testing.faults import Fault
 
         if name == "reset":
-            keep = testing.reset_keeps if arguments.get("keep") is None else arguments["keep"]
+            keep = testing.hook.reset_keeps if arguments.get("keep") is None else arguments["keep"]
             arguments["keep"] = list(keep) if isinstance(keep, Collection) and not isinstance(keep, str) else keep
         result = self.control(
             name, **{key: each.id if isinstance(each, Fault) else each for key, each in arguments.items()}
         )
-        if testing.trial is not None and name in ("reset", "restore"):
-            testing.trial.was_reset(self)
+        for watcher in testing.hook.watchers if name in ("reset", "restore") else ():
+            watcher.was_reset(self)
         return self._watch(result["id"]) if name == "fault" else result
 
     def control(self, name: str, /, **arguments: Any) -> Any:
@@ -712,15 +708,15 @@ class Cluster(Controls["testing.Fault"]):
         # Generators and dict views cannot be pickled, and a generator's code must run in the test's thread.
         lazy: Any = Iterator | MappingView
         arguments = {key: list(each) if isinstance(each, lazy) else each for key, each in arguments.items()}
-        if testing.trial is not None:
-            testing.trial.before_control(self, name, arguments, is_wait=_is_wait(name, arguments))
+        for watcher in testing.hook.watchers:
+            watcher.before_control(self, name, arguments, is_wait=_is_wait(name, arguments))
         run = partial(self._control, name, **arguments)
         if name == "records" and callable(arguments.get("where")):
             from klamm.control.dispatch import TIMEOUT_S as DEFAULT_S
             from klamm.testing.record_waits import matching_records
 
             run = partial(matching_records, self._control, arguments, DEFAULT_S if self._kafka is None else TIMEOUT_S)
-        for watcher in testing.watchers if name in ("reset", "restore") and os.getpid() == self._owner else ():
+        for watcher in testing.hook.watchers if name in ("reset", "restore") and os.getpid() == self._owner else ():
             watcher.resetting(self)
         if self._supervisor is not None and _is_wait(name, arguments):
             run = partial(self._supervisor.guard, run)
@@ -735,14 +731,14 @@ class Cluster(Controls["testing.Fault"]):
         if name == "fault":
             self._watch(result["id"], is_by_name=True)
         elif name == "clear" or (name == "wait" and arguments.get("fault") is not None):
-            for watcher in testing.watchers:
+            for watcher in testing.hook.watchers:
                 watcher.inspected(self, [rule["id"] for rule in result.get("rules", [result])])
         return result
 
     def _watch(self, rule_id: int, *, is_by_name: bool = False) -> testing.Fault:
         """Return a handle for a rule, which the pytest plugin checks at the end of the test."""
         fault = testing.Fault(self, rule_id)
-        for watcher in testing.watchers:
+        for watcher in testing.hook.watchers:
             watcher.added(fault, is_by_name=is_by_name)
         return fault
 
@@ -857,16 +853,16 @@ def kafka_of(engine: object, provider: object, home: object) -> KafkaChoice | No
     """
     given = {"engine": engine, "provider": provider, "kafka_home": home}
     given = {name: value for name, value in given.items() if value is not None}
-    if given in ({}, {"engine": "klamm"}) and (given or not testing.engine_choice):
+    if given in ({}, {"engine": "klamm"}) and (given or not testing.hook.engine_choice):
         return None
     from klamm.engine.choice import kafka_choice
 
-    return kafka_choice(given, testing.engine_choice)
+    return kafka_choice(given, testing.hook.engine_choice)
 
 
 def _skip(reason: str) -> None:
     """Skip the current test, if it runs under pytest."""
-    for watcher in testing.watchers:
+    for watcher in testing.hook.watchers:
         watcher.lacks(reason)
 
 

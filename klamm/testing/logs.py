@@ -35,7 +35,7 @@ class _Gate(logging.Handler):
         # Records from the main thread are never a cluster's. Without any handler, Python prints warnings to stderr.
         if has_level or is_startup_warning or thread is threading.main_thread() or not logging.root.handlers:
             logging.root.callHandlers(record)
-        elif not testing.watchers and logging.lastResort and record.levelno >= logging.lastResort.level:
+        elif not testing.hook.watchers and logging.lastResort and record.levelno >= logging.lastResort.level:
             logging.lastResort.handle(record)  # print it as a child process would; under pytest the report has it
 
 

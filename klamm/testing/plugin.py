@@ -120,18 +120,16 @@ def _reset_keeps(config: pytest.Config) -> list[str]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    former = testing.prefers_child  # pytest runs can be nested
-    testing.prefers_child = config.getoption("--klamm-process") or config.getini("klamm_process")
-    config.add_cleanup(lambda: setattr(testing, "prefers_child", former))
-    outer_choice, testing.engine_choice = testing.engine_choice, _engine_choice(config)
-    config.add_cleanup(lambda: setattr(testing, "engine_choice", outer_choice))
-    outer_keeps, testing.reset_keeps = testing.reset_keeps, _reset_keeps(config)
-    config.add_cleanup(lambda: setattr(testing, "reset_keeps", outer_keeps))
+    watcher, outer = _Watcher(config.pluginmanager), testing.hook  # pytest runs can be nested
+    testing.hook = testing.Hook(
+        [watcher],
+        prefers_child=config.getoption("--klamm-process") or config.getini("klamm_process"),
+        engine_choice=_engine_choice(config),
+        reset_keeps=_reset_keeps(config),
+    )
+    config.add_cleanup(lambda: setattr(testing, "hook", outer))
     config.addinivalue_line("markers", f"{_MARKER}(**arguments): those of klamm.testing.Cluster, for klamm's fixtures")
-    watcher = _Watcher(config.pluginmanager)
     config.pluginmanager.register(watcher, "klamm-watcher")
-    outer, testing.watchers = testing.watchers, [watcher]
-    config.add_cleanup(lambda: setattr(testing, "watchers", outer))
     if config.getoption("--klamm-explore") or config.getoption("--klamm-replay") is not None:
         config.pluginmanager.import_plugin("klamm.explore.under_pytest.hooks")
     elif config.getoption("--klamm-accept") is not None:
@@ -230,7 +228,7 @@ def klamm_session_cluster(request: pytest.FixtureRequest, klamm_session_argument
 # -- rules that never applied, and reports --
 
 
-class _Watcher:
+class _Watcher(testing.Watcher):
     """Tracks all clusters and fault rules of the run, including clusters that klamm's fixtures did not start."""
 
     def __init__(self, plugins: pytest.PytestPluginManager) -> None:

@@ -86,7 +86,7 @@ def test_a_crash_ends_the_wait_with_its_error(cluster, wait):
 
 @pytest.mark.slow
 def test_a_crash_ends_the_wait_of_a_cluster_in_a_child_process(monkeypatch):
-    monkeypatch.setattr("klamm.testing.prefers_child", True)
+    monkeypatch.setattr("klamm.testing.hook.prefers_child", True)
     with Cluster() as cluster:
         cluster.produce("t", "tea")
         with cluster.run(parse_numbers, cluster.client_config, []), pytest.raises(ValueError, match="b'tea'"):
@@ -172,7 +172,7 @@ def test_the_stop_function_of_a_task_runs_in_its_event_loop(cluster, is_async):
 
 
 def test_a_finished_application_is_forgotten_until_its_restart(monkeypatch):
-    monkeypatch.setattr("klamm.testing.watchers", [])  # the plugin keeps a test's applications
+    monkeypatch.setattr("klamm.testing.hook.watchers", [])  # the plugin keeps a test's applications
     done = threading.Event()
     with Cluster() as cluster:
         restarted, dropped = cluster.run(done.wait, stop=done.set), cluster.run(int)

@@ -20,7 +20,7 @@ def test_a_cancelled_wait_ends(monkeypatch, has_host):
             async with asyncio.timeout(0.05):
                 await cluster.aio.wait(topic="t", timeout="1h")
 
-    monkeypatch.setattr("klamm.testing.prefers_child", has_host)
+    monkeypatch.setattr("klamm.testing.hook.prefers_child", has_host)
     with Cluster(topics=["t"]) as cluster:
         # asyncio.run returns when the threads of its calls have ended.
         thread = threading.Thread(target=asyncio.run, args=[cancel_a_wait()])

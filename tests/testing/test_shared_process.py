@@ -185,7 +185,7 @@ def test_a_forked_child_can_reset_the_cluster(monkeypatch, has_host):
             cluster.reset(keep=["topics"])
         assert "old" in cluster.reset(keep=["users"])["deleted"]["topics"]
 
-    monkeypatch.setattr("klamm.testing.prefers_child", has_host)
+    monkeypatch.setattr("klamm.testing.hook.prefers_child", has_host)
     with Cluster(topics=["declared"], secure="plain") as cluster:
         cluster.create_topic("old")
         child = multiprocessing.get_context("fork").Process(target=work, daemon=True)
@@ -283,7 +283,7 @@ def test_a_stopped_node_has_no_holder_where_that_would_drop_connections(monkeypa
 
 @pytest.mark.slow
 def test_a_cluster_in_a_child_does_all_that_one_in_this_process_does(monkeypatch):
-    monkeypatch.setattr(testing, "prefers_child", True)
+    monkeypatch.setattr(testing.hook, "prefers_child", True)
     threads = threading.enumerate()
     with Cluster(brokers=3, secure="tls,scram", registry=True, config=SMALL) as cluster:
         (pid,) = {node.pid for node in cluster.nodes.values()}
@@ -306,7 +306,7 @@ def test_a_cluster_in_a_child_does_all_that_one_in_this_process_does(monkeypatch
 
 @pytest.mark.soak
 def test_a_child_that_fails_or_dies_is_reported(monkeypatch):
-    monkeypatch.setattr(testing, "prefers_child", True)
+    monkeypatch.setattr(testing.hook, "prefers_child", True)
     with pytest.raises(ClusterError, match=r"num\.partitions"):
         Cluster(config={"num.partitions": "many"}).start()
     with Cluster() as cluster:

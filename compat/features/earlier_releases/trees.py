@@ -75,6 +75,7 @@ def with_current_imports(source: str) -> str:
     A name that no longer exists becomes an object that fails when it is used. The tests of the file that do not need
     it can then still run.
     """
+    source = source.replace('monkeypatch.setattr(testing, "', 'monkeypatch.setattr("klamm.testing.')
     source = re.sub(r'(?<=")klamm\.[\w.]+(?=")', lambda path: _renamed(path[0]), source)  # targets of monkeypatch
     lines = source.split("\n")
     for node in ast.walk(ast.parse(source)):

@@ -41,7 +41,7 @@ def test_the_log_survives_a_kill(running):
 
 
 def test_with_tls_there_is_no_log(monkeypatch):
-    monkeypatch.setattr("klamm.testing.watchers", [])  # the pytest plugin would skip this test
+    monkeypatch.setattr("klamm.testing.hook.watchers", [])  # the pytest plugin would skip this test
     with Cluster(engine="kafka", secure="tls") as cluster, pytest.raises(ControlError, match="use TLS") as raised:
         cluster.requests()
     assert raised.value.status == 501

@@ -20,7 +20,9 @@ from klamm.explore.run import CRASHES_MAX, clean_up_after, positions_of
 from klamm.explore.under_pytest.trial import CleanTrial, Trial, input_counts, output_of
 from klamm.system import real_time
 from klamm.system.interrupts import MainThreadInterrupt
-from klamm.testing import ApplicationError, ClusterError
+from klamm.system.processes import status_text
+from klamm.testing import ClusterError
+from klamm.testing.applications.launches import CommandLaunch, Launch
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -74,13 +76,12 @@ class FaultTrial(Trial):
             self._was_hit = True
             cluster.control("produce", **self._strike.odd_record)
 
-    def restarts(self, error: BaseException) -> bool:
-        if self._cluster is None or self._over.is_set():
+    def restarts(self, crashed: Launch) -> bool:
+        if self._cluster is None or self._over.is_set() or (error := crashed.error) is None:
             return False
-        first, *others = str(error).splitlines() or [""]
-        if isinstance(error, ApplicationError) and (status := first.partition("exited with ")[2]):
-            self._exits.append(status.partition(".")[0].partition(",")[0])
-            self._last_output = others
+        if isinstance(crashed, CommandLaunch):
+            self._exits.append(status_text(crashed.result))
+            self._last_output = crashed.last_lines()
         else:
             self._exits.append(type(error).__name__)
             self._last_output = "".join(traceback.format_exception(error)).splitlines()[-_OUTPUT_LINES:]

@@ -40,6 +40,7 @@ class Explorer:
         self._replay, self._accepted = replay, accepted
         self._results: list[str] = []
         self._has_explored = False
+        self._trial: Trial | None = None
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> bool | None:
@@ -47,7 +48,7 @@ class Explorer:
         if _FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
             return None
         item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-        reports = _repeat(item, first := Trial())
+        reports = self._repeat(item, first := Trial())
         if _has_passed(reports):
             if hasattr(item.config.hook, "pytest_timeout_cancel_timer"):  # its limit is meant for one repetition
                 item.ihook.pytest_timeout_cancel_timer(item=item)
@@ -74,12 +75,12 @@ class Explorer:
                 return f"--klamm-replay: there is no fault {self._replay} for this test; its faults are {names}", True
         if not strikes:
             return "No fault applies: no client reads what the test writes, or writes an output.\n", False
-        if not _has_passed(_repeat(item, again := Trial())) or again.result is None:
+        if not _has_passed(self._repeat(item, again := Trial())) or again.result is None:
             return "The test was not explored, because it fails when it is repeated without a fault.\n", False
         expectation = Expectation([first.output, again.result.output])
 
         def once(strike: Strike) -> Outcome:
-            _repeat(item, trial := FaultTrial(strike, first, expectation))
+            self._repeat(item, trial := FaultTrial(strike, first, expectation))
             effect = "The test has not left a cluster to look at."
             return trial.outcome or Outcome(strike.fault.name, NOT_REACHED, "", effect, "", [], [], [])
 
@@ -92,18 +93,29 @@ class Explorer:
         shown = text.report(summary, has_timelines=bool(self._replay), option="--klamm-replay")
         return shown, any(finding["is_failure"] for finding in summary["findings"])
 
+    def _repeat(self, item: pytest.Item, trial: Trial) -> list[pytest.TestReport]:
+        """Run a test, and tear down all its fixtures: the next repetition needs a new cluster, even a shared one."""
+        self._trial, watchers = trial, testing.hook.watchers
+        watchers.append(trial)
+        try:
+            return runtestprotocol(item, log=False, nextitem=None)
+        finally:
+            trial.end()
+            watchers.remove(trial)
+            self._trial = None
+
     @pytest.hookimpl(hookwrapper=True, trylast=True)
     def pytest_runtest_call(self) -> Generator[None, Any, None]:
-        if testing.trial is not None:
-            testing.trial.begin()
+        if self._trial is not None:
+            self._trial.begin()
         yield
-        if testing.trial is not None:
-            testing.trial.end()
+        if self._trial is not None:
+            self._trial.end()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_teardown(self) -> None:
-        if testing.trial is not None:
-            testing.trial.finish()
+        if self._trial is not None:
+            self._trial.finish()
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if shown := getattr(report, "klamm_explore", ""):
@@ -117,16 +129,6 @@ class Explorer:
         if self._results:
             terminalreporter.section("klamm explore")
             terminalreporter.write_line("\n".join(self._results))
-
-
-def _repeat(item: pytest.Item, trial: Trial) -> list[pytest.TestReport]:
-    """Run a test, and tear down all its fixtures: the next repetition needs a new cluster, even a shared one."""
-    testing.trial = trial
-    try:
-        return runtestprotocol(item, log=False, nextitem=None)
-    finally:
-        trial.end()
-        testing.trial = None
 
 
 def _has_passed(reports: list[pytest.TestReport]) -> bool:

@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING, Any
 from klamm.explore import faults
 from klamm.explore.under_pytest.strikes import observe_test
 from klamm.system import real_time
-from klamm.testing import ClusterError
+from klamm.testing import ClusterError, Watcher
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
     from klamm.explore.outputs import Output
     from klamm.testing import Application, Cluster
+    from klamm.testing.applications.launches import Launch
 
 
 class CleanTrial(NamedTuple):
@@ -40,8 +41,8 @@ class CleanTrial(NamedTuple):
     duration_s: float
 
 
-class Trial:
-    """One repetition, as `klamm.testing.trial`. It follows the first cluster that starts."""
+class Trial(Watcher):
+    """One repetition of a test. It follows the first cluster that starts."""
 
     def __init__(self) -> None:
         self._cluster: Cluster | None = None
@@ -58,15 +59,10 @@ class Trial:
     def launched(self, application: Application) -> None:
         self._applications.append(application)
 
-    def was_reset(self, cluster: Cluster) -> None:
-        """Note that a reset or restore has removed the cluster's fault rules."""
-
     def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
-        """Act before a control runs. This may change its `arguments`."""
         self._has_own_faults |= name == "fault"
 
-    def restarts(self, error: BaseException) -> bool:
-        """Return whether an application that has crashed is to be restarted."""
+    def restarts(self, crashed: Launch) -> bool:
         self._has_crashed = True
         return False
 

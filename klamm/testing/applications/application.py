@@ -201,7 +201,7 @@ class Application:
             elif others and isinstance(launch, CommandLaunch):  # the cluster chooses the line to quote
                 summary += f"\n{launch.output_end}"
             self._listener.note(f"{self._name[:1].upper()}{self._name[1:]} has crashed: {summary}", is_cause=True)
-            if testing.trial is not None and not launch.is_stopping and testing.trial.restarts(error):
+            if not launch.is_stopping and any(watcher.restarts(launch) for watcher in testing.hook.watchers):
                 self._start()
                 return
             error.add_note(f"This error has crashed {self._name}.")
