@@ -188,7 +188,9 @@ async def _check_fetched(call: ControlCall, group_id: str, stable: _Stable) -> N
     if not missing:
         return
     reason = f"group {group_id} is stable, but has not fetched {partition_names(missing)}"
-    if rivals:
+    if stable.warning:
+        reason += f", and {stable.warning}"
+    elif rivals:
         reason += (
             f", or its fetches cannot be told from those of group {', '.join(sorted(rivals))}, which has the same "
             "client id: give the consumers different client ids"
@@ -255,9 +257,9 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
     absent = _disconnected(context, described)
     static = {each.member_id for each in members if each.instance_id and count is not None}
     # A static member may be absent, because the test may be checking that it keeps its seat.
-    if missed := [member_id for member_id in absent if member_id not in static]:
+    if maybe_dead := [member_id for member_id in absent if member_id not in static]:
         way_out = "If its process was killed, call expel, or the group waits until its session times out"
-        raise NotYet(f"member {missed[0]} of group {group_id} is not connected. {way_out}", state)
+        raise NotYet(f"member {maybe_dead[0]} of group {group_id} is not connected. {way_out}", state)
     try:
         _check_assigned(context, described)
     except NotYet as missing:
@@ -279,8 +281,8 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
         for partition_key, (start, end) in ranges.items()
         if start <= committed[partition_key].offset <= end
     }
-    idle = {partition for each in members if each.member_id in absent for partition in each.partitions}
-    unplaced = {key for key in held if key[1] not in placed and key[1] not in idle}
+    # An absent static member is no exception: its replacement could skip records that are written before it fetches.
+    unplaced = {key for key in held if key[1] not in placed}
     warning = f"the static member {absent[0]} of group {group_id} is not connected" if absent else ""
     return _Stable(state, _changed_ms(context, group_id), unplaced, awaited, warning)
 

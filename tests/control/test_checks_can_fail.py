@@ -213,10 +213,22 @@ def test_a_static_member_that_keeps_its_seat_gets_a_warning():
     with Cluster(topics=["t"]) as cluster:
         with member(cluster, **{"group.instance.id": "one"}):
             cluster.wait(group="g")
+            cluster.produce("t", "tea")
+            cluster.wait(group="g", lag=0)
         with pytest.warns(KlammWarning, match="static member .* is not connected"):
             assert cluster.wait(group="g", members=1)["state"] == "Stable"
         with pytest.raises(ControlError, match="is not connected"):
             cluster.wait(group="g", timeout=0)
+
+
+def test_a_static_member_without_an_offset_must_be_back_and_have_fetched():
+    with Cluster(topics=["t"]) as cluster:
+        with member(cluster, **{"group.instance.id": "one"}):
+            cluster.wait(group="g")
+        with pytest.raises(ControlError, match="has not fetched t-0, and the static member .* is not connected"):
+            cluster.wait(group="g", members=1, timeout=1)
+        with member(cluster, **{"group.instance.id": "one"}):
+            assert cluster.wait(group="g", members=1)["state"] == "Stable"
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
