@@ -37,21 +37,8 @@ _NAME: Final = (
     r"(?![\w.-]{0,60}[._-](?:ms|seconds|count|length|enabled?|failed|endpoint.url)(?![\w.-]))[\w.-]{0,60}"
 )
 """A secret's name, from its marking word on. `max_tokens=100` and `token.lifetime.ms` only say something about one."""
-_AFTER_FAILURE: Final = "|".join(
-    f"(?<={words} {kind})"
-    for words in (
-        "to get",
-        "to fetch",
-        "to obtain",
-        "to refresh",
-        "to read",
-        "to load",
-        "checking",
-        "during",
-        "unexpected",
-    )
-    for kind in ("", "access ")
-)
+_FAILURES: Final = "to get|to fetch|to obtain|to refresh|to read|to load|error checking|during|unexpected"
+_AFTER_FAILURE: Final = "|".join(f"(?<={words} {kind})" for words in _FAILURES.split("|") for kind in ("", "access "))
 _NOT_PROSE: Final = (
     rf"(?!(?:{_AFTER_FAILURE})"
     r"(?:token|authorization|credentials?|cookie|auth): (?!(?:basic|bearer|digest|negotiate|token) )"
@@ -62,6 +49,8 @@ _NOT_PROSE: Final = (
 "password" gets no such exception, because a password can be an ordinary word.
 """
 _WORD_END: Final = r"(?![\w~+/=-]|\.\w)"
+_ABOUT_BEARER: Final = r"(?i:auth(?:entication|orization)|tokens?|credentials?|headers?|access|scheme|prefix)"
+"""The words that follow "Bearer" in messages such as "Bearer token expired". Any other word may be a test's token."""
 _GAP: Final = r"[ \t]{0,40}+"
 _IN_TEXT: Final = (
     r"(-----BEGIN [A-Z ]{0,30}PRIVATE KEY-----)[\s\S]*?(?=-----END|\Z)",
@@ -69,8 +58,8 @@ _IN_TEXT: Final = (
     r'(://[^\s:/@\[]{0,200}:)(?!\d{1,5}[/?])[^\s"]{1,500}(?=@)',
     # These values have several words.
     rf"""(?i)({_NOT_PROSE}(?:authorization|cookie|jaas[._-]?config)\\?["']?{_GAP}[:=]>?{_GAP}["']?)[^\n]+""",
-    rf"(\bBasic )(?![A-Z]?[a-z]+{_WORD_END})[\w.~+/=-]{{6,}}",  # Base64, but not "Basic Authentication"
-    rf"(\bBearer )(?!(?i:auth(?:entication|orization)|tokens?|credentials?|headers?){_WORD_END})[\w.~+/=-]{{6,}}",
+    rf"(\bBasic )(?![A-Z]?[a-z]+{_WORD_END})[\w.~+/=-]{{6,}}",  # Base64, which is never a plain word
+    rf"(\bBearer )(?!{_ABOUT_BEARER}{_WORD_END})[\w.~+/=-]{{6,}}",
     r"()\beyJ[\w-]{5,2000}\.[\w-]+\.[\w-]*",  # a JWT
     rf"""(?i)({_NAME}(?:(?:\\?["']\]?)?{_GAP}(?:=>|:?=+)|\\?["']{_GAP}:){_GAP}){_VALUE}""",  # a=x, "a": x, 'a' => x
     # Without quotes, few words may follow the marking one, or "TokenExpiredError: jwt" and "secrets.py:12" would match.

@@ -52,6 +52,8 @@ def test_a_secret_in_text_is_hidden(text):
     [
         "login with token: changeme expired",
         "using auth: changeme now",
+        "checking token: changeme now",
+        "Authorization: Basic Changeme",
         "Bearer Changeme",
         "Bearer changeme",
         "Bearer Tokens.changeme",
@@ -68,6 +70,8 @@ def test_a_secret_that_is_an_ordinary_word_is_hidden(text):
         "Failed to load credentials: file not found",
         "Error checking authorization: connection refused",
         "Basic Consumer started",
+        "Bearer access token expired",
+        "Bearer scheme required",
     ],
 )
 def test_an_error_about_a_secret_keeps_its_cause(text):
