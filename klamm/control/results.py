@@ -263,7 +263,11 @@ class Observation(TypedDict):
 
 
 class Report(TypedDict):
-    """What the cluster knows about a failed test. `text` has all of it, formatted for people."""
+    """What the cluster knows about a failed test. `text` has all of it, formatted for people.
+
+    `errors` has the Kafka requests that got an error. `other_errors` has failed connections and logins, with the `api`
+    "connection", and the errors of the HTTP services, with the `api` "HTTP".
+    """
 
     causes: list[str]
     observations: list[Observation]
@@ -271,6 +275,7 @@ class Report(TypedDict):
     topics: list[TopicSummary]
     groups: list[GroupSummary]
     errors: list[ReportEntry]
+    other_errors: list[ReportEntry]
     events: list[ReportEntry]
     warnings: list[ReportEntry]
     faults: list[RuleState]
