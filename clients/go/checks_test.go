@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -105,11 +106,17 @@ func TestAnIncompleteRequestLogIsNotSilent(t *testing.T) {
 		must(connection.Read(make([]byte, 4096)))
 	}
 	query := func(complete klamm.Completeness) (klamm.RequestLog, error) {
-		return c.Requests(ctx, klamm.RequestQuery{ClientID: "other", Complete: complete})
+		return c.RequestsWith(ctx, klamm.RequestQuery{ClientID: "other"}, complete)
 	}
 	t.Run("requests.complete", func(t *testing.T) { equal(t, status(query(klamm.Required)), 409) })
 	contains(t, standardError(t, func() { must(query(0)) }), "klamm: requests: the list is incomplete")
 	equal(t, standardError(t, func() { must(query(klamm.NotRequired)) }), "")
+}
+
+// A new field would break the programs that list a struct's values without their names.
+func TestReleasedStructsKeepTheirFields(t *testing.T) {
+	equal(t, reflect.TypeFor[klamm.RequestQuery]().NumField(), 6)
+	equal(t, reflect.TypeFor[klamm.RuleState]().NumField(), 7)
 }
 
 func TestAnUnusedRuleFailsItsOwnTest(t *testing.T) {

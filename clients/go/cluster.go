@@ -28,7 +28,7 @@ const Version = "0.3.0"
 
 const (
 	startTimeout = 2 * time.Minute
-	stopTimeout  = 30 * time.Second
+	stopTimeout  = 35 * time.Second // klamm itself kills the nodes after 30 s
 )
 
 // A Cluster is a running klamm. Its methods can be called from any goroutine.
@@ -115,6 +115,15 @@ func Launch(ctx context.Context, options Options) (*Cluster, error) {
 		c.rules = append(c.rules, trackedRule{id: FaultID(i + 1)})
 	}
 	return c, nil
+}
+
+// stopLimit returns how long a cluster may take to stop. More than the default time for its start declares a slow
+// machine, and so applies to the stop too.
+func stopLimit(start context.Context) time.Duration {
+	if deadline, ok := start.Deadline(); ok && time.Until(deadline) > startTimeout {
+		return time.Until(deadline).Round(time.Second)
+	}
+	return stopTimeout
 }
 
 // withDefaultTimeout limits a context that has no deadline.

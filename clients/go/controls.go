@@ -213,10 +213,15 @@ func (c *Cluster) Offsets(ctx context.Context, group, topic string) (GroupOffset
 
 // Requests returns what clients have sent since the last reset, and what they got back, oldest first.
 func (c *Cluster) Requests(ctx context.Context, query RequestQuery) (RequestLog, error) {
+	return c.RequestsWith(ctx, query, 0)
+}
+
+// RequestsWith is Requests with a choice of what happens if the list is incomplete.
+func (c *Cluster) RequestsWith(ctx context.Context, query RequestQuery, complete Completeness) (RequestLog, error) {
 	return call[RequestLog](ctx, c, "requests", Args{
 		"api": unless(query.API, ""), "topic": unless(query.Topic, ""), "group": unless(query.Group, ""),
 		"client_id": unless(query.ClientID, ""), "node": unless(query.Node, 0), "since": millis(query.Since),
-		"complete": query.Complete.argument(),
+		"complete": complete.argument(),
 	})
 }
 

@@ -262,11 +262,10 @@ type RequestQuery struct {
 	// Node is the id of a broker.
 	Node  int
 	Since time.Time
-	// Complete says what happens if requests that may have matched are no longer kept. The default is a warning.
-	Complete Completeness
 }
 
-// Completeness says whether [Cluster.Requests] must return all requests that have matched.
+// Completeness says what [Cluster.RequestsWith] does if requests that may have matched are no longer kept.
+// The zero value prints a warning.
 type Completeness int
 
 const (

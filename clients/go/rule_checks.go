@@ -56,7 +56,12 @@ func (c *Cluster) adoptRules(isChosen func(trackedRule) bool) {
 	c.mu.Lock()
 	hasRules := slices.ContainsFunc(c.rules, isChosen)
 	c.mu.Unlock()
-	var report Report
+	var report struct {
+		Faults []struct {
+			ID      FaultID
+			AddedBy FaultID `json:"added_by"`
+		}
+	}
 	if !hasRules {
 		return
 	} else if _, err := c.send(context.Background(), "report", nil, 0, &report); err != nil {

@@ -86,6 +86,7 @@ func isInSynctestBubble() bool {
 }
 
 func startInSharedProcess(ctx context.Context, program string, spec []byte) (ready, func() error, error) {
+	limit := stopLimit(ctx)
 	for {
 		p, id, isNew, err := useSharedProcess(program)
 		if err != nil {
@@ -94,7 +95,7 @@ func startInSharedProcess(ctx context.Context, program string, spec []byte) (rea
 		directory, _ := os.Getwd()
 		result, err := p.call(ctx, request{ID: id, Start: spec, Directory: directory, Environment: environment()})
 		if result.Ready != nil {
-			return *result.Ready, func() error { return p.stop(id) }, nil
+			return *result.Ready, func() error { return p.stop(id, limit) }, nil
 		}
 		isUnfit := err != nil || result.NeedsNewProcess
 		if ctx.Err() != nil {
@@ -154,13 +155,13 @@ func (p *sharedProcess) retire() {
 	}
 }
 
-func (p *sharedProcess) stop(id int) error {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout+5*time.Second)
+func (p *sharedProcess) stop(id int, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	result, err := p.call(ctx, request{ID: id, Stop: true})
 	p.release(err != nil)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("klamm: the cluster did not stop within %v", stopTimeout)
+		return fmt.Errorf("klamm: the cluster did not stop within %v", limit)
 	} else if result.Error != "" {
 		return errors.New(result.Error)
 	}

@@ -4,14 +4,13 @@
 const { inspect, types } = require("node:util");
 const { DISPOSE, Supervisor } = require("./lib/applications.js");
 const { ControlError, describe, post } = require("./lib/control-port.js");
-const { embed } = require("./lib/embedded.js");
+const { START_MS, embed } = require("./lib/embedded.js");
 const { ApplicationError } = require("./lib/launches.js");
 const { matchingRecords } = require("./lib/record-waits.js");
 const { warn } = require("./lib/warnings.js");
 const { watcherOf } = require("./lib/watcher.js");
 const { camelCase, isObject, toArguments, toRecord, toSpec } = require("./lib/wire.js");
 
-const START_MS = 120_000;
 /** The default timeouts in seconds of the controls that have more than 10. */
 const LONG_TIMEOUTS = { reset: 30, end_outage: 120, restore: 120 };
 
@@ -57,7 +56,10 @@ class Cluster {
     if (name === "reset" || name === "restore") await watcherOf().resetting(this);
     const send = (signal, timeout) => post(url, name, timeout ? { ...body, ...toArguments({ timeout }) } : body, signal);
     if (name === "records") warnOfUndefined(args.where, "where");
-    const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send());
+    const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send()).catch((error) => {
+      if (!this.#isStopped || error instanceof ControlError) throw error;
+      throw new Error(`${name} failed: the cluster was stopped before it had finished. Is an await missing?`, { cause: error });
+    });
     for (const text of warnings) warn(`klamm: ${text}`);
     if (name === "fault") watcherOf().rules.add({ cluster: this, id: result.id, isOfTest: watcherOf().isInTest, isByName: true });
     if (name === "wait" || name === "clear") for (const { id } of result.rules ?? [result]) watcherOf().rules.inspected(this, id);
@@ -211,10 +213,16 @@ class Cluster {
   }
 }
 
-/** Spreading a function or a number gives no fields, so the control would ignore it. */
+/**
+ * Spreading a function or a number gives no fields, so the control would ignore it. A number only gets a warning,
+ * because a correct test can pass one: `names.map(createTopic)` passes each name's index.
+ */
 function optionsOf(given) {
   if (!given || (typeof given === "object" && !Array.isArray(given))) return given;
-  throw new TypeError(`the options must be an object such as { count, where } or { timeout }, not ${inspect(given)}`);
+  const problem = `the options must be an object such as { count, where } or { timeout }, not ${inspect(given)}`;
+  if (typeof given === "function" || given.length > 0) throw new TypeError(problem);
+  warn(`klamm: ${problem}; they are ignored`);
+  return undefined;
 }
 
 function idOf(handle) {

@@ -33,6 +33,8 @@ from klamm.runtime.network import TcpNetwork
 log = logging.getLogger(__name__)
 
 _STOP_S: Final = 15.0
+_STOP_SHARE: Final = 1 / 8
+"""The share of the startup's time limit that a stop may take. With the default of two minutes, that is `_STOP_S`."""
 
 
 def machine_for(choice: KafkaChoice, directories: Sequence[Path], ports: Sequence[int]) -> Machine:
@@ -137,9 +139,11 @@ class KafkaRunner(Runner):
         """Stop the nodes, with a time limit.
 
         The limit is needed because the last node that is both broker and controller can wait forever for a quorum.
+        It grows with the time that the user has allowed for the startup.
         """
+        share_s = self.timeout_s * _STOP_SHARE if self.timeout_s < NO_LIMIT_S else 0
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(super().stop(), _STOP_S)
+            await asyncio.wait_for(super().stop(), max(_STOP_S, share_s))
 
     async def kill(self) -> None:
         try:

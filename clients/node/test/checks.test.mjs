@@ -6,6 +6,7 @@ import net from "node:net";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { start } from "klamm";
+import { stopLimitMs } from "../lib/embedded.js";
 import { watcherOf } from "../lib/watcher.js";
 
 const slow = { timeout: 60_000 };
@@ -201,9 +202,20 @@ test("the startup rule of a cluster that nothing stops fails a file in Jest, and
   }
 });
 
-test("options that are no object are refused instead of ignored", async () => {
-  for (const options of [() => false, 5, "paid", [5]]) {
+test("options that are no object are never ignored in silence", async (t) => {
+  for (const options of [() => false, "paid", [5]]) {
     await assert.rejects(cluster.records("orders", options), /the options must be an object/);
   }
-  await assert.rejects(cluster.report(5), /the options must be an object/);
+  assert.match(await warningsOf(t, () => cluster.records("orders", 5)), /the options must be an object.*not 5; they are ignored/);
+});
+
+test("only a longer start timeout changes the limit for the stop", () => {
+  assert.deepEqual([1000, 120_000, 600_000].map(stopLimitMs), [35_000, 35_000, 600_000]);
+});
+
+test("a wait that outlives its cluster asks whether an await is missing", async () => {
+  const own = await start({ topics: ["empty"], startTimeout: 300_000 });
+  const failed = assert.rejects(own.records("empty", { count: 1, ...slow }), /records failed: the cluster was stopped.*await missing/);
+  await own.stop();
+  await failed;
 });

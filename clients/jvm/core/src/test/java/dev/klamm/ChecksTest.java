@@ -174,6 +174,8 @@ class ChecksTest {
         try {
             System.setProperty("klamm.start-timeout", "600");
             assertEquals(Duration.ofMinutes(10), new Options().startTimeout);
+            assertEquals(Duration.ofMinutes(10), new Options().stopLimit());
+            assertEquals(Duration.ofSeconds(35), new Options().startTimeout(Duration.ofSeconds(1)).stopLimit());
             System.setProperty("klamm.start-timeout", "10m");
             assertFails(IllegalArgumentException.class, "whole number of seconds, not 10m", Options::new);
         } finally {
