@@ -137,6 +137,9 @@ class ControlledCluster:
         kept: R = self._singletons[kind]
         return kept
 
+    def check_offered(self, name: str) -> None:
+        """Raise ControlError if the cluster's engine lacks the control `name`."""
+
     def offered(self, name: str, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
         """Return the coroutine that implements the control `name`; `function` is klamm's own implementation.
 

@@ -22,7 +22,7 @@ from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.engine_interface import RuleMisses
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.rule_controls import RuleRuns, check_offered, control_of
+from klamm.control.rule_controls import RuleRuns, control_of
 from klamm.control.timeline import Entry
 from klamm.faults import rules
 from klamm.faults.items import Item
@@ -101,7 +101,7 @@ def _check_supported(cluster: ControlledCluster, rule: Rule) -> None:
             message = "the cluster has one broker, and so no followers: start it with brokers=3, or with --brokers 3"
             raise ControlError(CONFLICT, message)
     if rule.do == rules.RUN:
-        check_offered(cluster, control_of(rule)[0])
+        cluster.check_offered(control_of(rule)[0])
 
 
 async def _await_next_fetch(call: ControlCall, rule: Rule) -> None:

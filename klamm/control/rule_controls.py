@@ -72,16 +72,6 @@ def _check_arguments(name: str, arguments: dict[str, Any]) -> None:
         control_of(added)
 
 
-def check_offered(cluster: ControlledCluster, name: str) -> None:
-    """Raise ControlError if the cluster's engine lacks the control."""
-    cluster.offered(name, _dispatch().function_of(name))
-
-
-def _dispatch() -> Any:
-    """Import `dispatch.py` by name, because it is above the controls' implementations."""
-    return importlib.import_module("klamm.control.dispatch")
-
-
 class RuleRuns:
     """The controls that a cluster's rules have started. `finished` counts the completed runs of each rule."""
 
@@ -104,7 +94,7 @@ class RuleRuns:
 
     async def _run(self, cluster: ControlledCluster, rule: Rule, name: str, arguments: dict[str, Any]) -> None:
         try:
-            result = await _dispatch().run_control(cluster, name, arguments)
+            result = await importlib.import_module("klamm.control.dispatch").run_control(cluster, name, arguments)
             if name == "fault":
                 self.added_by[result["id"]] = rule.id
         except ControlError as error:

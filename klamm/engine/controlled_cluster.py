@@ -60,11 +60,14 @@ class ControlledKafka(ControlledCluster):
         for node in nodes:
             node.controlled = self
 
-    def offered(self, name: str, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+    def check_offered(self, name: str) -> None:
         if name in UNSUPPORTED:
             self.require_klamm(name, UNSUPPORTED[name])
         if name == "fault" and self.is_encrypted:
             raise ControlError(NOT_OFFERED, NO_FAULTS_IN_TLS)
+
+    def offered(self, name: str, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+        self.check_offered(name)
         return reset if name == "reset" else function
 
     def require_klamm(self, feature: str, reason: str) -> None:

@@ -131,7 +131,9 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", f"{_MARKER}(**arguments): those of klamm.testing.Cluster, for klamm's fixtures")
     config.pluginmanager.register(watcher, "klamm-watcher")
     if config.getoption("--klamm-explore") or config.getoption("--klamm-replay") is not None:
-        config.pluginmanager.import_plugin("klamm.explore.under_pytest.hooks")
+        from klamm.explore.under_pytest import hooks
+
+        config.pluginmanager.register(hooks)
     elif config.getoption("--klamm-accept") is not None:
         raise pytest.UsageError("klamm: --klamm-accept needs --klamm-explore")
 

@@ -114,8 +114,7 @@ def test_passes(client, recipe):
 
 @pytest.mark.parametrize("recipe", BUGS)
 def test_fails_with_its_bug(client, recipe, monkeypatch):
-    monkeypatch.setattr(
-        "klamm.testing.hook.watchers", []
-    )  # the plugin would fail this test for a rule that the bug avoids
+    # The plugin would fail this test for a rule that the bug avoids.
+    monkeypatch.setattr("klamm.testing.hook.watchers", [])
     with pytest.raises((AssertionError, ControlError), match=SYMPTOMS[recipe]):
         run(client, recipe, has_bug=True)
