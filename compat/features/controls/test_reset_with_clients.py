@@ -32,7 +32,7 @@ KINDS = [
 ]  # fmt: skip
 NAMES = [f"{library}-{protocol}" for library, protocol in KINDS]
 MISS_NEW_LEADERS = {1: set(), 3: {"kafkajs-eager", "aiokafka-eager"}}
-"""By the number of brokers. docs/guides/reset.md has their reasons."""
+"""By the number of brokers. docs/reference/reset.md has their reasons."""
 
 
 class Application:

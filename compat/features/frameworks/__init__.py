@@ -1,1 +1,1 @@
-"""The guides to testing FastStream, Quix Streams and FastAPI applications, run as they are. See `test_guides.py`."""
+"""The guide to testing FastStream, Quix Streams and FastAPI applications, run as it is. See `test_guides.py`."""

@@ -27,7 +27,7 @@ def test_the_version_is_that_of_klamm():
     found = [re.search(r"klamm-parent</artifactId>\s*<version>(.*?)<", pom.read_text())[1] for pom in poms]
     assert set(found) == {__version__}
     own = r"(?:klamm[\w-]*</artifactId>\s*<version>|dev\.klamm:[\w-]+:)([\d.]+)"
-    for guide in ("java", "spring", "quarkus"):
+    for guide in ("java", "spring"):
         assert set(re.findall(own, (ROOT / f"docs/guides/{guide}.md").read_text())) == {__version__}
 
 

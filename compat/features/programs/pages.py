@@ -8,8 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-FRAMEWORK_GUIDES = ("faststream.md", "quix-streams.md", "fastapi.md")
-WITH_OWN_TESTS = ("containers.md", *FRAMEWORK_GUIDES)
+WITH_OWN_TESTS = ("containers.md", "python-frameworks.md", "faststream.md", "quix-streams.md", "fastapi.md")
+"""The last three pages exist only in earlier releases."""
 PRELUDE = """
 set -euo pipefail
 trap 'echo "failed: $BASH_COMMAND" >&2' ERR
