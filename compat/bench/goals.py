@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
@@ -104,21 +104,12 @@ def needs_more_rounds(samples: Samples) -> bool:
     )
 
 
-def table(
-    title: str,
-    goals: Iterable[Goal],
-    samples: Samples,
-    columns: Mapping[str, str],
-    annotate: Callable[[Goal, str, str], str] = lambda goal, heading, text: text,
-) -> Iterator[str]:
+def table(title: str, goals: Iterable[Goal], samples: Samples, columns: Mapping[str, str]) -> Iterator[str]:
     """Lines of Markdown, with missed goals in bold. `columns`: heading -> the side of a klamm.
 
-    `annotate` can change the text of a cell. Empty rows and columns are left out.
+    Empty rows and columns are left out.
     """
-    cells = {
-        goal: {name: annotate(goal, name, cell(goal, goal.value(samples, side))) for name, side in columns.items()}
-        for goal in goals
-    }
+    cells = {goal: {name: _cell(goal, goal.value(samples, side)) for name, side in columns.items()} for goal in goals}
     names = [name for name in columns if any(row[name] for row in cells.values())]
     if names:
         yield f"| {title} | goal | {' | '.join(names)} |"
@@ -130,15 +121,15 @@ def table(
             yield f"| {' | '.join([goal.label, bound, *(row[name] for name in names)])} |"
 
 
-def number_format(ratio: float) -> str:
+def _number_format(ratio: float) -> str:
     return f".{3 if ratio < 0.1 else 2 if ratio < 10 else 1 if ratio < 100 else 0}f"
 
 
-def cell(goal: Goal, value: Ratio | None, *, with_rounds: bool = True) -> str:
+def _cell(goal: Goal, value: Ratio | None) -> str:
     if value is None:
         return ""
-    form = number_format(value.overall)
+    form = _number_format(value.overall)
     text = f"**{value.overall:{form}}**" if goal.is_missed(value.overall) else f"{value.overall:{form}}"
-    if with_rounds and len(value.rounds) > 1:
+    if len(value.rounds) > 1:
         text += f" ({min(value.rounds):{form}} to {max(value.rounds):{form}})"
     return text

@@ -118,12 +118,16 @@ def _rounded(value: object) -> Any:
 
 
 def with_second_run(result: Result, second: Result) -> Result:
-    """Return `result` with what the page says about a second run."""
-    return {
-        **result,
-        "second_run": list(comparisons(result, second)),
-        "second_machine_speeds": sorted(set(second["machine_speeds"].values())),
-    }
+    """Return `result` with the comparison of each of its ratios with a second run."""
+    return {**result, "second_run": list(comparisons(result, second))}
+
+
+def is_unconfirmed(result: Result, goal: goals.Goal, side: str) -> bool:
+    """Return whether a second run has failed to confirm a ratio. Without a second run, no ratio is checked."""
+    return any(
+        (one["label"], one["side"]) == (goal.label, goal.own_side(side)) and not one["is_confirmed"]
+        for one in result.get("second_run", ())
+    )
 
 
 def data_file(result: Result) -> str:
@@ -143,7 +147,6 @@ def data_file(result: Result) -> str:
     parts = {row["part"]: {key: result[key] for key in _KEPT_FOR_PARTS} for row in rows}
     parts.get("table", {})["sent"] = result["sent"]
     if "second_run" in result:
-        run += f'"second_machine_speeds": {line(result["second_machine_speeds"])},\n'
         run += '"second_run": [\n' + ",\n".join(map(line, result["second_run"])) + "\n],\n"
     run += f'"warning": {line(refusal(result))},\n"parts": {line(parts)},\n'
     row_lines = ",\n".join(map(line, rows))
@@ -155,11 +158,11 @@ def _part_of(metric: str) -> str:
 
 
 def disagreements(stored: Result, other: Result) -> list[str]:
-    """Describe each stored ratio that another run does not confirm, even if the page marks it as unconfirmed."""
+    """Describe each stored ratio that another run does not confirm, even if the page shows it as uncertain."""
     if reason := _second_run_refusal(stored, other):
         return [f"The other run confirms nothing, because {reason}."]
     found = comparisons(stored, other)
-    return [f"{one['label']} ({one['column']}): {format_ratios(one)}" for one in found if not one["is_confirmed"]]
+    return [f"{one['label']} ({one['column']}): {_format_ratios(one)}" for one in found if not one["is_confirmed"]]
 
 
 def comparisons(result: Result, other: Result) -> Iterator[Comparison]:
@@ -186,7 +189,7 @@ def agree(first: float, second: float | None) -> bool:
     return second is not None and max(first, second) <= (1 + NOISE_MAX) * min(first, second)
 
 
-def format_ratios(comparison: Comparison) -> str:
+def _format_ratios(comparison: Comparison) -> str:
     """Describe an unconfirmed ratio."""
     first, second = comparison["first"], comparison["second"]
     if second is None:

@@ -1,4 +1,4 @@
-"""The table that `steps.py` prints, and the section of docs/internals/benchmarks.md that describes its method."""
+"""Formats the table that `steps.py` prints."""
 
 from __future__ import annotations
 
@@ -8,25 +8,6 @@ from typing import Any, Final
 
 LIMITED: Final = "klamm with a fetch limit"
 _NAMES: Final = {"confluent_kafka": "librdkafka", "java": "Java"}
-SECTION: Final = """\
-## Typical test steps
-
-This benchmark measures how long the typical steps of a test take with seven clients, on klamm with its
-[test profile](../reference/test-profile.md) and on Kafka. The steps include the first record that a new group receives,
-a second member's first read, and closing a consumer. The command prints a table; no results are published here.
-
-Each server is a single broker without an initial rebalance delay, and the clients use their libraries' default
-intervals and timeouts. Topics have two partitions, and each partition gets a record every 20 ms. The second member
-joins after the group has been stable for 1 s. "Member leaves" measures the time until the remaining member reads both
-partitions. A consumer is closed 0.2 s after its last record.
-
-Scenarios whose steps take less than 2 s run three times, and the best time counts. Differences below 0.1 s are noise.
-A new Java member needs a lot of CPU time, so its results depend on how busy the machine is.
-
-```bash
-python -m compat.bench.steps   # ten minutes; needs Java 17, Maven, Go and Node
-```
-"""
 
 
 def _needs_limit(row: Mapping[str, Any]) -> bool:

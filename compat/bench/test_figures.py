@@ -66,34 +66,38 @@ def test_goals_and_stored_rows_name_known_metrics() -> None:
 def test_the_page_and_the_readme_come_from_the_same_run() -> None:
     text, readme = page_and_readme()
     row = "| transactions with 10 partitions | 900/s | 600/s |"
-    assert "c0ffee00 on 2027-01-01" in text and row in text and "The page omits" not in text
+    assert "on 2027-01-01" in text and f"{row} 1.5 times better |" in text and "| uncertain |" not in text
     assert f"| --- | --- | --- |\n{row}\n\n" in readme
     assert '"before"' not in publishing.data_file(RUN)
 
 
 @pytest.mark.parametrize(
-    ("changes", "reason"),
+    "changes",
     [
-        ({"cold": {"txn_10_per_s": "was still compiling"}}, "Kafka was still compiling"),
-        (
-            {"samples": SAMPLES | {"txn_10_per_s": {"klamm": [900.0] * 5, "kafka": [600, 400, 500, 680, 690]}}},
-            "Kafka varied by 30 % between its middle rounds",
-        ),
+        {"cold": {"txn_10_per_s": "was still compiling"}},
+        {"samples": SAMPLES | {"txn_10_per_s": {"klamm": [900.0] * 5, "kafka": [600, 400, 500, 680, 690]}}},
     ],
 )
-def test_a_cold_or_noisy_reference_is_not_published(changes: dict[str, Any], reason: str) -> None:
+def test_a_cold_or_noisy_reference_is_not_published(changes: dict[str, Any]) -> None:
     text, readme = page_and_readme(**changes)
-    assert f"- transactions with 10 partitions: {reason}." in text and "| 900/s | omitted |" in text
-    assert "| transactions per second" not in text and "600/s" not in text and "900/s" not in readme
-    assert "| small requests per second, 32 connections" in text
+    assert "| transactions with 10 partitions | 900/s | uncertain | uncertain |" in text and "900/s" not in readme
+    assert "| small requests, 32 connections | 60 req/s | 20 req/s | 2.5 times better | 12 req/s |" in text
 
 
-def test_a_row_shows_that_the_machine_was_slower_than_in_the_rest_of_the_run() -> None:
+def test_the_page_says_how_much_the_speed_of_the_machine_varied() -> None:
     text, _ = page_and_readme(machine_speeds=RUN["machine_speeds"] | {"txn_10_per_s": 30.0})
-    last_cells = {line.split(" | ")[0]: line.split(" | ")[-1] for line in text.splitlines()}
-    assert last_cells["| transactions with 10 partitions"] == "60 % |"
-    assert last_cells["| small requests, 32 connections"] == "100 % |"
     assert "speed varied by a factor of 1.7 " in text
+
+
+def test_the_page_says_where_klamm_loses() -> None:
+    samples = {
+        "rebalance_p50_ms": {"klamm": [10.0], "pure": [40.0], "kafka": [5.0]},
+        "fetch_mb_s": {"klamm": [90.0], "pure": [90.0], "kafka": [100.0]},
+    }
+    text, _ = page_and_readme(samples=SAMPLES | samples)
+    losses = " ".join(text.partition("## Where klamm loses")[2].partition("## Method")[0].split())
+    assert "benchmarks: - rebalance of 100 members: klamm is 2.0 times worse Without its" in losses
+    assert "loses in 1 of the other rows. It is then up to 1.7 times worse (small requests, 32 connections)" in losses
 
 
 @pytest.mark.parametrize("rounds", [[10, 40, 10], [10, 40, 9, 1, 11], [1] * 4 + [10] * 7 + [40] * 4])
@@ -217,16 +221,6 @@ def test_the_stored_run_does_not_confirm_itself() -> None:
     assert "it is the same run" in disagreement
 
 
-def test_a_confirmed_ratio_is_shown_although_another_ratio_of_its_result_is_unconfirmed() -> None:
-    def run(*times_ms: float) -> dict[str, Any]:
-        sizes = zip((100, 1000, 10000), times_ms, strict=True)
-        return RUN | {"samples": SAMPLES | {f"growth_connections_{size}_ms": {"klamm": [ms]} for size, ms in sizes}}
-
-    first = run(1.0, 10.0, 90.0)
-    text, _ = page_and_readme(**publishing.with_second_run(first, run(2.0, 10.0, 90.0)))
-    assert "| 1 ms | omitted (unconfirmed: 10.0 and 5.00) | 90 ms (9.00 times) |" in text
-
-
 def store_confirmed(second: dict[str, Any], directory: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[str, str]:
     readme = directory / "README.md"
     readme.write_bytes(page.DOCS.parents[1].joinpath("README.md").read_bytes())
@@ -238,21 +232,17 @@ def store_confirmed(second: dict[str, Any], directory: Path, monkeypatch: pytest
     return (directory / "benchmarks.md").read_text(encoding="utf-8"), readme.read_text(encoding="utf-8")
 
 
-def test_a_ratio_that_the_second_run_does_not_confirm_shows_both_values(
+def test_a_ratio_that_differs_in_the_second_run_is_not_published(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    samples = SAMPLES | {
-        "txn_10_per_s": {"klamm": [600.0], "kafka": [600.0]},
-        "tiny_cpu_us": SAMPLES["tiny_cpu_us"] | {"kfake": [20.0]},
-    }
+    samples = SAMPLES | {"txn_10_per_s": {"klamm": [600.0], "kafka": [600.0]}}
     text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
-    assert "10 partitions | ≥ 1.2 | unconfirmed: 1.50 and 1.00 |" in text and "agrees in 4 of the 6 ratios" in text
-    assert "900/s" not in text and "600/s" not in readme and "A ratio that does not agree" in text
-    assert "| ≤ 0.8 | unconfirmed: 1.20 and 0.600 |" in text and "small request | ≤ 2 | 1.50 |" in text
+    assert "| transactions with 10 partitions | uncertain | 600/s | uncertain |" in text and "600/s" not in readme
+    assert "| 2.5 times better |" in text
     assert page.main(["--compare", str(tmp_path / "2.json")]) == 1
 
 
-def test_a_ratio_that_agrees_with_a_noisy_second_run_keeps_its_spread_and_its_miss(
+def test_a_ratio_that_agrees_with_a_noisy_second_run_is_uncertain(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     samples = SAMPLES | {
@@ -260,22 +250,17 @@ def test_a_ratio_that_agrees_with_a_noisy_second_run_keeps_its_spread_and_its_mi
         "tiny_per_s": {"klamm": [50.0] * 3, "pure": [13.0] * 3, "kafka": [10.0, 20.0, 30.0]},
     }
     text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
-    assert "| 2.54 (1.00 to 50.00); doubtful second run: 2.50 | **0.60**; doubtful second run: 0.65 |" in text
-    assert "For 3 of the ratios that agree" in text and "900/s" in readme
+    assert "| transactions with 10 partitions | 900/s | 600/s | uncertain |" in text and "900/s" not in readme
+    assert "also loses" not in text
+    assert "transactions" not in (tmp_path / "benchmarks.svg").read_text(encoding="utf-8")
 
 
-def test_a_noisy_baseline_of_a_scaling_factor_is_not_published() -> None:
+def test_a_noisy_baseline_of_a_scaling_factor_is_doubtful() -> None:
     times_ms = {100: [75.0, 100.0, 124.0], 1000: [900.0], 10000: [8100.0]}
     samples = {f"growth_classic_{size}_ms": {"klamm": rounds} for size, rounds in times_ms.items()}
-    text, _ = page_and_readme(samples=SAMPLES | samples)
-    assert "| omitted | 900 ms | 8,100 ms (9.00 times) |" in text
-    assert "- members of a classic group, 100: klamm varied by 49 %" in text
-
-
-def test_scaling_times_are_shown_even_if_no_factor_can_be_published() -> None:
-    times_ms = {100: [100.0], 1000: [750.0, 1000.0, 1240.0], 10000: [8100.0]}
-    samples = {f"growth_classic_{size}_ms": {"klamm": rounds} for size, rounds in times_ms.items()}
-    assert "| 100 ms | omitted | 8,100 ms |" in page_and_readme(samples=SAMPLES | samples)[0]
+    assert publishing.doubts(RUN | {"samples": samples}) == {
+        ("growth_classic_100_ms", "klamm"): "varied by 49 % between its middle rounds"
+    }
 
 
 def test_a_stored_row_keeps_a_result_that_the_page_omits() -> None:
@@ -284,31 +269,17 @@ def test_a_stored_row_keeps_a_result_that_the_page_omits() -> None:
     assert (row["metric"], row["omitted"], row["kafka"]["median"]) == ("txn_10_per_s", ["kafka"], 600)
 
 
-def test_the_cost_of_the_http_services_is_taken_within_each_round() -> None:
-    samples = {
-        "services_none_start_s": {"klamm": [0.2, 0.4, 0.3]},
-        "services_http_start_s": {"klamm": [0.3, 0.35, 0.45]},
-        "services_none_anonymous_mb": {"klamm": [20.0] * 3},
-        "services_http_anonymous_mb": {"klamm": [25.0, 26.0, 30.0]},
-    }
-    text, _ = page_and_readme(samples=SAMPLES | samples)
-    assert "add 0 to 150 ms to startup, depending on the round, and 6 MB" in text
-
-
 def test_the_chart_shows_how_many_times_better_the_ratios_of_the_table_are() -> None:
     samples = SAMPLES | {"start_group_s": {"klamm": [0.5], "kafka": [4.0]}}
     run = RUN | {"samples": samples, "machine_speeds": dict.fromkeys(samples, 50.0)}
     chart = page.files(json.loads(publishing.data_file(run)))[page.DOCS / "benchmarks.svg"]
-    assert ">2.54x<" in chart and ">8x<" in chart
+    assert ">2.5 times better<" in chart and ">8.0 times better<" in chart
 
 
-def test_the_page_mentions_a_second_run_only_if_there_was_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert "A second run" not in page_and_readme()[0]
+def test_a_ratio_that_the_second_run_confirms_is_published(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     samples = SAMPLES | {"txn_10_per_s": {"klamm": [1000.0], "kafka": [600.0]}}
-    speeds = RUN["machine_speeds"] | {"tiny_per_s": 20.0}
-    text, readme = store_confirmed({"samples": samples, "machine_speeds": speeds}, tmp_path, monkeypatch)
-    assert "During that run, the machine's speed varied by a factor of 2.5." in text
-    assert "agrees in 6 of the 6" in text and "unconfirmed:" not in text and "900/s" in readme
+    text, readme = store_confirmed({"samples": samples}, tmp_path, monkeypatch)
+    assert "| 900/s | 600/s | 1.5 times better |" in text and "900/s" in readme
 
 
 @pytest.mark.parametrize(
@@ -364,8 +335,8 @@ def test_a_missing_dependency_is_named() -> None:
     assert done.stderr.startswith("The benchmarks need the module ")
 
 
-def test_the_page_names_the_subjects_of_all_its_rows() -> None:
-    table = (page.DOCS / "benchmarks.md").read_text().partition("| Rows | `--only` |")[2].partition("\n\n")[0]
+def test_the_readme_names_all_published_subjects() -> None:
+    table = (ROOT / "compat/bench/README.md").read_text().partition("| Benchmarks | `--only` |")[2].partition("\n\n")[0]
     subjects = parse(["--only", ",".join(re.findall(r"`([\w-]+)`", table))]).subjects
     assert {each.name for each in subjects} == {each.name for each in PUBLISHED}
 

@@ -30,4 +30,12 @@ def test_a_picture_is_well_formed_and_leaves_out_what_one_side_lacks() -> None:
     texts = [node.text for node in drawn.iter("{http://www.w3.org/2000/svg}text")]
     assert "start to first response, empty directory" in texts
     assert "resident memory at rest" not in texts
-    assert "20x" in texts
+    assert "20 times better" in texts
+
+
+@pytest.mark.parametrize(
+    ("factor", "text"),
+    [(1.3, "1.3 times better"), (1.24, "about the same"), (0.81, "about the same"), (0.5, "2.0 times worse")],
+)
+def test_a_difference_below_a_quarter_is_no_win_and_no_loss(factor: float, text: str) -> None:
+    assert plot.verdict(factor) == text
