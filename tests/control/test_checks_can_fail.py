@@ -225,7 +225,7 @@ def test_a_static_member_without_an_offset_must_be_back_and_have_fetched():
     with Cluster(topics=["t"]) as cluster:
         with member(cluster, **{"group.instance.id": "one"}):
             cluster.wait(group="g")
-        with pytest.raises(ControlError, match="has not fetched t-0, and the static member .* is not connected"):
+        with pytest.raises(ControlError, match=r"has not fetched t-0, and the static member .* is not connected"):
             cluster.wait(group="g", members=1, timeout=1)
         with member(cluster, **{"group.instance.id": "one"}):
             assert cluster.wait(group="g", members=1)["state"] == "Stable"
