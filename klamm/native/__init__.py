@@ -1,7 +1,27 @@
 """klamm's optional C extension, which `hatch_build.py` compiles if a compiler is available.
 
-Everything in it has a Python equivalent, and tests compare the two. Each C file names its Python counterpart; begin
-with `record_walk.c`. Set KLAMM_PURE_PYTHON=1 to disable the extension.
+Everything in it has a Python equivalent, and tests compare the two. Each C file names its Python counterpart, and a
+comment "C twin" marks each Python function that the C code repeats: change both together. Begin with `record_walk.c`.
+Set KLAMM_PURE_PYTHON=1 to disable the extension.
+
+| File | What it does | Called by |
+| --- | --- | --- |
+| `produce.c` | Serves all Produce requests of one read. | `server/network/produce_shortcut.py` |
+| `append.c` | Appends a leader's batch or commit marker. | `produce.c`, `server/replication/partition.py` |
+| `follower.c` | Appends the batches that a follower has fetched. | `server/replication/fetched_partition.py` |
+| `producers.c` | Checks and updates sequence numbers and transactions. | `append.c`, `follower.c` |
+| `fetch.c` | Reads up to 60 KB for a reader that has caught up. | `server/handlers/fetch.py`, `server/fetching/` |
+| `request_log.c` | Records requests and responses. | `server/network/request_log.py`, `produce.c` |
+| `record_walk.c`, `crc32c.c` | Check records and checksums. | `kproto/` |
+
+The C code declines all errors, abort markers, a producer's first batch in a partition, segment rolls, required syncs,
+and requests to which a quota, fault rule or observer applies. Fetch sessions and waiting stay in Python. Produce calls
+back into Python for ACLs, decompression, the wait for followers, and the coordinator's confirmation of a transaction's
+partitions. That confirmation is the one effect that can precede a decline, and Python repeats it without a further
+effect.
+
+Real files and plaintext sockets are used through their descriptors. Everything else is used through its Python methods,
+so that the simulations can replace it.
 """
 
 from __future__ import annotations

@@ -75,6 +75,7 @@ class Stream(asyncio.BufferedProtocol):
         if not self._reasons and self.transport is not None and not self.transport.is_closing():
             self.transport.resume_reading()
 
+    # C twin: `can_send_directly` in native/produce.c.
     def send_one(self, data: RecordBytes) -> None:
         """Write one chunk. Does nothing if the connection is closed."""
         transport = self.transport

@@ -245,6 +245,7 @@ class PartitionLog:
         except OSError as error:
             raise self.log_dir.fail(error) from error
 
+    # C twin: `check_append` and `write_batch` in native/append.c.
     def _append(
         self, batch: memoryview, size: int, header: BatchHeader, leader_epoch: int, now_ms: int, origin: int
     ) -> Appended:
@@ -324,6 +325,7 @@ class PartitionLog:
 
     # -- appending as a follower --
 
+    # C twin: `append_batches` in native/follower.c.
     def append_as_follower(self, batches: Buffer, leader_epoch: int | None = None) -> Appended | None:
         """Append batches from the leader, keeping their offsets and epochs. Return None if there is nothing to append.
 
@@ -400,6 +402,7 @@ class PartitionLog:
 
     # -- writing --
 
+    # C twin: `count_in_log` in native/append.c.
     def _note_batch(
         self,
         batch: Buffer,
@@ -431,6 +434,7 @@ class PartitionLog:
             except OSError as error:
                 raise self.log_dir.fail(error) from error
 
+    # C twin: `write_to_log` in native/append.c.
     def _write(
         self, segment: LogSegment, position: int, data: Buffer, size: int, end_offset: int
     ) -> Reply[None] | None:
@@ -527,6 +531,7 @@ class PartitionLog:
 
     # -- reading --
 
+    # C twin: `find_records` in native/fetch.c.
     def read(
         self,
         offset: int,
@@ -586,6 +591,7 @@ class PartitionLog:
         self.update_last_stable_offset()
         return True
 
+    # C twin: `advance` in native/append.c.
     def advance_high_watermark(self) -> bool:
         """Raise the high watermark of a partition that has only one replica to `committable_end`.
 
@@ -648,6 +654,7 @@ class PartitionLog:
 
     # -- segments --
 
+    # C twin: `check_segment` in native/append.c.
     def _must_roll(self, size: int, last_offset: int, max_timestamp: int, now_ms: int) -> bool:
         """Return whether a batch needs a new segment, because it does not fit or `segment.ms` has passed."""
         segment, config = self.active_segment, self.config

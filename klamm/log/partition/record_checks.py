@@ -90,6 +90,7 @@ def takes_long(size: int, codec: int, config: LogConfig) -> bool:
     return size > (DECOMPRESSED_AT_ONCE_BYTES if codec else WALKED_AT_ONCE_BYTES)
 
 
+# C twin: `check_records` in native/append.c.
 def is_ordinary(batch: memoryview, header: BatchHeader, config: LogConfig, now_ms: int) -> bool:
     """Fast path: return True if a client's batch is valid and can be stored unchanged.
 

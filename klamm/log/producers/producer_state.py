@@ -137,6 +137,7 @@ class ProducerState:
         self._prune_at = _STEPS_LOOKED_AT
         self._known_from = 0  # the lowest offset that the undo steps can rewind to
 
+    # C twin: `check_producer` in native/producers.c.
     def check(
         self, producer_id: int, producer_epoch: int, first_sequence: int, last_sequence: int, is_transactional: bool
     ) -> BatchMetadata | None:
@@ -235,6 +236,7 @@ class ProducerState:
             verification.add_batch(producer_epoch, sequence)
         return verification
 
+    # C twin: `check_verified` in native/producers.c.
     def _check_verified(self, producer_id: int, producer_epoch: int, first_sequence: int) -> None:
         if self.has_open_transaction(producer_id, producer_epoch):
             return
@@ -261,6 +263,7 @@ class ProducerState:
                 raise _fenced(entry, producer_epoch)
             self._check_txn(entry, is_transactional)
 
+    # C twin: `check_producer` in native/producers.c.
     def check_marker(
         self, producer_id: int, producer_epoch: int, coordinator_epoch: int, transaction_version: int = 0
     ) -> None:
@@ -293,6 +296,7 @@ class ProducerState:
                 f"producer {entry.producer_id} writes outside of its transaction, which is open",
             )
 
+    # C twin: `count_in_producer` in native/producers.c.
     def append(
         self,
         producer_id: int,
@@ -327,6 +331,7 @@ class ProducerState:
         )
         self.map_end_offset = last_offset + 1
 
+    # C twin: `count_in_producer` in native/producers.c.
     def append_marker(
         self,
         producer_id: int,
@@ -377,6 +382,7 @@ class ProducerState:
             return None
         return min(*self._ongoing.keys(), *self._unreplicated.keys(), 1 << 63)
 
+    # C twin: `update_last_stable_offset` in native/producers.c.
     def last_stable_offset(self, high_watermark: int, log_start_offset: int) -> int:
         """Return the first offset of the oldest undecided transaction, or else the high watermark."""
         self.high_watermark = high_watermark
@@ -395,6 +401,7 @@ class ProducerState:
         others = [first for first in self._ongoing if first != completed.first_offset]
         return min(others, default=completed.last_offset + 1)
 
+    # C twin: `update_last_stable_offset` in native/producers.c.
     def on_high_watermark(self, high_watermark: int) -> None:
         """Forget the transactions whose marker is below the high watermark, so that they no longer limit reads."""
         if self._unreplicated:

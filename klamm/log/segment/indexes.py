@@ -76,6 +76,7 @@ class IndexEntries:
         words[width - 1 :: width] = values
         return words.tobytes()
 
+    # C twin: `add_entry` in native/append.c.
     def _append(self, key: int, value: int) -> None:
         if self._dirty_from is None:
             self._dirty_from = len(self._keys)
@@ -131,6 +132,7 @@ class OffsetIndex(IndexEntries):
             if relative < 0 or not 0 < position < segment_size:  # the first batch never has an entry
                 raise CorruptIndex(f"the index ends with offset {relative} at {position} of {segment_size} bytes")
 
+    # C twin: `count_in_indexes` in native/append.c.
     def append(self, offset: int, position: int) -> None:
         self._append(offset - self.base_offset, position)
 
@@ -189,6 +191,7 @@ class TimeIndex(IndexEntries):
         """The highest timestamp; -1 without entries."""
         return self._keys[-1] if self._keys else NO_TIMESTAMP
 
+    # C twin: `count_in_indexes` in native/append.c.
     def maybe_append(self, timestamp: int, offset: int) -> None:
         """Append an entry, unless the last one has the same or a higher timestamp."""
         if timestamp > self.last_timestamp:

@@ -110,6 +110,7 @@ class LogSegment(SegmentFile):
 
     # -- appending --
 
+    # C twin: `count_in_segment` in native/append.c.
     def append(self, size: int, last_offset: int, max_timestamp: int) -> None:
         """Update the segment's size and indexes for a batch of `size` bytes that is being appended.
 
@@ -126,6 +127,7 @@ class LogSegment(SegmentFile):
         self.bytes_since_index_entry += size
         self.size = position + size
 
+    # C twin: `count_in_indexes` in native/append.c.
     def _index(self, last_offset: int, position: int) -> None:
         offset_index, time_index = self.offset_index, self.time_index
         offset_index.append(last_offset, position)
@@ -133,6 +135,7 @@ class LogSegment(SegmentFile):
         self.bytes_since_index_entry = 0
         self._note_fullness()
 
+    # C twin: `count_in_indexes` in native/append.c, and `check_indexes` in native/follower.c.
     def _note_fullness(self) -> None:
         # The time index keeps space for the entry that a roll adds.
         self.is_index_full = (
@@ -145,6 +148,7 @@ class LogSegment(SegmentFile):
         self.index_interval_bytes = config.index_interval_bytes
         self.index_bytes_max = config.segment_index_bytes
 
+    # C twin: `check_segment` in native/append.c.
     def is_due(self, max_timestamp: int, now_ms: int, config: LogConfig) -> bool:
         """Return whether the segment is old enough to roll, which is after `segment.ms` minus the jitter.
 

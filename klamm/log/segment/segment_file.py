@@ -111,6 +111,7 @@ class SegmentFile:
 
     # -- reading --
 
+    # C twin: `read_records` in native/fetch.c.
     def peek(self, position: int, size: int) -> bytes:
         """Return a copy of up to `size` bytes at `position`.
 

@@ -61,6 +61,7 @@ def request_outline(frame: memoryview) -> Outline:
     return bytes(frame[:size]), _GAP.pack(size, len(frame) - size)
 
 
+# C twin: `outline_produce` in native/request_log.c.
 def _produce_outline(frame: memoryview, version: int, at: int) -> Outline:
     """Outline a Produce request whose client id ends at `at`. Raises an error if it is malformed or unusual."""
     is_flexible = version >= _FLEXIBLE_SINCE
@@ -145,6 +146,7 @@ def _records_outline(records: RecordBytes) -> Outline:
     return native.c.batch_headers(records, count_max) if native.IS_ON else _batch_headers(records, count_max)
 
 
+# C twin: `native_batch_headers` in native/request_log.c.
 def _batch_headers(records: RecordBytes, count_max: int) -> Outline:
     """Return an outline that keeps only the headers of the first batches, and ends with a gap."""
     headers, gaps, at, end = [], [], 0, len(records)

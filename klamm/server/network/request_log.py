@@ -64,6 +64,7 @@ class Entry:
 
     __slots__ = ("connection", "count", "request", "request_gaps", "response", "response_gaps", "response_s", "time_s")
 
+    # C twin: `new_entry` in native/request_log.c.
     def __init__(self, connection: int, request: bytes, request_gaps: bytes = b"") -> None:
         self.time_s, self.connection, self.count = monotonic(), connection, 1
         self.request, self.request_gaps = request, request_gaps

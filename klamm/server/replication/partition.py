@@ -137,6 +137,7 @@ class Partition(Replica):
 
     # -- appending --
 
+    # C twin: `native_append` in native/append.c.
     def append(
         self,
         batches: memoryview,
@@ -169,6 +170,7 @@ class Partition(Replica):
         """Append a batch that klamm has built, and that a client would not be allowed to send."""
         self._appended(self.log.append_prepared(batch, self.leader_epoch, now_ms), len(batch))
 
+    # C twin: `advance` in native/append.c.
     def _appended(self, appended: Appended, size: int) -> Appended:
         self.append_count += 1
         self.bytes_in += size
