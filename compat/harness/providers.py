@@ -41,22 +41,27 @@ class OwnedTarget(Target, Protocol):
         """The last part of its log."""
 
 
-class PlainKlamm(KlammTarget):
-    """klamm with Kafka's defaults and a controller listener, so that both have the same configuration."""
+KLAMM_PROFILES = {"klamm": "kafka", "klamm-default": "test"}
+"""The names of klamm's targets, with the profile of each."""
 
-    def __init__(self, overrides: Mapping[str, str]) -> None:
+
+class PlainKlamm(KlammTarget):
+    """klamm with a controller listener, as Kafka has. With the profile `kafka`, both have the same configuration."""
+
+    def __init__(self, overrides: Mapping[str, str], profile: str = "kafka") -> None:
         super().__init__(overrides)
+        self._profile = profile
         self.controller_port = free_port()
         self.overrides["listeners"] = f"PLAINTEXT://{self.bootstrap},CONTROLLER://127.0.0.1:{self.controller_port}"
         self.overrides["controller.listener.names"] = "CONTROLLER"
 
     def _command(self) -> Sequence[str]:
-        return [*super()._command(), "--profile", "kafka"]
+        return [*super()._command(), "--profile", self._profile]
 
 
 def names() -> list[str]:
     """The names of all targets that can be started."""
-    return ["klamm", "kafka", *(f"kafka-{release}" for release in RELEASES if release != NEWEST)]
+    return [*KLAMM_PROFILES, "kafka", *(f"kafka-{release}" for release in RELEASES if release != NEWEST)]
 
 
 def klamm_defaults() -> dict[str, str]:
@@ -71,8 +76,8 @@ def make(
     """A target that has not been started. `access` and `is_disposable` are for HOST:PORT."""
     if ":" in name:
         return ExternalTarget(name, access, is_disposable=is_disposable)
-    if name == "klamm":
-        return PlainKlamm({**klamm_defaults(), **settings})
+    if name in KLAMM_PROFILES:
+        return PlainKlamm({**klamm_defaults(), **settings}, KLAMM_PROFILES[name])
     if name.startswith("kafka"):
         release = name.removeprefix("kafka").removeprefix("-") or NEWEST
         if release not in RELEASES:

@@ -9,7 +9,7 @@ from itertools import groupby
 from typing import Any, Final, NamedTuple
 
 from compat.harness.external import ExternalTarget
-from compat.harness.providers import OwnedTarget
+from compat.harness.providers import KLAMM_PROFILES, OwnedTarget
 from compat.harness.releases import RELEASES
 from compat.kit import pairs
 from compat.kit.coverage import Errors, coverage
@@ -52,7 +52,7 @@ class RandomRequests(NamedTuple):
 
 def is_klamm_against_kafka(wanted: pairs.PairSpec) -> bool:
     """Return whether klamm's documented differences apply."""
-    return wanted.left == "klamm" and not wanted.has_address and wanted.right.startswith(("kafka", RECORDED))
+    return wanted.left in KLAMM_PROFILES and not wanted.has_address and wanted.right.startswith(("kafka", RECORDED))
 
 
 def reference_name(name: str) -> str:
@@ -65,7 +65,7 @@ def reference_name(name: str) -> str:
 
 def allowances_for(wanted: pairs.PairSpec, pair: pairs.Pair) -> Allowances | None:
     """Return what the tested server may do differently, or None if both have the same settings and versions."""
-    is_identical = {wanted.left, wanted.right} <= {"klamm", "kafka", RECORDED}
+    is_identical = {wanted.left, wanted.right} <= {*KLAMM_PROFILES, "kafka", RECORDED}
     return None if is_identical or wanted.is_strict else Allowances(pair)
 
 
@@ -75,7 +75,7 @@ class CaseRuns:
     def __init__(self, wanted: pairs.PairSpec, is_short: bool, rerun: str, note: Callable[[str], None]) -> None:
         self._wanted, self._is_short, self._note = wanted, is_short, note
         self._known = KNOWN if is_klamm_against_kafka(wanted) else ()
-        is_kafka = ":" not in wanted.right and wanted.right != "klamm"
+        is_kafka = ":" not in wanted.right and wanted.right not in KLAMM_PROFILES
         self._card, self._errors, self._causes, self._matrix = (
             Card(self._known),
             Errors(),

@@ -61,7 +61,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the options of `klamm compat run`."""
     add = parser.add_argument
     names = ", ".join(providers.names())
-    add("--target", default="klamm", metavar="NAME", help=f"the server to start and test: {names} (default: klamm)")
+    add("--target", default="klamm", metavar="NAME", help=f"the server to start and test: {names} (default: klamm, "
+        "which has --profile kafka; klamm-default has the default profile)")  # fmt: skip
     add("--against", metavar="NAME", help=f"the reference: a name as for --target, HOST:PORT, or '{RECORDED}' for "
         "responses recorded from Kafka (default: kafka if it can be started here, otherwise recorded)")  # fmt: skip
     add("--bootstrap", metavar="HOST:PORT", help="test a running server; the run changes only what has its prefix")
