@@ -18,28 +18,40 @@ from typing import Any, Final, NoReturn
 from klamm import __version__
 from klamm.cli.kafka_tools import TOOLS, run_tool, tool_module, tool_name
 
-COMMANDS: Final = {
-    "start": ("start", "run a broker or a cluster"),
-    "format": ("format", "format the data directories of a node"),
-    "ready": ("ready", "wait until a broker accepts requests"),
-    "produce": ("commands.produce", "produce the lines of standard input to a topic"),
-    "consume": ("commands.consume", "print the records of topics"),
-    "topics": ("commands.topics", "list, create, describe, change and delete topics"),
-    "groups": ("commands.groups", "list and delete groups, show their lag, and reset their offsets"),
-    "acls": ("commands.acls", "list, create and delete ACLs"),
-    "users": ("commands.users", "list, create, update and delete SCRAM users"),
-    "quotas": ("commands.quotas", "list, set and delete quotas"),
-    "cluster": ("cluster", "show the state of a running cluster, restart its nodes, or hand it over to Kafka"),
-    "control": ("control", "in tests: reset, wait, inject faults, or make time pass"),
-    "explore": ("explore", "find an application's bugs by running it with one fault at a time"),
-    "embed": ("embed", "run a cluster for tests written in another language"),
-    "log": ("log", "show, check and repair the files of a data directory"),
-    "compat": ("compat", "compare a server with real Kafka, and print a score card"),
-    "proxy": ("proxy", "show, record and replay Kafka traffic, and inject faults"),
-    "kproto": ("kproto", "convert Kafka messages to and from JSON lines"),
-    "completion": ("commands.completion", "print a shell completion script for bash, zsh or fish"),
-    "version": ("version", "show the versions of klamm and of its Kafka protocol"),
+GROUPS: Final = {
+    "Run a broker": {
+        "start": ("start", "run a broker or a cluster"),
+        "ready": ("ready", "wait until a broker accepts requests"),
+        "format": ("format", "format the data directories of a node"),
+        "cluster": ("cluster", "show a cluster's state, restart it, or hand it over to Kafka"),
+    },
+    "Test an application": {
+        "explore": ("explore", "find an application's bugs by injecting one fault at a time"),
+        "control": ("control", "reset a test cluster, wait, inject faults, or make time pass"),
+        "embed": ("embed", "run a cluster for tests written in another language"),
+    },
+    "Work with a running klamm or Kafka cluster": {
+        "produce": ("commands.produce", "produce the lines of standard input to a topic"),
+        "consume": ("commands.consume", "print the records of topics"),
+        "topics": ("commands.topics", "list, create, describe, change and delete topics"),
+        "groups": ("commands.groups", "list and delete groups, show their lag, and reset their offsets"),
+        "acls": ("commands.acls", "list, create and delete ACLs"),
+        "users": ("commands.users", "list, create, update and delete SCRAM users"),
+        "quotas": ("commands.quotas", "list, set and delete quotas"),
+    },
+    "Inspect traffic, files and servers": {
+        "proxy": ("proxy", "show, record and replay Kafka traffic, and inject faults"),
+        "log": ("log", "show, check and repair the files of a data directory"),
+        "kproto": ("kproto", "convert Kafka messages to and from JSON lines"),
+        "compat": ("compat", "compare a server with real Kafka, and print a score card"),
+    },
+    "Other commands": {
+        "completion": ("commands.completion", "print a shell completion script for bash, zsh or fish"),
+        "version": ("version", "show the versions of klamm and of its Kafka protocol"),
+    },
 }
+"""The commands under the headings of `klamm --help`."""
+COMMANDS: Final = {name: command for group in GROUPS.values() for name, command in group.items()}
 """Maps each command to its module in `klamm.cli` and its help text.
 
 Each module has the functions `add_arguments(parser)` and `run(args)`.
@@ -51,12 +63,20 @@ Redpanda's rpk uses these names.
 """
 _SHARED_OPTIONS: Final = {"-b": 1, "--bootstrap-server": 1, "--command-config": 1, "--timeout": 1, "--json": 0}
 """The options that may also come before the command, and how many values each takes."""
-_EPILOG: Final = """\
-Kafka's tools, with Kafka's options:
-  {tools}
+_OVERVIEW: Final = """\
+A Kafka-compatible broker for development and tests.
 
-'klamm start' runs a broker on 127.0.0.1:9092. The other commands use that address, or -b HOST:PORT, or the variable
-KLAMM_BOOTSTRAP_SERVER. See 'klamm COMMAND --help' for the options."""
+Tests start their own broker: use the fixture klamm_cluster in pytest, or
+klamm's package for Java, Node or Go.
+
+{commands}
+
+Kafka's tools, with Kafka's options:
+{tools}"""
+_EPILOG: Final = """\
+'klamm start' runs a broker on 127.0.0.1:9092. The other commands use that
+address, or -b HOST:PORT, or the variable KLAMM_BOOTSTRAP_SERVER.
+See 'klamm COMMAND --help' for the options."""
 _ESCAPE: Final = "klamm-escape"
 
 
@@ -81,23 +101,34 @@ def parser(only: str | None = None) -> argparse.ArgumentParser:
 
     `only` names the one command whose arguments are added, so that the modules of other commands are not imported.
     """
-    tools = list(TOOLS)
     top = _Parser(
         prog="klamm",
-        description="A Kafka-compatible server for any Kafka client.",
-        epilog=_EPILOG.format(
-            tools=",\n  ".join(", ".join(tools[start : start + 4]) for start in range(0, len(tools), 4))
-        ),
+        usage="klamm [-h] [--version] COMMAND ...",
+        description=_overview(),
+        epilog=_EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     top.add_argument("--version", action="version", version=f"klamm {__version__}")
-    commands = top.add_subparsers(dest="command", metavar="COMMAND", required=True)
+    # argparse cannot group subcommands, so the description lists them instead.
+    commands = top.add_subparsers(
+        dest="command", prog="klamm", metavar="COMMAND", required=True, help=argparse.SUPPRESS
+    )
     for name in [only] if only in COMMANDS else COMMANDS:
         assert name is not None
         sub = commands.add_parser(name, **_described(COMMANDS[name][1]))
         if name == only:
             command_module(name).add_arguments(sub)
     return top
+
+
+def _overview() -> str:
+    groups = [
+        "\n".join([f"{title}:", *(f"  {name:12}{summary}" for name, (_, summary) in group.items())])
+        for title, group in GROUPS.items()
+    ]
+    tools = list(TOOLS)
+    rows = ["  " + ", ".join(tools[start : start + 3]) for start in range(0, len(tools), 3)]
+    return _OVERVIEW.format(commands="\n\n".join(groups), tools=",\n".join(rows))
 
 
 def add_subcommands(of: argparse.ArgumentParser, package: str, helps: Mapping[str, str]) -> None:

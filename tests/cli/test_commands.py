@@ -212,6 +212,7 @@ def test_help_fits_the_terminal(monkeypatch):
 def test_help_tools_and_other_names(cluster):
     done = klamm()
     assert (done.status, all(name in done.out for name in (*COMMANDS, "kafka-topics", "kafka-acls"))) == (0, True)
+    assert "Test an application:\n  explore " in done.out and "klamm_cluster" in done.out
     assert klamm("kafka-topics", "--list", "--topic", "t") == (0, "t\n", "")
     assert klamm("topic", "produce", "t", stdin="rpk\n").status == 0
     assert klamm("topic", "consume", "t", "-o", "-1", "-n", "1").out == "rpk\n"

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from klamm.cli.kafka_tools import TOOLS
-from klamm.cli.main import COMMANDS, parser
+from klamm.cli.main import COMMANDS, GROUPS, parser
 from tools.docs.markdown import code_block, document, from_plain_text, paragraph, table
 
 _INTRODUCTION: Final = """
@@ -21,11 +21,11 @@ examples, see [Running a broker](../guides/running.md) and [Command line](../gui
 
 
 def page() -> str:
-    overview = [(f"[`{name}`](#klamm-{name})", _sentence(summary)) for name, (_, summary) in COMMANDS.items()]
+    overview = [(title, ", ".join(f"[`{name}`](#klamm-{name})" for name in group)) for title, group in GROUPS.items()]
     tools = ", ".join(f"`{name}`" for name in TOOLS)
     blocks = [
         paragraph(_INTRODUCTION),
-        table(("Command", "Purpose"), overview),
+        table(("Purpose", "Commands"), overview),
         paragraph(f"klamm also includes [some of Kafka's tools](../guides/command-line.md#kafkas-tools): {tools}."),
     ]
     shared = _connection_options()
