@@ -13,6 +13,7 @@ import pytest
 from compat.features.programs.pages import blocks
 from compat.kit.pages import KLAMM, anchor
 from compat.kit.text import share
+from klamm import testing
 from klamm.cli.main import COMMANDS, parser
 from klamm.kproto import errors
 from tools.docs.pages import generated
@@ -34,7 +35,7 @@ def test_links(page):
         target = (page.parent / path).resolve() if path else page
         assert target.exists(), path
         assert page not in MANUAL or target.is_relative_to(ROOT / "docs"), f"{path} is not part of the site"
-        if fragment and target.name != "python-api.md":  # `make docs` creates and checks the anchors of that page
+        if fragment and not target.match("reference/python-*.md"):  # `make docs` creates and checks their anchors
             assert fragment in map(anchor, re.findall(r"^#+ (.*)", text(target), re.MULTILINE)), f"{path}#{fragment}"
 
 
@@ -77,6 +78,12 @@ def test_architecture_names_each_file_with_its_folder():
     paths = re.findall(r"`([\w./]+(?:\.py|\.c|/))`", text(ROOT / "ARCHITECTURE.md"))
     missing = [path for path in paths if not (ROOT / "klamm" / path).exists() and not (ROOT / path).exists()]
     assert len(paths) > 100 and missing == []
+
+
+def test_the_python_reference_has_every_public_name():
+    reference = "".join(map(text, ROOT.glob("docs/reference/python-*.md")))
+    assert [name for name in testing.__all__ if f"::: klamm.testing.{name}\n" not in reference] == ["Record"]
+    assert "::: klamm.control.results\n" in reference  # which has Record
 
 
 def test_generated_files_are_current():

@@ -74,7 +74,7 @@ def _result_lines(declaration: Declaration) -> Iterator[str]:
     for is_list, name in re.findall(r"(list\[)?results\.(\w+)", annotation):
         result = getattr(results, name)
         keys = ", ".join(f"`{key}`" for key in result.__annotations__)
-        label = f"{'A list of ' * bool(is_list)}[`{name}`](python-api.md#klamm.control.results.{name})"
+        label = f"{'A list of ' * bool(is_list)}[`{name}`](python-types.md#klamm.control.results.{name})"
         text = paragraph(f"{label} with {keys}: {result.__doc__[0].lower()}{result.__doc__[1:]}", indent="  ")
         yield f"- {text.lstrip()}"
 

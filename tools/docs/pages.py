@@ -19,6 +19,7 @@ def generated() -> dict[Path, str]:
     """Return the current text of every generated file, by path. Nothing is measured: results are read from files."""
     return {
         REFERENCE / "python-api.md": python_api.page(),
+        REFERENCE / "python-types.md": python_api.types_page(),
         REFERENCE / "commands.md": commands.page(),
         REFERENCE / "cluster-options.md": cluster_options.page(),
         REFERENCE / "controls.md": controls.page(),

@@ -1,4 +1,4 @@
-"""Generates docs/reference/python-api.md, in which mkdocstrings expands each `:::` line when the site is built."""
+"""Generates python-api.md and python-types.md. mkdocstrings expands each `:::` line when the site is built."""
 
 from __future__ import annotations
 
@@ -24,9 +24,13 @@ It is also raised if you use a cluster, node or service that is not running. |
 exited with an error. |
 | `klamm.testing.KlammWarning` | A test may be passing by accident. This is a warning. |
 | `klamm.kproto.errors.KafkaError` | The cluster rejects a method's request. `code` is Kafka's error code. |"""
-_HANDLES: Final = ("klamm.testing.Application", "klamm.testing.ClusterNode", "klamm.testing.Fault")
+_CONTROLS: Final = """
+`Cluster` also has a method for each [control](controls.md), such as `produce`, `records`, `wait`, `fault` and `reset`.
+[Python types](python-types.md) has their arguments and results.
+"""
+_HANDLES: Final = ("Application", "Fault", "ClusterNode")
 """The classes that users get from a cluster, and do not construct."""
-_NO_CONSTRUCTOR: Final = "\n    options:\n      merge_init_into_class: false"
+_NO_CONSTRUCTOR: Final = "merge_init_into_class: false"
 _TYPES: Final = (
     "Duration",
     "Settings",
@@ -54,22 +58,38 @@ _PROTOCOL: Final = ("klamm.testing.wire.WireClient", "klamm.kproto.catalog.messa
 
 
 def page() -> str:
-    names = [f"klamm.testing.{name}" for name in testing.__all__]
-    errors = [name for name in names if name.endswith(("Error", "Warning"))]
+    errors = [f"klamm.testing.{name}" for name in testing.__all__ if name.endswith(("Error", "Warning"))]
     blocks = [
         paragraph(_INTRODUCTION),
-        "## Clusters",
-        *(f"::: {name}{_NO_CONSTRUCTOR * (name in _HANDLES)}" for name in names if name not in errors),
-        f"::: klamm.testing.aio.AsyncControls{_NO_CONSTRUCTOR}\n      members: false",
-        "## Argument types",
-        *(f"::: klamm.control.declarations.{name}\n    options:\n      show_attribute_values: true" for name in _TYPES),
-        "## Result types",
-        "::: klamm.control.results\n    options:\n      show_root_heading: false\n      show_root_toc_entry: false",
+        "## The cluster",
+        paragraph(_CONTROLS),
+        _entry("klamm.testing.Cluster", "inherited_members: false"),
+        _entry("klamm.testing.aio.AsyncControls", _NO_CONSTRUCTOR, "members: false"),
+        "## What a cluster returns",
+        *(_entry(f"klamm.testing.{name}", _NO_CONSTRUCTOR) for name in _HANDLES),
         "## Exceptions",
         _EXCEPTIONS,
-        *(f"::: {name}\n    options:\n      inherited_members: false" for name in (*errors, *_KAFKA_ERRORS)),
+        *(_entry(name, "inherited_members: false") for name in (*errors, *_KAFKA_ERRORS)),
         "## Raw requests",
         "The message classes are in `klamm.kproto.messages`; see [Wire protocol](../internals/protocol.md).",
-        *(f"::: {name}" for name in _PROTOCOL),
+        *map(_entry, _PROTOCOL),
     ]
     return document("Python API", "`klamm.testing.__all__`", blocks)
+
+
+def types_page() -> str:
+    blocks = [
+        "These are the types of the arguments and results of the [controls](controls.md).",
+        "## Argument types",
+        *(_entry(f"klamm.control.declarations.{name}", "show_attribute_values: true") for name in _TYPES),
+        "## Result types",
+        "`Record` and `DecodedRecord` can also be imported from `klamm.testing`.",
+        _entry("klamm.control.results", "show_root_heading: false", "show_root_toc_entry: false"),
+        _entry("klamm.testing.DecodedRecord"),
+    ]
+    return document("Python types", "klamm/control/", blocks)
+
+
+def _entry(name: str, *options: str) -> str:
+    """Return the block that mkdocstrings replaces with a name's documentation."""
+    return "\n".join([f"::: {name}", *["    options:"] * bool(options), *(f"      {each}" for each in options)])
