@@ -11,8 +11,8 @@ from klamm.http.client import HttpClient
 from klamm.http.message import Request
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
 from tests.sim import registrations
+from tests.sim.machines.loop import SimClock
 from tests.sim.registrations import PORT, RegistryWorld
-from tests.sim.sim_loop import SimClock
 
 
 class Nodes(RegistryWorld):

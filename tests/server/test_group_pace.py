@@ -20,8 +20,8 @@ from tests.server.config import test_consumer_group_effects as consumer
 from tests.server.config import test_share_group_effects as share
 from tests.server.config import test_streams_group_effects as streams
 from tests.server.config.quiet_world import World, run
-from tests.sim.sim_cluster import BROKER_PORT
-from tests.sim.sim_loop import SimClock
+from tests.sim.machines.cluster import BROKER_PORT
+from tests.sim.machines.loop import SimClock
 
 KINDS = {"consumer": consumer, "share": share, "streams": streams}
 GROUP = 32

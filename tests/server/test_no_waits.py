@@ -17,8 +17,8 @@ from klamm.kproto.messages.share_fetch import ShareFetchRequest
 from klamm.server.replication.replicas import Replicas
 from tests.server.config.quiet_world import World, run
 from tests.server.config.test_share_group_effects import join
-from tests.sim.sim_cluster import BROKER_PORT, COMBINED
-from tests.sim.sim_loop import SimClock
+from tests.sim.machines.cluster import BROKER_PORT, COMBINED
+from tests.sim.machines.loop import SimClock
 
 WAIT_MS = 2000
 SMALL = {"offsets.topic.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1"}

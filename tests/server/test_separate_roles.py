@@ -8,7 +8,7 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from tests.server.config.quiet_world import run
-from tests.sim.sim_cluster import BROKER, CONTROLLER, CONTROLLER_PORT
+from tests.sim.machines.cluster import BROKER, CONTROLLER, CONTROLLER_PORT
 
 APART = {1: BROKER, 2: BROKER, 3: CONTROLLER}
 

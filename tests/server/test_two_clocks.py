@@ -12,7 +12,7 @@ from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from tests.clock import ManualClock
 from tests.server.config.quiet_world import HOUR_MS, run
-from tests.sim.sim_cluster import COMBINED
+from tests.sim.machines.cluster import COMBINED
 
 THREE = dict.fromkeys((1, 2, 3), COMBINED)
 

@@ -20,14 +20,15 @@ from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
 from klamm.launch.control_setup import start_observing
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.server.topic_listing import INTERNAL_TOPICS
-from tests.sim import sim_admin, sim_faults
+from tests.sim.checks.controls import RETENTION_MS, SESSION_MS, Advance, SteadyMember, Writer
+from tests.sim.checks.history import Key, Violation
+from tests.sim.clients import admin as sim_admin
+from tests.sim.clients.client import Client
+from tests.sim.faults import plans as sim_faults
 from tests.sim.groups import GROUP, GroupWorld
+from tests.sim.machines.cluster import SimCluster
+from tests.sim.machines.controlled import take_control
 from tests.sim.nodes import LAYOUTS
-from tests.sim.sim_client import Client
-from tests.sim.sim_cluster import SimCluster
-from tests.sim.sim_control_checks import RETENTION_MS, SESSION_MS, Advance, SteadyMember, Writer
-from tests.sim.sim_controlled import take_control
-from tests.sim.sim_history import Key, Violation
 from tests.sim.transactions import main
 
 STEADY = "steady"

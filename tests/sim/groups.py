@@ -11,12 +11,12 @@ import asyncio
 import sys
 from typing import Any
 
-from tests.sim import sim_admin
-from tests.sim.sim_client import Client, Coordinator, RetriableFailure
-from tests.sim.sim_group_ledger import GroupLedger
-from tests.sim.sim_history import Key, Violation
-from tests.sim.sim_membership import ClassicMembership, ConsumerMembership
-from tests.sim.sim_processor import Membership, Processor, committed_offsets
+from tests.sim.checks.group_ledger import GroupLedger
+from tests.sim.checks.history import Key, Violation
+from tests.sim.clients import admin as sim_admin
+from tests.sim.clients.client import Client, Coordinator, RetriableFailure
+from tests.sim.clients.membership import ClassicMembership, ConsumerMembership
+from tests.sim.clients.processor import Membership, Processor, committed_offsets
 from tests.sim.transactions import TransactionWorld, main
 
 GROUP = "processors"

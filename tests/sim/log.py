@@ -15,12 +15,12 @@ from collections import Counter
 from contextlib import nullcontext
 
 from compat.harness.counts import at_least_one
-from tests.sim.log_bugs import INJECTED_BUGS
-from tests.sim.log_busy import BusyCompactingWorld, BusyWorld
-from tests.sim.log_compaction import CompactingWorld
-from tests.sim.log_ledger import Violation
-from tests.sim.log_world import World
-from tests.sim.sim_callbacks import raising_callbacks
+from tests.sim.bugs.log import INJECTED_BUGS
+from tests.sim.checks.log_ledger import Violation
+from tests.sim.machines.callbacks import raising_callbacks
+from tests.sim.models.log import World
+from tests.sim.models.log_busy import BusyCompactingWorld, BusyWorld
+from tests.sim.models.log_compaction import CompactingWorld
 
 LIVES_PER_SEED = 5
 COMPACTING_EVERY = 4

@@ -1,8 +1,9 @@
 """Simulates whole nodes in virtual time: `python -m tests.sim.nodes --seeds 1000 --from 0`.
 
 Each seed defines a cluster with its settings, links and disks, clients that produce, consume, commit and administer,
-and faults (`sim_faults.py`). Odd seeds also change the voters, and restart with missing directories
-(`sim_restarts.py`). Seeds from 100,000 on also have stalls and a power cut after a restart (`sim_disruptions.py`).
+and faults (`faults/plans.py`). Odd seeds also change the voters, and restart with missing directories
+(`faults/restarts.py`). Seeds from 100,000 on also have stalls and a power cut after a restart
+(`faults/disruptions.py`).
 
 The clients' guarantees are checked during the run and at its end. Once the faults stop, the cluster must work again
 within WRITABLE_MS, and all replicas must be equal. A failing seed is printed; add it to `seeds.toml`.
@@ -24,11 +25,21 @@ from contextlib import nullcontext
 from typing import Any
 
 from compat.harness.counts import at_least_one
-from tests.sim import sim_admin, sim_consumer, sim_disruptions, sim_faults
-from tests.sim.nodes_bugs import INJECTED_BUGS, injected_bug
-from tests.sim.sim_admin import Admin
-from tests.sim.sim_client import Client, RetriableFailure
-from tests.sim.sim_cluster import (
+from tests.sim.bugs.nodes import INJECTED_BUGS, injected_bug
+from tests.sim.checks.history import History, Key, Violation
+from tests.sim.checks.nodes import NodeChecker, tracebacks_fail
+from tests.sim.clients import admin as sim_admin
+from tests.sim.clients import consumer as sim_consumer
+from tests.sim.clients.admin import Admin
+from tests.sim.clients.client import Client, RetriableFailure
+from tests.sim.clients.consumer import Member
+from tests.sim.clients.producer import Producer, all_ended
+from tests.sim.faults import disruptions as sim_disruptions
+from tests.sim.faults import plans as sim_faults
+from tests.sim.faults.disruptions import Disruptions
+from tests.sim.faults.plans import Faults
+from tests.sim.faults.restarts import MissingDirectories, Voters
+from tests.sim.machines.cluster import (
     BROKER,
     BROKER_PORT,
     COMBINED,
@@ -38,15 +49,8 @@ from tests.sim.sim_cluster import (
     Layout,
     SimCluster,
 )
-from tests.sim.sim_consumer import Member
-from tests.sim.sim_disk import small_sizes
-from tests.sim.sim_disruptions import Disruptions
-from tests.sim.sim_faults import Faults
-from tests.sim.sim_history import History, Key, Violation
-from tests.sim.sim_loop import Stuck
-from tests.sim.sim_node_checks import NodeChecker, tracebacks_fail
-from tests.sim.sim_producer import Producer, all_ended
-from tests.sim.sim_restarts import MissingDirectories, Voters
+from tests.sim.machines.disk import small_sizes
+from tests.sim.machines.loop import Stuck
 
 CHAOS_MS = 12_000
 STARTED_MS = 30_000
@@ -290,7 +294,7 @@ class World:
 
 
 class RestartWorld(World):
-    """Half as long a time of faults, in which the voters change. Then come the restarts of `sim_restarts.py`."""
+    """Half as long a time of faults, in which the voters change. Then come the restarts of `faults/restarts.py`."""
 
     chaos_ms = CHAOS_MS // 2
 

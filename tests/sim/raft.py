@@ -2,7 +2,7 @@
 
 Each seed defines a cluster of 1 to 7 nodes and its faults: lost, delayed, duplicated and reordered messages, full and
 one-way partitions, crashes that lose unsynced data, slow disks, clock skew, voter changes, snapshots and resignations.
-`raft_checks.py` checks the invariants after every event. At the end the faults stop, and the cluster must converge. A
+`checks/raft.py` checks the invariants after every event. At the end the faults stop, and the cluster must converge. A
 failing seed is printed; add it to `raft_seeds.toml`.
 """
 
@@ -21,8 +21,8 @@ from klamm.metadata.raft.events import Propose, RaftError, Resign
 from klamm.metadata.raft.replica_events import UpgradeKRaftVersion
 from klamm.metadata.raft.roles import Role
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
-from tests.sim.raft_checks import Violation
-from tests.sim.raft_world import SimNode, World
+from tests.sim.checks.raft import Violation
+from tests.sim.models.raft import SimNode, World
 
 CHAOS_MS = 8_000
 HEALING_MS = 20_000

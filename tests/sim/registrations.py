@@ -24,9 +24,9 @@ from klamm.registry.service import RegistryService
 from klamm.server.http_services import HttpPort
 from klamm.system.addresses import Address
 from tests.sim import nodes
-from tests.sim.sim_client import Client, RetriableFailure
-from tests.sim.sim_history import Violation
-from tests.sim.sim_loop import SimClock
+from tests.sim.checks.history import Violation
+from tests.sim.clients.client import Client, RetriableFailure
+from tests.sim.machines.loop import SimClock
 from tests.sim.transactions import main
 
 if TYPE_CHECKING:

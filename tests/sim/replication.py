@@ -1,7 +1,7 @@
 """Simulates replication with an event queue: `python -m tests.sim.replication --seeds 10000 --from 0`.
 
 Each seed defines one partition on 2 to 5 brokers and its faults: lost, delayed and duplicated messages, brokers cut off
-from each other or from the controller, crashes that lose unsynced data, and clean restarts. `replication_checks.py` has
+from each other or from the controller, crashes that lose unsynced data, and clean restarts. `checks/replication.py` has
 the invariants. At the end the faults stop. If the partition can still have a leader, all replicas must then become in
 sync, with the same fully committed log.
 """
@@ -15,9 +15,9 @@ import traceback
 from collections.abc import Callable, Iterable
 
 from compat.harness.counts import at_least_one
-from tests.sim.replication_checks import Violation
-from tests.sim.replication_controller import CONTROLLER
-from tests.sim.replication_world import SimBroker, World
+from tests.sim.checks.replication import Violation
+from tests.sim.models.replication import SimBroker, World
+from tests.sim.models.replication_controller import CONTROLLER
 
 CHAOS_MS = 6_000
 HEALING_MS = 8_000

@@ -20,14 +20,14 @@ from klamm.control.seeding import create_seed
 from klamm.launch.control_setup import start_observing
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.network.injected_fault import hold_clients
+from tests.sim.checks.history import History, Violation
+from tests.sim.checks.nodes import tracebacks_fail
+from tests.sim.clients.busy_producers import IdempotentProducer, TransactionalProducer
+from tests.sim.clients.client import Client
+from tests.sim.machines.cluster import SimCluster
+from tests.sim.machines.controlled import SimNode
+from tests.sim.machines.loop import SimClock, Stuck
 from tests.sim.nodes import LAYOUTS
-from tests.sim.sim_busy_producers import IdempotentProducer, TransactionalProducer
-from tests.sim.sim_client import Client
-from tests.sim.sim_cluster import SimCluster
-from tests.sim.sim_controlled import SimNode
-from tests.sim.sim_history import History, Violation
-from tests.sim.sim_loop import SimClock, Stuck
-from tests.sim.sim_node_checks import tracebacks_fail
 from tests.sim.transactions import main
 
 ROUNDS = 4

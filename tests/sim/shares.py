@@ -12,8 +12,8 @@ from typing import Any
 
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
-from tests.sim.sim_history import Violation
-from tests.sim.sim_share_member import ShareLedger, ShareMember
+from tests.sim.checks.history import Violation
+from tests.sim.clients.share_member import ShareLedger, ShareMember
 from tests.sim.transactions import TransactionWorld, main
 
 GROUP = "sharing"

@@ -51,7 +51,7 @@ from klamm.server.replication.followed_partition import FollowedPartition
 from klamm.system.calls import SYSTEM
 from tests.server.replication import replication_harness
 from tests.server.replication.replication_harness import TOPIC, TOPIC_ID, LabBroker, ReplicationHarness
-from tests.sim.sim_callbacks import raising_callbacks
+from tests.sim.machines.callbacks import raising_callbacks
 
 NOW_MS = 1_790_000_000_000
 OTHER, OTHER_ID = "n" * 200, b"o" * 16

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from klamm.runtime.reply import Reply
+from tests.sim.bugs.log import INJECTED_BUGS
 from tests.sim.log import LIVES_PER_SEED, Failed, run_rounds, run_seed
-from tests.sim.log_bugs import INJECTED_BUGS
-from tests.sim.log_world import World
+from tests.sim.models.log import World
 
 SEED = int(os.environ.get("KLAMM_SIM_SEED", "1000"))
 """Where the share begins. Another one by KLAMM_SIM_SEED."""

@@ -13,11 +13,12 @@ import pytest
 from klamm.kproto.records import Record, build_batch
 from klamm.runtime.entropy import SeededEntropy
 from klamm.server.formatting import format_directories
-from tests.sim import nodes, sim_admin
-from tests.sim.sim_client import Client
-from tests.sim.sim_cluster import CLUSTER_ID, DATA, MORE_DATA, Machine, SimCluster
-from tests.sim.sim_history import History
-from tests.sim.sim_restarts import Voters, end, until
+from tests.sim import nodes
+from tests.sim.checks.history import History
+from tests.sim.clients import admin as sim_admin
+from tests.sim.clients.client import Client
+from tests.sim.faults.restarts import Voters, end, until
+from tests.sim.machines.cluster import CLUSTER_ID, DATA, MORE_DATA, Machine, SimCluster
 
 PARTITION = f"{DATA}/t-0"
 NO_ELR = {"eligible.leader.replicas.version": 0}

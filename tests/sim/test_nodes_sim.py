@@ -23,7 +23,7 @@ from klamm.kproto.schema import Message
 from klamm.metadata.image import snapshot_records
 from klamm.metadata.image.image import MetadataImage
 from tests.sim import nodes
-from tests.sim.nodes_bugs import INJECTED_BUGS, injected_bug, layout_of
+from tests.sim.bugs.nodes import INJECTED_BUGS, injected_bug, layout_of
 
 KEPT = tomllib.loads(Path(__file__).with_name("seeds.toml").read_text())
 PARTS = 5

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.sim import raft
-from tests.sim.raft_bugs import INJECTED_BUGS, injected_bug
+from tests.sim.bugs.raft import INJECTED_BUGS, injected_bug
 
 KEPT = tomllib.loads(Path(__file__).with_name("raft_seeds.toml").read_text())["seeds"]
 SHARE = 60

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.sim import replication
-from tests.sim.replication_bugs import INJECTED_BUGS, injected_bug
+from tests.sim.bugs.replication import INJECTED_BUGS, injected_bug
 
 KEPT = tomllib.loads(Path(__file__).with_name("replication_seeds.toml").read_text())["seeds"]
 SHARE = 60

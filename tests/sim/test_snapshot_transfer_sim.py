@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from unittest import mock
 
-from tests.sim import nodes, sim_admin
-from tests.sim.sim_client import Client
-from tests.sim.sim_cluster import BROKER, COMBINED, SimCluster
-from tests.sim.sim_history import History
-from tests.sim.sim_restarts import until
+from tests.sim import nodes
+from tests.sim.checks.history import History
+from tests.sim.clients import admin as sim_admin
+from tests.sim.clients.client import Client
+from tests.sim.faults.restarts import until
+from tests.sim.machines.cluster import BROKER, COMBINED, SimCluster
 
 
 def run_after_a_snapshot(scenario):

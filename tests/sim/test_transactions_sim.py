@@ -17,8 +17,8 @@ import pytest
 
 from tests.sampling import sampled
 from tests.sim import controls, groups, registrations, resets, shares, transactions
-from tests.sim.sim_history import Violation
-from tests.sim.transactions_bugs import INJECTED_BUGS, injected_bug
+from tests.sim.bugs.transactions import INJECTED_BUGS, injected_bug
+from tests.sim.checks.history import Violation
 
 KEPT = tomllib.loads(Path(__file__).with_name("seeds.toml").read_text())
 CAUGHT: dict[str, tuple[str, int, int]] = {

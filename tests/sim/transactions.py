@@ -20,12 +20,12 @@ from typing import Any
 
 from compat.harness.counts import at_least_one
 from tests.sim import nodes
-from tests.sim.sim_client import Client, RetriableFailure
-from tests.sim.sim_committed import CommittedReader, committed_rows
-from tests.sim.sim_history import Key, Violation
-from tests.sim.sim_session import ABORTED, COMMITTED, Transaction
-from tests.sim.sim_transactions import TransactionalProducer
-from tests.sim.transactions_bugs import INJECTED_BUGS, injected_bug
+from tests.sim.bugs.transactions import INJECTED_BUGS, injected_bug
+from tests.sim.checks.history import Key, Violation
+from tests.sim.clients.client import Client, RetriableFailure
+from tests.sim.clients.committed import CommittedReader, committed_rows
+from tests.sim.clients.session import ABORTED, COMMITTED, Transaction
+from tests.sim.clients.transactions import TransactionalProducer
 
 NewWorld = Callable[..., "TransactionWorld"]
 

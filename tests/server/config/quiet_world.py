@@ -20,12 +20,12 @@ from klamm.metadata.image.image import MetadataImage
 from klamm.runtime.clock import Clock
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
-from tests.sim import sim_admin
-from tests.sim.sim_client import Client
-from tests.sim.sim_cluster import BROKER_PORT, CLUSTER_ID, COMBINED, Layout, SimCluster
-from tests.sim.sim_history import History
-from tests.sim.sim_loop import SimClock
-from tests.sim.sim_network import Factory, HostNetwork
+from tests.sim.checks.history import History
+from tests.sim.clients import admin as sim_admin
+from tests.sim.clients.client import Client
+from tests.sim.machines.cluster import BROKER_PORT, CLUSTER_ID, COMBINED, Layout, SimCluster
+from tests.sim.machines.loop import SimClock
+from tests.sim.machines.network import Factory, HostNetwork
 
 HOUR_MS = 3_600_000
 QUIET = {"metadata.max.idle.interval.ms": "0", "auto.create.topics.enable": "true"}

@@ -17,7 +17,7 @@ from klamm.server.config.settings import Settings
 from klamm.server.replication.replication_context import ReplicationContext
 from tests.clock import FakeClock
 from tests.server.config.quiet_world import World, run
-from tests.sim.sim_cluster import BROKER, COMBINED, CONTROLLER
+from tests.sim.machines.cluster import BROKER, COMBINED, CONTROLLER
 
 TWO = {1: COMBINED, 2: BROKER}
 THREE = {1: COMBINED, 2: BROKER, 3: BROKER}

@@ -11,7 +11,7 @@ from klamm.server.config.broker_changes import BROKER_LOGGER_RESOURCE
 from klamm.server.config.config_requests import complete
 from klamm.server.handlers.incremental_alter_configs import Result
 from tests.server.config.quiet_world import run
-from tests.sim.sim_cluster import BROKER, COMBINED
+from tests.sim.machines.cluster import BROKER, COMBINED
 
 Resource = IncrementalAlterConfigsRequest.AlterConfigsResource
 

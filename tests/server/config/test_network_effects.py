@@ -18,8 +18,8 @@ from klamm.server.network.memory import RequestMemory
 from klamm.server.quotas.connection_quotas import ConnectionLimit, ConnectionLimits, ConnectionQuotas
 from klamm.testing import Cluster
 from tests.server.config.quiet_world import World, run
-from tests.sim.sim_client import Client
-from tests.sim.sim_cluster import BROKER, BROKER_PORT, COMBINED
+from tests.sim.clients.client import Client
+from tests.sim.machines.cluster import BROKER, BROKER_PORT, COMBINED
 
 TWO = {1: COMBINED, 2: BROKER}
 ADDRESS = ("n1", BROKER_PORT)

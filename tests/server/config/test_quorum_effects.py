@@ -14,7 +14,7 @@ from klamm.metadata.raft.messages import EndQuorumEpochRequest
 from klamm.metadata.raft.roles import Follower
 from klamm.metadata.snapshot_file import find_snapshots
 from tests.server.config.quiet_world import World, run
-from tests.sim.sim_cluster import BROKER, COMBINED, CONTROLLER
+from tests.sim.machines.cluster import BROKER, COMBINED, CONTROLLER
 
 THREE = {1: COMBINED, 2: CONTROLLER, 3: CONTROLLER}
 PATIENT = {"controller.quorum.fetch.timeout.ms": "1000000"}

@@ -8,7 +8,7 @@ import pytest
 
 from klamm.kproto import errors
 from tests.server.config.quiet_world import World, run
-from tests.sim.sim_cluster import BROKER, COMBINED
+from tests.sim.machines.cluster import BROKER, COMBINED
 
 TOPIC = 2
 

@@ -28,7 +28,7 @@ from klamm.server.network.address_hint import AddressHint
 from klamm.server.node import Node
 from klamm.testing.wire import WireClient
 from tests.server.config.quiet_world import run
-from tests.sim.sim_cluster import BROKER, COMBINED
+from tests.sim.machines.cluster import BROKER, COMBINED
 
 ADVERTISED = "localhost:29092"
 VERSIONS = ApiVersionsRequest(client_software_name="x", client_software_version="1")

@@ -20,8 +20,8 @@ from klamm.runtime.reply import Reply
 from klamm.server.cluster_client import ClusterClient
 from klamm.server.network.api_table import served_apis
 from klamm.server.network.routes import find_route
-from tests.sim.sim_cluster import BROKER, COMBINED, CONTROLLER, SimCluster
-from tests.sim.sim_restarts import until
+from tests.sim.faults.restarts import until
+from tests.sim.machines.cluster import BROKER, COMBINED, CONTROLLER, SimCluster
 
 
 def run(scenario, layout=None, **settings):
