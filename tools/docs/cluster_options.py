@@ -46,7 +46,7 @@ def _service(name: str, what: str) -> str:
 
 _DESCRIPTIONS: Final = {
     "Nodes": {
-        "brokers": "The number of [brokers](../guides/clusters.md). The default is a single node.",
+        "brokers": "The number of [brokers](../guides/running.md#several-brokers). The default is a single node.",
         "controllers": "The number of dedicated controllers. By default, the brokers are also the controllers.",
         "restart": "Restarts a node that dies. This requires `brokers`, and works only with `klamm start`.",
         "start_timeout": "How long the cluster or one of its nodes may take to start. The default is two minutes. "
@@ -54,7 +54,7 @@ _DESCRIPTIONS: Final = {
         "process": "`True` runs each node in a child process that exits with the test process. Without `data_dir`, "
         "the data is then in a temporary directory. `False` runs all nodes in the test process, and fails if that is "
         "impossible. By default, klamm uses the test process "
-        "[if it can](../guides/python.md#mocks-and-monkey-patching).",
+        "[if it can](../reference/python-tests.md#mocks-and-monkey-patching).",
         "host": "The [address to listen on](../guides/running.md#addresses). The default is 127.0.0.1.",
         "port": "The first broker's port, or 0 for free ports. The default is 9092 for `klamm start`, and 0 for a "
         "test cluster.",
@@ -105,7 +105,7 @@ _DESCRIPTIONS: Final = {
     "HTTP services": {
         "registry": _service("registry", "the [Schema Registry](schema-registry.md)"),
         "rest": _service("rest", "the [REST API](rest-api.md)"),
-        "metrics": _service("metrics", "the [metrics endpoint](../guides/metrics.md)"),
+        "metrics": _service("metrics", "the [metrics endpoint](../guides/console.md#metrics)"),
         "console": _service("console", "the [web console](../guides/console.md)"),
         "http": _service("http", "all four [services](http-services.md) on one port"),
         "console_remote": "Allows [access to the console](../guides/console.md#access) from other machines.",
