@@ -9,6 +9,7 @@ import sys
 import threading
 from collections.abc import Callable, Collection, Iterator, Mapping, MappingView, Sequence
 from functools import partial
+from operator import index
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, Self, TypeVar, overload
 from weakref import WeakKeyDictionary
@@ -35,6 +36,7 @@ from klamm.testing.threads import in_background, is_in_event_loop, on_cancel, pa
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
     from klamm.control import results
+    from klamm.control.seed import NewTopic
     from klamm.engine.choice import KafkaChoice
     from klamm.presets.preset import Preset
     from klamm.testing.aio import AsyncControls
@@ -50,7 +52,6 @@ _SETTLE_PARTITION_S: Final = 0.05
 """The time that `create_topic` adds to its default timeout for each partition, because a busy machine creates them
 slowly.
 """
-_POLL_S: Final = 0.002
 _REQUEST_MIN_S: Final = 0.5
 """The minimum timeout of a request, so that a healthy broker can respond even if the caller's timeout is 0."""
 _CLIENT_ID: Final = "klamm-node-test"
@@ -553,61 +554,59 @@ class Cluster(Controls["testing.Fault"]):
             ```
         """
         from klamm.control.arguments import duration_ms
+        from klamm.control.seed import NewTopic
 
         if (topic is None) == (name is None):
             raise TypeError("create_topic() needs the topic's name, either as `topic` or as `name`")
-        timeout_s = None if timeout is None else duration_ms("timeout", timeout) / 1000
-        given = {"partitions": partitions, "replication_factor": replication_factor, "timeout": timeout_s}
-        topic = topic or name or ""
-        count = self._create_topic(topic, {**given, "config": setting_texts(config or {})})
-        return {"topic": topic, "partitions": count} if details else None
-
-    def _create_topic(self, name: str, given: Mapping[str, Any]) -> int:
-        """Create a topic with the control, and return its partition count.
-
-        A CreateTopics request covers what the control cannot: a forked child, -1 for a default, and Kafka's errors.
-        """
-        from klamm.client import offsets, topics
-
-        def is_applied(client: Client, node_id: int) -> bool:
-            rows = [row for topic in client.run(topics.list_topics()) if topic.name == name for row in topic.partitions]
-            if not rows or any(row.leader_id < 0 for row in rows):
-                return False
-            led = [(name, row.index) for row in rows if row.leader_id == node_id]  # a broker creates its logs gradually
-            return len(client.run(offsets.list_offsets(led, offsets.EARLIEST, is_partial=True))) == len(led)
-
-        partitions, replicas = given["partitions"], given["replication_factor"]
-        timeout_s = TIMEOUT_S + _SETTLE_PARTITION_S * partitions if given["timeout"] is None else given["timeout"]
-        request_s = TIMEOUT_S if given["timeout"] is None else max(timeout_s, _REQUEST_MIN_S)
-        creation = topics.create_topic(
-            name,
-            partitions=partitions,
-            replication_factor=-1 if replicas is None else replicas,
-            config=given["config"].items(),
-            timeout_ms=int(min(1000 * max(request_s, TIMEOUT_S), 2**31 - 1)),
+        new = NewTopic(
+            str.__str__(topic or name or ""),  # the control takes only plain data, not an enum or a NumPy number
+            index(_number(partitions)),
+            -1 if replication_factor is None else index(_number(replication_factor)),
+            setting_texts(config or {}),
         )
-        if os.getpid() == self._owner and -1 not in (partitions, replicas):
-            try:
-                self.control("create_topic", topic=name, **{**given, "timeout": timeout_s})
-            except ControlError as refusal:  # the request below raises Kafka's error
-                if refusal.status == TIMED_OUT and given["timeout"] is None:
-                    raise KafkaError(REQUEST_TIMED_OUT, refusal.message) from None
-                if refusal.status == TIMED_OUT:
-                    raise
-            else:
-                self._await_topic(name, is_applied, timeout_s)
-                return int(partitions)
-        began = real_time.monotonic()
+        timeout_s = None if timeout is None else duration_ms("timeout", timeout) / 1000
+        try:
+            result = self._create_topic(new, timeout_s)
+        except ControlError as error:
+            if error.status != TIMED_OUT:
+                self._validate_topic(new, timeout_s)  # only Kafka's response has the error code
+            elif timeout is None:
+                raise KafkaError(REQUEST_TIMED_OUT, error.message) from None
+            raise
+        with self._client():  # the topic is useless if the advertised address belongs to another cluster
+            return result if details else None
+
+    def _create_topic(self, new: NewTopic, timeout_s: float | None) -> results.CreatedTopic:
+        """Run the control. Unlike the control, this takes -1 for the broker's defaults, and works in a forked child."""
+        name, count, factor, config = new
+        count = self._validate_topic(new, timeout_s) if count == -1 else count
+        arguments = {
+            "topic": name,
+            "partitions": count,
+            "replication_factor": None if factor == -1 else factor,
+            "timeout": TIMEOUT_S + _SETTLE_PARTITION_S * max(count, 0) if timeout_s is None else timeout_s,
+            "config": config,
+        }
+        run = self.control if os.getpid() == self._owner else self._control_in_fork
+        result: results.CreatedTopic = run("create_topic", **arguments)
+        return result
+
+    def _validate_topic(self, new: NewTopic, timeout_s: float | None) -> int:
+        """Return the partition count that a topic would get, or raise the KafkaError with which it would be refused."""
+        from klamm.client.topics import create_topic
+
+        name, count, factor, config = new
+        request_s, began = TIMEOUT_S if timeout_s is None else max(timeout_s, _REQUEST_MIN_S), real_time.monotonic()
+        check = create_topic(
+            name, partitions=count, replication_factor=factor, config=config.items(), validate_only=True
+        )
         try:
             with self._client(request_s) as client:
-                count, _ = client.run(creation)
+                return client.run(check)[0]
         except KafkaError as error:
-            if given["timeout"] is not None and real_time.monotonic() - began >= request_s:
-                message = f"create_topic timed out after {timeout_s:g} s: {error}"
-                raise ControlTimeoutError(TIMED_OUT, message) from None
-            raise
-        self._await_topic(name, is_applied, timeout_s)
-        return count
+            if timeout_s is not None and real_time.monotonic() - began >= request_s:
+                raise ControlTimeoutError(TIMED_OUT, f"create_topic timed out after {timeout_s:g} s: {error}") from None
+            raise error from None
 
     def run(
         self,
@@ -755,9 +754,7 @@ class Cluster(Controls["testing.Fault"]):
         host = self._running()
         if os.getpid() != self._owner:
             if name == "reset":
-                from klamm.testing import forks
-
-                return forks.call(host, name, arguments)
+                return self._control_in_fork(name, **arguments)
             raise ClusterError(f"only the process that started the cluster can call {name}; others use control=True")
         # Pause pyfakefs only to start a node. During other controls, such as a wait, the application keeps running.
         with _real_files(host) if name in ("node", "end_outage") else contextlib.nullcontext():
@@ -775,24 +772,16 @@ class Cluster(Controls["testing.Fault"]):
             warn(text)
         return result.result
 
+    def _control_in_fork(self, name: str, /, **arguments: Any) -> Any:
+        from klamm.testing import forks
+
+        return forks.call(self._running(), name, arguments)
+
     def _client(self, timeout_s: float = TIMEOUT_S) -> Client:
         for node in self._brokers:
             if node.is_running:
                 return node._connect(timeout_s)
         raise ClusterError("no broker of the cluster is running: start one with cluster.nodes[id].start()")
-
-    def _await_topic(self, name: str, is_applied: Callable[[Client, int], bool], timeout_s: float) -> None:
-        """Wait until `is_applied(client, node_id)` is true for every running broker."""
-        deadline = real_time.monotonic() + timeout_s
-        for node in self._brokers:
-            while node.is_running:
-                with node._connect() as client:
-                    if is_applied(client, node.node_id):
-                        break
-                if real_time.monotonic() > deadline:
-                    reason = f"topic {name} exists, but is not ready on broker {node.node_id}"
-                    raise ControlTimeoutError(TIMED_OUT, f"create_topic timed out after {timeout_s:g} s: {reason}")
-                real_time.sleep(_POLL_S)
 
 
 _RUNNING: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", int]()

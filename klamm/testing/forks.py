@@ -1,4 +1,4 @@
-"""Lets a forked child reset its parent's cluster.
+"""Lets a forked child reset its parent's cluster, and create topics in it.
 
 The child cannot reach the cluster directly, because it has neither the cluster's thread nor its pipes. So before the
 first fork, each running cluster opens a control port on loopback with a secret in its URL, and the child inherits that

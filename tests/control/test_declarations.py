@@ -3,6 +3,7 @@
 import ast
 import asyncio
 import inspect
+import multiprocessing
 import pickle
 import re
 import textwrap
@@ -17,6 +18,7 @@ from klamm.control.arguments import CONVERTERS
 from klamm.control.declarations import CONTROLS, FaultAction, RuleKeys
 from klamm.control.dispatch import function_of
 from klamm.faults.rules import KEYS, RuleError, parse_rule
+from klamm.kproto import errors
 from klamm.testing import Cluster, ControlError, ControlTimeoutError
 
 
@@ -73,6 +75,41 @@ def test_create_topic_is_in_the_timeline_and_can_return_its_result():
         assert cluster.create_topic("a", 2) is None
         assert cluster.create_topic("b", -1, details=True) == {"topic": "b", "partitions": 3}
         assert cluster.report()["timeline"][0]["text"].startswith("create_topic topic=a partitions=2")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code"),
+    [
+        ({"topic": ""}, errors.INVALID_TOPIC_EXCEPTION),
+        ({"topic": "a b"}, errors.INVALID_TOPIC_EXCEPTION),
+        ({"topic": "t", "partitions": -1}, errors.TOPIC_ALREADY_EXISTS),
+        ({"topic": "new", "partitions": 0}, errors.INVALID_PARTITIONS),
+        ({"topic": "new", "partitions": -2}, errors.INVALID_PARTITIONS),
+        ({"topic": "new", "replication_factor": 9}, errors.INVALID_REPLICATION_FACTOR),
+        ({"topic": "new", "config": {"retention.ms": "long"}}, errors.INVALID_CONFIG),
+    ],
+)
+def test_create_topic_raises_kafkas_error(cluster, arguments, code):
+    with pytest.raises(errors.KafkaError) as raised:
+        cluster.create_topic(**arguments)
+    assert raised.value.code == code and "new" not in cluster.topics()
+
+
+@pytest.mark.posix("it has no fork")
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_child_creates_a_topic_with_the_control(klamm_cluster):
+    cluster = klamm_cluster
+
+    def create():
+        assert cluster.create_topic("forked", -1, details=True) == {"topic": "forked", "partitions": 1}
+        with pytest.raises(errors.KafkaError, match="already exists"):
+            cluster.create_topic("forked")
+
+    child = multiprocessing.get_context("fork").Process(target=create)
+    child.start()
+    child.join(60)
+    assert child.exitcode == 0 and "forked" in cluster.topics()
+    assert "create_topic topic=forked partitions=1 config={}" in [row["text"] for row in cluster.report()["timeline"]]
 
 
 def test_the_examples_of_the_arguments_of_cluster_are_valid():
