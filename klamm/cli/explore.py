@@ -97,7 +97,7 @@ def run(args: argparse.Namespace) -> int:
             if args.json:
                 args.json.write_text(json.dumps(summary, indent=1) + "\n", encoding="utf-8")
             if args.html:
-                args.html.write_text(html.page(summary), encoding="utf-8", errors="backslashreplace")
+                args.html.write_text(html.page(summary, outcomes), encoding="utf-8", errors="backslashreplace")
     except BrokenPipeError:
         raise
     except (ExploreError, ClusterError, ValueError, OSError) as error:

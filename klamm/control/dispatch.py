@@ -7,7 +7,7 @@ import contextlib
 import importlib
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from klamm.control.arguments import checked_arguments, duration_ms
 from klamm.control.declarations import CONTROLS, RuleKeys
@@ -18,17 +18,19 @@ from klamm.kproto.errors import KafkaError
 if TYPE_CHECKING:
     from klamm.control.call import ControlCall, ControlledCluster
 
+Implementation: TypeAlias = Callable[..., Awaitable[Any]]
+
 TIMEOUT_S: Final = 10.0
 _LAST_STEP_S: Final = 2.0
 """The extra time after a control's deadline in which a step that is already running may finish."""
 
 
-def function_of(name: str) -> Callable[..., Awaitable[Any]]:
+def function_of(name: str) -> Implementation:
     """Return the coroutine function that implements a control. Raises ControlError if there is no such control."""
     if name not in CONTROLS:
         raise ControlError(NOT_FOUND, f"there is no control {name!r}; the controls are {', '.join(CONTROLS)}")
     module = importlib.import_module(f"klamm.control.{CONTROLS[name].module}")
-    function: Callable[..., Awaitable[Any]] = getattr(module, name)
+    function: Implementation = getattr(module, name)
     return function
 
 
@@ -40,13 +42,18 @@ def describe(name: str) -> dict[str, Any]:
     return {"summary": CONTROLS[name].summary, "arguments": [*names, "timeout"]}
 
 
-async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[str, Any]) -> Any:
+async def run_control(
+    cluster: ControlledCluster, name: str, arguments: Mapping[str, Any], variant: Implementation | None = None
+) -> Any:
     """Run a control, and return its result. An argument that is None gets its default. Raises ControlError.
 
     Every control takes `timeout` and `cluster_id`. If `cluster_id` is given and is not this cluster's id, the control
     is refused. If the control has warnings, the result is wrapped in `Warned`.
+
+    `variant` replaces the control's implementation. With it, klamm's own code gets typed data instead of the plain
+    data and texts that users get.
     """
-    function = cluster.offered(name, function_of(name))
+    function = cluster.offered(name, variant or function_of(name))
     given = {key: value for key, value in arguments.items() if value is not None}
     timeout_s = duration_ms("timeout", given.pop("timeout", TIMEOUT_S * cluster.slowness)) / 1000
     if (expected := given.pop("cluster_id", cluster.cluster_id)) != cluster.cluster_id:

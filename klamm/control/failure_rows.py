@@ -85,7 +85,7 @@ def failure_row(
 
 def rejection_row(time_ms: int, node_id: int, place: str, rejection: Rejection) -> ReportRow:
     """Return the row for a failed connection or login. `place` names the listener or HTTP service."""
-    facts = Rejection(rejection.problem, _short(rejection.detail), rejection.client_id)
+    facts = Rejection(rejection.problem, _short(rejection.detail), rejection.client_id, user=rejection.user)
     client = f" from {facts.client_id}" if facts.client_id else ""
     text = f"connection{client} to {place} at node {node_id}: {facts}"
     return _row(time_ms, node_id, "connection", facts.client_id, text, facts) | {"place": place}

@@ -232,7 +232,8 @@ class FaultLedger:
 
     def note_hit(self, rule: Rule, request: str) -> None:
         if rule.name != INTERNAL:
-            self.hits.append(Entry(StoppedClock().time_ms(), "fault", f"fault {rule.id} ({rule.name}) hit {request}"))
+            message = f"fault {rule.id} ({rule.name}) hit {request}"
+            self.hits.append(Entry(StoppedClock().time_ms(), "fault", message, rule_id=rule.id))
 
     def run_control(self, rule: Rule) -> Reply[None]:
         """Start a rule's control, unless the rule has been removed since its hit."""

@@ -180,7 +180,7 @@ class ControlPort:
             return _error(ControlError(CONFLICT, "no broker is running that could check who you are"))
         if verdict != ALLOWED:
             self._admitted.discard(digest)
-            refusal = _error(ControlError(verdict.status, verdict.body.decode().strip().partition(": ")[2]))
+            refusal = _error(ControlError(verdict.status, verdict.problem))
             return refusal._replace(headers=verdict.headers)
         if len(self._admitted) >= _ADMITTED_MAX:
             self._admitted.clear()

@@ -8,9 +8,11 @@ from __future__ import annotations
 import reprlib
 from collections import deque
 from collections.abc import Iterable, Mapping
+from enum import Enum, auto
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Literal
 
+from klamm.control.errors import TIMED_OUT
 from klamm.proxy.secrets import HIDDEN, is_secret_setting, redact
 from klamm.tuples import NamedTuple
 
@@ -19,6 +21,7 @@ if TYPE_CHECKING:
     from klamm.control.call import ControlCall, ControlledCluster
     from klamm.control.errors import ControlError
 
+# These two phrases are part of the protocol of `note`: the packages for Java, Node and Go send them too.
 ENDED: Final = "has ended without an error"
 """The end of the note about an application that has returned by itself."""
 _BEFORE_OUTPUT: Final = "Its last output:\n"
@@ -26,6 +29,8 @@ _BEFORE_OUTPUT: Final = "Its last output:\n"
 _OUTPUT_MAX: Final = 100_000
 _KEPT: Final = 1000
 _TEXT_MAX: Final = 1000
+_ARGUMENTS_MAX: Final = 50
+"""More than any control takes. The limit is for a `fault` with unknown keys, which is listed before it fails."""
 _READS: Final = frozenset({"records", "offsets", "requests", "events"})
 """The controls that are listed only if they fail."""
 _NEVER_LISTED: Final = frozenset({"report", "note"})
@@ -69,19 +74,50 @@ _SHORT: Final = _ShortRepr()
 _SHORT.maxstring = _SHORT.maxother = 60
 
 
+class Event(Enum):
+    """What a note says about the application under test."""
+
+    ENDED = auto()
+    """It has returned by itself, without an error."""
+    EXITED = auto()
+    """Its process has exited during a search, which restarts it."""
+    SIGNALLED = auto()
+    """A search has killed it, or has sent it SIGTERM."""
+
+
 class Entry(NamedTuple):
-    """A line of the timeline. For a control, `control` is its name, and `topic` and `group` are its arguments."""
+    """An event in the timeline. Only people read its `text`; code reads the other fields.
+
+    A control has its name in `control`. All other kinds have a `message`.
+    """
 
     time: int
     kind: Literal["control", "fault", "group", "note"]
-    text: str
+    message: str = ""
     control: str = ""
+    arguments: tuple[tuple[str, str], ...] = ()
+    """A control's arguments by name, abbreviated and without secrets."""
     topic: str | None = None
     group: str | None = None
-    has_failed: bool = False
-    is_cause: bool = False
+    status: int | None = None
+    """The HTTP status of a control that has failed. `message` is then the reason."""
     began_ms: int | None = None
     """When a control that has failed was called."""
+    is_cause: bool = False
+    event: Event | None = None
+    rule_id: int | None = None
+    """The fault rule that was applied."""
+
+    @property
+    def has_failed(self) -> bool:
+        return self.status is not None
+
+    @property
+    def text(self) -> str:
+        if self.kind != "control":
+            return self.message
+        call = " ".join([self.control, *(f"{name}={value}" for name, value in self.arguments)])
+        return (f"{call} failed: {self.message}" if self.has_failed else call)[:_TEXT_MAX]
 
     def is_after(self, time_ms: int) -> bool:
         """Return whether the entry belongs to the time after `time_ms`.
@@ -129,15 +165,15 @@ def add_control(
         return
     if name == "produce" and not arguments.keys() & {"value", "values", "records"}:
         arguments = {**arguments, "value": None}
-    text = " ".join(
-        [name, *(f"{key}={HIDDEN if _is_secret_name(key) else _shown(value)}" for key, value in arguments.items())]
+    shown = tuple(
+        (key[:_TEXT_MAX], HIDDEN if _is_secret_name(key) else _shown(value)[:_TEXT_MAX])
+        for key, value in islice(arguments.items(), _ARGUMENTS_MAX)
     )
-    if error is not None:
-        text += f" failed: {redact(error.message[: 2 * _TEXT_MAX]).removeprefix(f'{name} ').removeprefix('failed: ')}"
     topic, group = (each if isinstance(each := arguments.get(key), str) else None for key in ("topic", "group"))
-    entry = Entry(
-        cluster.clock.time_ms(), "control", text[:_TEXT_MAX], name, topic, group, error is not None, began_ms=began_ms
-    )
+    entry = Entry(cluster.clock.time_ms(), "control", control=name, arguments=shown, topic=topic, group=group)
+    if error is not None:  # the line has the control's name already
+        reason = redact(error.message[: 2 * _TEXT_MAX]).removeprefix(f"{name} ").removeprefix("failed: ")
+        entry = entry._replace(message=reason, status=error.status, began_ms=began_ms)
     cluster.singleton(Timeline).has_moved_on |= name not in _CLEANUPS
     entries = cluster.singleton(Timeline).entries
     if entry.has_failed and entries and entries[-1].text == entry.text:  # the caller is polling
@@ -151,7 +187,13 @@ def _shown(value: object) -> str:
 
 
 async def note(
-    call: ControlCall, *, text: str, is_cause: bool, topic: str | None, is_recorded: bool = True
+    call: ControlCall,
+    *,
+    text: str,
+    is_cause: bool,
+    topic: str | None,
+    is_recorded: bool = True,
+    event: Event | None = None,
 ) -> results.TimelineEntry:
     if not is_recorded:
         return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": redact(text[-_OUTPUT_MAX:])}
@@ -160,7 +202,15 @@ async def note(
         from klamm.control.crash_output import quote
 
         text = summary + quote(redact(output[-_OUTPUT_MAX:]))
-    text = redact(text[: 2 * _TEXT_MAX])[:_TEXT_MAX]
-    entry = Entry(call.cluster.clock.time_ms(), "note", text, "note", topic, has_failed=bool(topic), is_cause=is_cause)
+    entry = Entry(
+        call.cluster.clock.time_ms(),
+        "note",
+        redact(text[: 2 * _TEXT_MAX])[:_TEXT_MAX],
+        control="note",
+        topic=topic,
+        status=TIMED_OUT if topic else None,  # it stands for a wait in the test's own process
+        is_cause=is_cause,
+        event=Event.ENDED if text.endswith(ENDED) else event,
+    )
     call.cluster.singleton(Timeline).entries.append(entry)
     return {"time": entry.time, "kind": entry.kind, "text": entry.text}

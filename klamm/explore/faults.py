@@ -10,7 +10,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.control.timeline import Event
 from klamm.explore import instances
+from klamm.explore.history import add_event
 from klamm.explore.run import abort_transactions, transactional_ids, transactional_inits
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
@@ -221,7 +223,7 @@ def _second_member(run: Run) -> bool:
     has_joined = run.until(lambda: second.ended.is_set() or _member_count(run) > count) and not second.ended.is_set()
     if has_joined:
         run.until(lambda: run.quiet_s > _STOPPING_S)
-        run.cluster.note("klamm sends SIGTERM to the second instance")
+        add_event(run.cluster, Event.SIGNALLED, "klamm sends SIGTERM to the second instance")
     instances.terminate(second)
     run.await_end(second)
     abort_transactions(

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator, Sequence
+from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.names import partition_names
+from klamm.control.timeline import Entry, Event
 from klamm.explore import verdicts
 from klamm.explore.advice import advice_for
 from klamm.explore.behaviour import COMMITS
+from klamm.explore.history import timeline_of
 from klamm.proxy.secrets import redact_data
 from klamm.schemas.record_json import as_shown
 from klamm.tuples import NamedTuple
@@ -23,8 +26,16 @@ if TYPE_CHECKING:
 
 _RECORDS_MAX: Final = 100
 _TIMELINE_MAX: Final = 300
-_OWN_CONTROLS: Final = ("offsets ", "records ", "wait ", "fault do=", "clear ")
-"""The controls with which a run only watches, or prepares its fault."""
+_OWN_CONTROLS: Final = ("offsets", "records", "wait", "fault", "clear")
+"""The controls with which a run only watches, or prepares its fault. A run always passes arguments to them."""
+
+
+class Step(NamedTuple):
+    """A line of a run's timeline. `is_fault` marks the fault itself, and the application's exits."""
+
+    seconds: float
+    text: str
+    is_fault: bool
 
 
 class Outcome(NamedTuple):
@@ -32,7 +43,7 @@ class Outcome(NamedTuple):
 
     - `action` says what klamm did, `effect` what the application did, and `advice` what usually fixes that.
     - `records` are the affected output records, and `output` the last lines that the application or the check printed.
-    - `timeline` has (seconds since the run began, text) pairs.
+    - `timeline` counts its seconds from the beginning of the run.
     """
 
     fault: str
@@ -42,7 +53,7 @@ class Outcome(NamedTuple):
     advice: str
     records: list[dict[str, Any]]
     output: list[str]
-    timeline: list[tuple[float, str]]
+    timeline: list[Step]
 
 
 class Evidence(NamedTuple):
@@ -129,15 +140,20 @@ def record_text(record: dict[str, Any]) -> str:
     return f"{record['topic']}: {'' if record['key'] is None else f'{key} -> '}{value}"
 
 
-def _timeline(cluster: Cluster) -> list[tuple[float, str]]:
-    rows: list[tuple[float, str]] = [
-        (row["time"], row["text"].partition(" records=[")[0])
-        for row in cluster.report(timeout=0)["timeline"]
-        if not row["text"].startswith(_OWN_CONTROLS) and not (row["kind"] == "control" and " failed: " in row["text"])
+def _timeline(cluster: Cluster) -> list[Step]:
+    rows: list[tuple[float, str, bool]] = [
+        (each.time, _without_records(each).text, each.kind == "fault" or each.event in (Event.SIGNALLED, Event.EXITED))
+        for each in timeline_of(cluster)
+        if each.kind != "control" or not (each.has_failed or (each.control in _OWN_CONTROLS and each.arguments))
     ]
-    rows += [(each["time"], _request_text(each)) for each in cluster.requests(f"Produce|{COMMITS}|EndTxn")]
+    rows += [(each["time"], _request_text(each), False) for each in cluster.requests(f"Produce|{COMMITS}|EndTxn")]
     rows.sort(key=lambda row: int(row[0]))
-    return [(round((time_ms - rows[0][0]) / 1000, 3), text) for time_ms, text in rows[:_TIMELINE_MAX]]
+    return [Step(round((row[0] - rows[0][0]) / 1000, 3), *row[1:]) for row in rows[:_TIMELINE_MAX]]
+
+
+def _without_records(entry: Entry) -> Entry:
+    """Cut a `produce` control off before its records, which would fill the line."""
+    return entry._replace(arguments=tuple(takewhile(lambda argument: argument[0] != "records", entry.arguments)))
 
 
 def _request_text(entry: LoggedRequest) -> str:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 from typing import Any, Final
 
-from klamm.explore.findings import record_text
+from klamm.explore.findings import Outcome, Step, record_text
+from klamm.explore.summary import findings_in
 from klamm.explore.text import headline, remarks, totals
 
 _HEAD: Final = """<!doctype html>
@@ -25,12 +26,13 @@ tr.fault { background: #e904; font-weight: 600 }
 summary { cursor: pointer }
 </style>
 <h1>klamm explore</h1>"""
-_FAULT_LINES: Final = ("fault ", "klamm kills", "klamm sends", "the application has exited")
 
 
-def page(summary: Mapping[str, Any]) -> str:
+def page(summary: Mapping[str, Any], outcomes: Sequence[Outcome]) -> str:
+    """Format the summary of these outcomes."""
     parts = [_HEAD, *(f"<p>{escape(text)}</p>" for text in (headline(summary), totals(summary), *remarks(summary)))]
-    parts += [part for finding in summary["findings"] for part in _section(finding)]
+    for finding, outcome in zip(summary["findings"], findings_in(outcomes), strict=True):
+        parts += _section(finding, outcome.timeline)
     parts.append("<h2>All runs</h2><table><tr><th>Verdict<th>Fault<th>What happened")
     parts += [
         "<tr>" + "".join(f"<td>{escape(run[key])}" for key in ("verdict", "fault", "effect")) for run in summary["runs"]
@@ -38,7 +40,7 @@ def page(summary: Mapping[str, Any]) -> str:
     return "\n".join([*parts, "</table></html>\n"])
 
 
-def _section(finding: Mapping[str, Any]) -> Iterator[str]:
+def _section(finding: Mapping[str, Any], timeline: Sequence[Step]) -> Iterator[str]:
     title = f"{finding['verdict']} {finding['fault']}{' (accepted)' * finding['is_accepted']}"
     yield f"<section class={'failure' if finding['is_failure'] else 'note'}><h2>{escape(title)}</h2>"
     yield f"<p>{escape(finding['action'])} {escape(finding['effect'])}</p>"
@@ -47,7 +49,6 @@ def _section(finding: Mapping[str, Any]) -> Iterator[str]:
             yield f"<pre>{escape(text)}</pre>"
     yield f"<p><b>Fix:</b> {escape(finding['advice'])}</p><pre>{escape(finding['replay'])}</pre>"
     yield "<details><summary>Timeline</summary><table>"
-    for row in finding["timeline"]:
-        marked = " class=fault" * row["text"].startswith(_FAULT_LINES)
-        yield f"<tr{marked}><td>{row['seconds']:.3f} s<td>{escape(row['text'])}"
+    for step in timeline:
+        yield f"<tr{' class=fault' * step.is_fault}><td>{step.seconds:.3f} s<td>{escape(step.text)}"
     yield "</table></details></section>"

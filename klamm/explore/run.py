@@ -9,8 +9,10 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.control.timeline import Event
 from klamm.explore import instances
 from klamm.explore.behaviour import FETCHES, GROUP_APIS, delivered_topics, first_fetch_offsets
+from klamm.explore.history import add_event
 from klamm.explore.options import Cancelled, ExploreError, Options
 from klamm.system import real_time
 from klamm.system.processes import status_text
@@ -208,7 +210,7 @@ class Run:
     def terminate(self) -> None:
         """Send SIGTERM to the application, without waiting."""
         if self.application is not None and not self.application.ended.is_set() and not self.application.is_stopping:
-            self.cluster.note("klamm sends SIGTERM to the application")
+            add_event(self.cluster, Event.SIGNALLED, "klamm sends SIGTERM to the application")
             instances.terminate(self.application)
 
     def stop(self) -> bool:
@@ -228,7 +230,7 @@ class Run:
     def kill(self) -> None:
         assert self.application is not None
         instances.kill(self.application)
-        self.cluster.note("klamm kills the application")
+        add_event(self.cluster, Event.SIGNALLED, "klamm kills the application")
         self._clean_up()
 
     def expel(self) -> None:
@@ -260,7 +262,7 @@ class Run:
         if launch is not None and launch.ended.is_set() and not launch.is_stopping and not self.has_finished:
             launch.is_stopping = True
             self.crashes.append(launch)
-            self.cluster.note(f"the application has exited with {status_text(launch.result)}")
+            add_event(self.cluster, Event.EXITED, f"the application has exited with {status_text(launch.result)}")
             self._clean_up()
             self.look()
             if not self.is_crash_looping:

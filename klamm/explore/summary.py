@@ -48,6 +48,12 @@ def _parse_accepted(text: str) -> Accepted:
     return accepted
 
 
+def findings_in(outcomes: Sequence[Outcome]) -> list[Outcome]:
+    """Return the outcomes that are findings, worst first."""
+    findings = (each for each in outcomes if each.verdict in FINDINGS)
+    return sorted(findings, key=lambda each: FINDINGS.index(each.verdict))
+
+
 def summarize(
     behaviour: Behaviour,
     expectation: Expectation,
@@ -62,11 +68,9 @@ def summarize(
     """Return the findings, worst first, and all runs. `replay_of` returns the command that repeats a fault."""
     failing = (LOST, STUCK, DUPLICATED, READ_ABORTED) if is_exactly_once else (LOST, STUCK)
     findings = []
-    for outcome in sorted(
-        (each for each in outcomes if each.verdict in FINDINGS), key=lambda each: FINDINGS.index(each.verdict)
-    ):
+    for outcome in findings_in(outcomes):
         is_accepted = (outcome.verdict, outcome.fault) in accepted
-        timeline = [{"seconds": seconds, "text": text} for seconds, text in outcome.timeline]
+        timeline = [{"seconds": seconds, "text": text} for seconds, text, _ in outcome.timeline]
         flags = {"is_accepted": is_accepted, "is_failure": outcome.verdict in failing and not is_accepted}
         findings.append(outcome._asdict() | flags | {"replay": replay_of(outcome.fault), "timeline": timeline})
     return {

@@ -51,6 +51,8 @@ class Response(NamedTuple):
     content_type: str | None = None
     headers: Sequence[tuple[str, str]] = ()
     stream: Callable[[StreamedBody], None] | None = None
+    problem: str = ""
+    """The message that `text_response` has put into the body, for a caller that responds in another format."""
 
 
 class CloseConnection(Exception):
@@ -77,4 +79,4 @@ def with_headers(headers: Sequence[tuple[str, str]], response: Response) -> Resp
 
 def text_response(status: int, message: str) -> Response:
     """Build a plain-text error response, for example for a protocol error."""
-    return Response(status, f"{status} {HTTPStatus(status).phrase}: {message}\n".encode(), TEXT)
+    return Response(status, f"{status} {HTTPStatus(status).phrase}: {message}\n".encode(), TEXT, problem=message)

@@ -36,6 +36,7 @@ from klamm.testing.threads import in_background, is_in_event_loop, on_cancel, pa
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
     from klamm.control import results
+    from klamm.control.dispatch import Implementation
     from klamm.control.seed import NewTopic
     from klamm.engine.choice import KafkaChoice
     from klamm.presets.preset import Preset
@@ -749,7 +750,8 @@ class Cluster(Controls["testing.Fault"]):
                 "note", text=f"The blocking call cluster.{name}(...) in an async test blocked {effect}.", is_cause=True
             )
 
-    def _control(self, name: str, /, **arguments: Any) -> Any:
+    def _control(self, name: str, variant: Implementation | None = None, /, **arguments: Any) -> Any:
+        """Run a control without the watchers and the applications. `run_control` explains `variant`."""
         __tracebackhide__ = True
         host = self._running()
         if os.getpid() != self._owner:
@@ -759,7 +761,7 @@ class Cluster(Controls["testing.Fault"]):
         # Pause pyfakefs only to start a node. During other controls, such as a wait, the application keeps running.
         with _real_files(host) if name in ("node", "end_outage") else contextlib.nullcontext():
             try:
-                result = host.control(name, arguments)
+                result = host.control(name, arguments, variant)
             except ControlError as error:
                 if error.status == NOT_OFFERED:
                     _skip(error.message)

@@ -28,6 +28,7 @@ from klamm.testing.threads import Cancellation, on_cancel
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
+    from klamm.control.dispatch import Implementation
     from klamm.engine.choice import KafkaChoice
     from klamm.presets.preset import Preset
 
@@ -99,12 +100,12 @@ class ClusterProcess:
     def kill_node(self, node_id: int) -> None:
         self._change("kill_node", node_id)
 
-    def control(self, name: str, arguments: Mapping[str, Any]) -> Any:
+    def control(self, name: str, arguments: Mapping[str, Any], variant: Implementation | None = None) -> Any:
         try:
             pickled = pickle.dumps(dict(arguments))
         except (pickle.PicklingError, TypeError, AttributeError, RecursionError) as error:
             raise _not_plain_data(name, error) from None
-        return self._call("control", name, pickled)
+        return self._call("control", name, pickled, variant)
 
     def open_private_port(self, timeout_s: float) -> str:
         return str(self._call("open_private_port", timeout_s))
@@ -221,7 +222,7 @@ def main() -> None:
                 result = started[0].preset, started[0].control_url
             else:
                 if method == "control":
-                    arguments = arguments[0], _unpickled(*arguments)
+                    arguments = arguments[0], _unpickled(*arguments[:2]), arguments[2]
                 result = running[number].run(lambda: getattr(started[0], method)(*arguments))
         except Exception as error:
             result = error if isinstance(error, ClusterError) else RuntimeError(f"{type(error).__name__}: {error}")

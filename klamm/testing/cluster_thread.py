@@ -30,6 +30,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster
+    from klamm.control.dispatch import Implementation
     from klamm.control.nodes import NodeStarts
     from klamm.engine.choice import KafkaChoice
     from klamm.launch.spec import ClusterSpec
@@ -226,12 +227,12 @@ class ClusterThread:
 
         add_control(self._controlled, "node", {"id": node.serving.node_id, "do": action})
 
-    def control(self, name: str, arguments: Mapping[str, Any]) -> Any:
+    def control(self, name: str, arguments: Mapping[str, Any], variant: Implementation | None = None) -> Any:
         """Run a control, and return its result. Raises ControlError."""
         from klamm.control.dispatch import run_control
 
         is_cancellable = name in CONTROLS and CONTROLS[name].is_cancellable
-        return self._call(run_control(self._controlled, name, arguments), is_cancellable=is_cancellable)
+        return self._call(run_control(self._controlled, name, arguments, variant), is_cancellable=is_cancellable)
 
     @property
     def _controlled(self) -> ControlledCluster:

@@ -65,6 +65,10 @@ def test_the_bugs_are_found_explained_replayed_and_accepted(project):
     assert "klamm kills the application" in [row["text"] for row in held["timeline"]]
     page = (project / "found.html").read_text()
     assert "&lt;b&gt;ann" in page and "<b>ann" not in page
+    marked = {text.split(" (")[0] for text in re.findall(r"<tr class=fault><td>.*? s<td>(.*)", page)}
+    assert {"fault 1", "klamm kills the application", "the application has exited with status 1"} <= marked
+    assert "klamm starts the application" in page and "klamm starts the application" not in marked
+    assert "produce topic=orders" in [row["text"] for row in held["timeline"]]
 
     replay = shlex.split(findings["tombstone:orders"]["replay"])[2:]
     done = explore(project, "--accept", "found.json", *replay)

@@ -31,8 +31,7 @@ def mark_injected(rows: Sequence[ReportRow], ledger: FaultLedger, since_ms: int)
     for rule in ledger.known.values():
         if not rule.error or not rule.applied or rule.registry is not None or rule.followers is not None:
             continue
-        prefix = f"fault {rule.id} ("
-        hits = deque(hit.time for hit in ledger.hits if hit.time >= since_ms and hit.text.startswith(prefix))
+        hits = deque(hit.time for hit in ledger.hits if hit.time >= since_ms and hit.rule_id == rule.id)
         for row in (row for row in marked if _matches(rule, row)):
             if row["time"] < forgotten_ms:  # the ledger no longer has its hit
                 row["injected"].add(name_of(rule.error))

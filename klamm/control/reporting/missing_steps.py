@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client import groups
 from klamm.control.reporting.traffic import NAMES_MAX, listed
-from klamm.control.timeline import ENDED
+from klamm.control.timeline import Event
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -27,7 +27,7 @@ def no_client(entries: Sequence[Entry], *, has_http: bool) -> str:
     seen = "No client has sent a request to this cluster."
     if has_http:
         seen = "Clients have used this cluster's HTTP services, but none has sent a Kafka request."
-    if any(each.text.endswith(ENDED) for each in entries):
+    if any(each.event is Event.ENDED for each in entries):
         return f"{seen} The application has ended without an error before it has connected."
     return f"{seen} klamm cannot see why: check the application's output, and the address that it uses."
 

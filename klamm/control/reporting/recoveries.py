@@ -44,9 +44,7 @@ class Recoveries:
         if rejection.problem is not Problem.LOGIN or not self._is_identified(row):
             return False
         users = {each["principal"] for each in self._logins if _follows(each, row)}
-        if named := re.search(r"for the user (\S+)", rejection.detail):
-            return f"User:{named[1]}" in users
-        return bool(users)
+        return bool(users) if rejection.user is None else f"User:{rejection.user}" in users
 
     async def has_logged_in(self, row: ReportRow) -> bool:
         """Return whether a client has got metadata after Kafka, as the engine, has refused its login."""

@@ -38,8 +38,6 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     recorded = await recorded_rows(cluster, since)
     timeline = cluster.singleton(Timeline)
     first_ms = max(since, timeline.reset_ms)
-    entries = [each for each in timeline.entries if each.is_after(since)]
-    entries += [Entry(row["time"], "group", row["text"]) for row in recorded["events"]]
     faults: list[results.RuleState] = []
     if "faults" in cluster.repeated:
         from klamm.control.faults import FaultLedger
@@ -48,8 +46,7 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
         ledger = cluster.singleton(FaultLedger)
         faults = await ledger.describe_since(cluster, since)
         recorded["errors"] = mark_injected(recorded["errors"], ledger, first_ms)
-        entries += [hit for hit in ledger.hits if hit.time > since]
-    entries.sort(key=lambda each: each.time)
+    entries = _timeline(cluster, since, recorded["events"])
     warnings = _merged(recorded["warnings"])
     result: results.Report = {
         "causes": [],
@@ -76,6 +73,22 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     if has_activity or down or result["causes"] or errors or result["warnings"] or faults:
         result["text"] = "\n".join(lines)
     return result
+
+
+async def timeline_entries(call: ControlCall, *, since: int | None) -> list[Entry]:
+    """Return the report's timeline as typed entries, for klamm's own use."""
+    return _timeline(call.cluster, since or 0, (await recorded_rows(call.cluster, since or 0))["events"])
+
+
+def _timeline(cluster: ControlledCluster, since_ms: int, events: Sequence[ReportRow]) -> list[Entry]:
+    """Merge the controls, notes, group events and fault hits after `since_ms`."""
+    entries = [each for each in cluster.singleton(Timeline).entries if each.is_after(since_ms)]
+    entries += [Entry(row["time"], "group", row["text"]) for row in events]
+    if "faults" in cluster.repeated:
+        from klamm.control.faults import FaultLedger
+
+        entries += [hit for hit in cluster.singleton(FaultLedger).hits if hit.time > since_ms]
+    return sorted(entries, key=lambda each: each.time)
 
 
 async def _diagnose(

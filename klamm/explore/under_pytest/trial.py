@@ -6,7 +6,9 @@ import contextlib
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
+from klamm.control.errors import TIMED_OUT
 from klamm.explore import faults
+from klamm.explore.history import timeline_of
 from klamm.explore.under_pytest.strikes import observe_test
 from klamm.system import real_time
 from klamm.testing import ClusterError, Watcher
@@ -93,7 +95,7 @@ class Trial(Watcher):
             other_topics={*cluster.topics()}.difference(behaviour.written),
             engine=cluster.engine,
             has_command=any(application._is_command for application in self._applications),
-            expects_timeout=any("timed out after" in row["text"] for row in cluster.report(timeout=0)["timeline"]),
+            expects_timeout=any(entry.status == TIMED_OUT for entry in timeline_of(cluster)),
             has_crashed=self._has_crashed,
             has_own_faults=self._has_own_faults,
             duration_s=duration_s,

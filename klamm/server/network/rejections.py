@@ -50,6 +50,8 @@ class Rejection(NamedTuple):
     detail: str = ""
     client_id: str | None = None
     error: Exception | None = None
+    user: str | None = None
+    """The existing user whose password was wrong."""
 
     def __str__(self) -> str:
         return f"{self.problem.value}: {self.detail}" if self.detail else self.problem.value

@@ -8,7 +8,7 @@ from base64 import b64decode, b64encode
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from klamm.http.message import TEXT, Response, text_response
+from klamm.http.message import Response, text_response
 from klamm.kproto.request import ANONYMOUS
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, keys_of, salted_password
 from klamm.runtime.reply import Reply, mapped
@@ -111,7 +111,7 @@ class HttpAccess:
         challenges = [("WWW-Authenticate", 'Basic realm="klamm", charset="UTF-8"')]
         if _TOKENS in self._mechanisms:
             challenges.append(("WWW-Authenticate", "Bearer"))
-        refusal = Response(401, b"401 Unauthorized: the users are those of the Kafka listener\n", TEXT, challenges)
+        refusal = text_response(401, "the users are those of the Kafka listener")._replace(headers=challenges)
         if "authorization" not in request.headers and _NODE_HEADER not in request.headers:
             return refusal
         later: Reply[Response] = Reply()

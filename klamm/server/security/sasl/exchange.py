@@ -20,11 +20,16 @@ class AuthenticationError(Exception):
     def __init__(self, reason: str, message: str | None = None, detail: str = "") -> None:
         super().__init__(reason)
         self.message, self.detail = message, detail
+        self.user: str | None = None
+        """The existing user whose password was wrong."""
 
 
-def wrong_credentials(known_name: str | None) -> str:
-    """Return the `detail` for a login with a wrong password, or with an unknown user if `known_name` is None."""
-    return "no such user for this mechanism" if known_name is None else f"wrong password for the user {known_name}"
+def wrong_credentials(known_name: str | None, reason: str, message: str | None = None) -> AuthenticationError:
+    """Return the error for a login with a wrong password, or with an unknown user if `known_name` is None."""
+    detail = "no such user for this mechanism" if known_name is None else f"wrong password for the user {known_name}"
+    error = AuthenticationError(reason, message, detail)
+    error.user = known_name
+    return error
 
 
 class BearerToken(NamedTuple):

@@ -28,7 +28,7 @@ class PlainExchange:
         is_equal = hmac.compare_digest(expected.encode(), password.encode())
         if not is_equal or name not in self._passwords:
             message = "Authentication failed: Invalid username or password"
-            raise AuthenticationError(message, message, wrong_credentials(name if name in self._passwords else None))
+            raise wrong_credentials(name if name in self._passwords else None, message, message)
         if authorization_id not in ("", name):
             raise _refused(
                 "Authentication failed: Client requested an authorization id that is different from username"

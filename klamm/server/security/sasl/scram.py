@@ -103,7 +103,7 @@ class ScramExchange:
         is_equal = hmac.compare_digest(hashlib.new(self._hash, client_key).digest(), credential.stored_key)
         if not is_equal or not self._is_known:
             name = credential.identity.principal.partition(":")[2] if self._is_known else None
-            raise AuthenticationError("Invalid client credentials", detail=wrong_credentials(name))
+            raise wrong_credentials(name, "Invalid client credentials")
         self.identity = credential.identity
         return b"v=" + b64encode(self._sign(credential.server_key, signed))
 

@@ -284,7 +284,7 @@ class SaslServer:
             error_code=errors.SASL_AUTHENTICATION_FAILED, error_message=message, auth_bytes=b""
         )
         detail = f"{client.mechanism}, {error.detail or error}"
-        self.on_rejection(self.listener_name, Rejection(Problem.LOGIN, detail, client.client_id))
+        self.on_rejection(self.listener_name, Rejection(Problem.LOGIN, detail, client.client_id, user=error.user))
         return self._refuse(connection, client, str(error), response, version, correlation_id)
 
     def _refuse(
