@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from klamm.client.libraries import library_of
+from klamm.explore.history import requests_of
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.results import LoggedRequest
+    from klamm.control.requests.decoding import Request
     from klamm.kproto.request import TopicPartition
     from klamm.testing import Cluster
 
@@ -62,67 +63,60 @@ class Behaviour(NamedTuple):
 
 
 def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored: Iterable[str] = ()) -> Behaviour:
-    fetches, commits = cluster.requests(FETCHES), cluster.requests(COMMITS)
-    writes = [each for each in cluster.requests("Produce") if {*each["topics"]}.difference(ignored)]
+    fetches, commits = requests_of(cluster, FETCHES), requests_of(cluster, COMMITS)
+    writes = [each for each in requests_of(cluster, "Produce") if {*each.topics}.difference(ignored)]
     read, written = _topics(fetches), _topics(writes).difference(ignored)
     inputs = sorted(read & {*seeded})
     # An empty changelog is not read, and which intermediate states it gets depends on timing.
     internal = {topic for topic in written if topic in read or _CHANGELOG.search(topic)}
     if internal == written:  # some topic must remain as the output
         internal = read & written if written - read else set()
-    times_s = [each["time"] / 1000 for each in writes]
+    times_s = [each.time / 1000 for each in writes]
     starts = [offset for (topic, _), offset in first_fetch_offsets(fetches).items() if topic in inputs]
-    shared = [each for each in fetches if each["api"] == "ShareFetch"]  # these name no offset
-    has_skipped = bool(shared) and not any(any(delivered_topics(each)) for each in shared)
+    shared = [each for each in fetches if each.api == "ShareFetch"]  # these name no offset
+    has_skipped = bool(shared) and not any(each.delivered for each in shared)
     return Behaviour(
         inputs=inputs,
         written=sorted(written),
         committed=sorted(_topics(commits)),
         internal=sorted(internal),
-        groups=sorted({group for each in cluster.requests(GROUP_APIS) for group in each["groups"]}),
-        is_member=bool(cluster.requests(_JOINS)),
-        is_transactional=bool(cluster.requests("EndTxn")),
-        commits_in_transaction=any(each["api"] == "TxnOffsetCommit" for each in commits),
+        groups=sorted({group for each in requests_of(cluster, GROUP_APIS) for group in each.groups}),
+        is_member=bool(requests_of(cluster, _JOINS)),
+        is_transactional=bool(requests_of(cluster, "EndTxn")),
+        commits_in_transaction=any(each.api == "TxnOffsetCommit" for each in commits),
         starts_at_latest=any(starts) or has_skipped,
         is_batch=is_batch,
-        commit_delay_s=max(commits[0]["time"] / 1000 - times_s[0], 0) if commits and writes else 0,
+        commit_delay_s=max(commits[0].time / 1000 - times_s[0], 0) if commits and writes else 0,
         pause_s=max((later - earlier for earlier, later in pairwise(times_s)), default=0),
         client=_client(cluster, writes or fetches),
         is_share_member=bool(shared),
     )
 
 
-def first_fetch_offsets(fetches: Iterable[LoggedRequest]) -> dict[TopicPartition, int]:
+def first_fetch_offsets(fetches: Iterable[Request]) -> dict[TopicPartition, int]:
     """Return the offset at which each partition was first fetched, leaving out offsets that were out of range."""
     offsets: dict[TopicPartition, int] = {}
     for each in fetches:
-        is_valid = each["api"] == "Fetch" and "OFFSET_OUT_OF_RANGE" not in each["errors"]
-        for topic in each["request"].get("topics", ()) if is_valid else ():
-            for row in topic["partitions"]:
-                offsets.setdefault((topic["topic"], row["partition"]), row["fetch_offset"])
+        if "OFFSET_OUT_OF_RANGE" not in each.errors:
+            for partition, offset in each.fetch_offsets.items():
+                offsets.setdefault(partition, offset)
     return offsets
 
 
-def delivered_topics(fetch: LoggedRequest) -> Iterator[str]:
-    """Yield the topics from which a fetch has returned records."""
-    for topic in (fetch["response"] or {}).get("responses", ()):
-        if any(row["records"] for row in topic["partitions"]):
-            yield from [topic["topic"]] if "topic" in topic else fetch["topics"]
+def delivered_topics(fetch: Request) -> list[str]:
+    """Return the topics from which a fetch has returned records. For a share fetch, all topics of its session count."""
+    topics = [topic for topic, _ in fetch.delivered]
+    return fetch.topics if topics and fetch.api == "ShareFetch" else topics
 
 
-def _topics(requests: Iterable[LoggedRequest]) -> set[str]:
-    return {topic for each in requests for topic in each["topics"]}
+def _topics(requests: Iterable[Request]) -> set[str]:
+    return {topic for each in requests for topic in each.topics}
 
 
-def _client(cluster: Cluster, requests: Iterable[LoggedRequest]) -> str:
+def _client(cluster: Cluster, requests: Iterable[Request]) -> str:
     """Return the library that has sent the requests, or "" if it is unknown."""
-    libraries: Mapping[tuple[int, int], str] = {
-        (each["node"], each["connection"]): library_of(
-            each["request"].get("client_software_name", ""), each["request"].get("client_software_version", "")
-        )
-        for each in cluster.requests("ApiVersions")
-    }
+    libraries = {each.connection: each.content.library for each in requests_of(cluster, "ApiVersions")}
     for each in requests:
-        if library := libraries.get((each["node"], each["connection"])) or library_of(each["client_id"] or ""):
+        if library := libraries.get(each.connection) or library_of(each.client_id or ""):
             return library
     return ""

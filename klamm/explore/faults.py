@@ -196,7 +196,7 @@ def _await_timeout(run: Run) -> bool:
     """Hold the first commit and its retries until the transaction has timed out, for a broker with the real clock."""
     if (rule := _begin_with(run, "hold", {"api": "EndTxn", "side": "request", "times": 0})) is None:
         return False
-    timeout_ms = max(each["request"]["transaction_timeout_ms"] for each in transactional_inits(run.cluster))
+    timeout_ms = max(each.content.transaction_timeout_ms for each in transactional_inits(run.cluster))
     deadline_s = real_time.monotonic() + timeout_ms / 1000 + _ABORT_S
     while not run.crashes and not run.has_finished and real_time.monotonic() < deadline_s:
         run.until(lambda: run.crashes, _STOPPING_S)

@@ -12,15 +12,17 @@ from klamm.control.timeline import Entry, Event
 from klamm.explore import verdicts
 from klamm.explore.advice import advice_for
 from klamm.explore.behaviour import COMMITS
-from klamm.explore.history import timeline_of
+from klamm.explore.history import requests_of, timeline_of
 from klamm.proxy.secrets import redact_data
 from klamm.schemas.record_json import as_shown
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.results import LoggedRequest, PartitionOffset
+    from klamm.control.requests.decoding import Request
+    from klamm.control.results import PartitionOffset
     from klamm.explore.behaviour import Behaviour
     from klamm.explore.faults import Fault
+    from klamm.observations.reader import Content
     from klamm.schemas.record_json import DecodedRecord
     from klamm.testing import Cluster
 
@@ -146,7 +148,7 @@ def _timeline(cluster: Cluster) -> list[Step]:
         for each in timeline_of(cluster)
         if each.kind != "control" or not (each.has_failed or (each.control in _OWN_CONTROLS and each.arguments))
     ]
-    rows += [(each["time"], _request_text(each), False) for each in cluster.requests(f"Produce|{COMMITS}|EndTxn")]
+    rows += [(each.time, _request_text(each), False) for each in requests_of(cluster, f"Produce|{COMMITS}|EndTxn")]
     rows.sort(key=lambda row: int(row[0]))
     return [Step(round((row[0] - rows[0][0]) / 1000, 3), *row[1:]) for row in rows[:_TIMELINE_MAX]]
 
@@ -156,19 +158,16 @@ def _without_records(entry: Entry) -> Entry:
     return entry._replace(arguments=tuple(takewhile(lambda argument: argument[0] != "records", entry.arguments)))
 
 
-def _request_text(entry: LoggedRequest) -> str:
-    result = ", ".join(entry["errors"]) or ("no response" if entry["response"] is None else "")
-    return f"the application {', '.join(_request_items(entry)) or 'sends ' + entry['api']}{result and ': '}{result}"
+def _request_text(request: Request) -> str:
+    result = ", ".join(request.errors) or ("" if request.has_response else "no response")
+    actions = ", ".join(_actions(request.content)) or f"sends {request.api}"
+    return f"the application {actions}{result and ': '}{result}"
 
 
-def _request_items(entry: LoggedRequest) -> Iterator[str]:
-    request = entry["request"]
-    if "committed" in request:
-        yield f"{'commits' if request['committed'] else 'aborts'} its transaction"
-    for topic in request.get("topic_data", ()):
-        for row in topic["partition_data"]:
-            count = sum(batch["count"] or 0 for batch in row["records"] or ())
-            yield f"writes {count} record{'s' * (count != 1)} to {topic['name']}-{row['index']}"
-    for topic in request.get("topics", ()) if entry["api"].endswith("OffsetCommit") else ():
-        for row in topic["partitions"]:
-            yield f"commits offset {row['committed_offset']} in {topic['name']}-{row['partition_index']}"
+def _actions(content: Content) -> Iterator[str]:
+    if content.commits_transaction is not None:
+        yield f"{'commits' if content.commits_transaction else 'aborts'} its transaction"
+    for batch in content.batches:
+        yield f"writes {batch.records or 0} record{'s' * (batch.records != 1)} to {batch.topic}-{batch.partition}"
+    for commit in content.offsets:
+        yield f"commits offset {commit.offset} in {commit.topic}-{commit.partition}"

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.timeline import Event
 from klamm.explore import instances
-from klamm.explore.behaviour import FETCHES, GROUP_APIS, delivered_topics, first_fetch_offsets
-from klamm.explore.history import add_event
+from klamm.explore.behaviour import FETCHES, GROUP_APIS, first_fetch_offsets
+from klamm.explore.history import add_event, requests_of
 from klamm.explore.options import Cancelled, ExploreError, Options
 from klamm.system import real_time
 from klamm.system.processes import status_text
@@ -20,7 +20,8 @@ from klamm.testing import Cluster, ControlError
 from klamm.testing.applications.supervisor import cluster_variables
 
 if TYPE_CHECKING:
-    from klamm.control.results import LoggedRequest, PartitionOffset
+    from klamm.control.requests.decoding import Request
+    from klamm.control.results import PartitionOffset
     from klamm.control.seed import Seed
     from klamm.explore.behaviour import Behaviour
     from klamm.explore.outputs import Output
@@ -77,12 +78,12 @@ def clean_up_after(cluster: Cluster, groups: Iterable[str]) -> None:
     abort_transactions(cluster, transactional_ids(cluster))
 
 
-def transactional_inits(cluster: Cluster) -> list[LoggedRequest]:
-    return [each for each in cluster.requests("InitProducerId") if each["request"].get("transactional_id")]
+def transactional_inits(cluster: Cluster) -> list[Request]:
+    return [each for each in requests_of(cluster, "InitProducerId") if each.content.transactional_id]
 
 
 def transactional_ids(cluster: Cluster) -> set[str]:
-    return {each["request"]["transactional_id"] for each in transactional_inits(cluster)}
+    return {each.content.transactional_id for each in transactional_inits(cluster)}
 
 
 def abort_transactions(cluster: Cluster, ids: Iterable[str]) -> None:
@@ -184,16 +185,18 @@ class Run:
 
     def has_received(self, since_ms: int) -> bool:
         """Return whether a fetch has returned records to the application since this time."""
-        fetches = self.cluster.requests(FETCHES, since=self._started_ms)
-        return any((each["response_time"] or 0) >= since_ms and any(delivered_topics(each)) for each in fetches)
+        fetches = requests_of(self.cluster, FETCHES, since=self._started_ms)
+        return any((each.response_time or 0) >= since_ms and each.delivered for each in fetches)
 
     def _reads_all_inputs(self) -> bool:
         assert self.behaviour is not None
         if self.behaviour.is_share_member:  # the first fetch sets the group's start offsets
-            answered = [each for each in self.cluster.requests("ShareFetch") if each["response"] and not each["errors"]]
-            return {topic for each in answered for topic in each["topics"]}.issuperset(self.behaviour.inputs)
+            answered = [
+                each for each in requests_of(self.cluster, "ShareFetch") if each.has_response and not each.errors
+            ]
+            return {topic for each in answered for topic in each.topics}.issuperset(self.behaviour.inputs)
         counts = {topic.name: topic.partitions for topic in self.options.seed.topics}
-        fetched = first_fetch_offsets(self.cluster.requests("Fetch", since=self._started_ms))
+        fetched = first_fetch_offsets(requests_of(self.cluster, "Fetch", since=self._started_ms))
         return all(
             (topic, index) in fetched for topic in self.behaviour.inputs for index in range(max(counts[topic], 1))
         )
@@ -290,9 +293,9 @@ class Run:
     def look(self) -> None:
         """Update what is known about the application's output and its positions."""
         cluster, now_s = self.cluster, real_time.monotonic()
-        if not self.has_connected and cluster.requests("Metadata|ApiVersions", since=self._started_ms):
+        if not self.has_connected and requests_of(cluster, "Metadata|ApiVersions", since=self._started_ms):
             self.has_connected, self._changed_s, self._progressed_s = True, now_s, now_s
-        if not self.has_fetched and cluster.requests(FETCHES, since=self._started_ms):
+        if not self.has_fetched and requests_of(cluster, FETCHES, since=self._started_ms):
             self.has_fetched, self._changed_s = True, now_s
         if not self.has_fetched or not self.groups:
             self._find_groups()
@@ -310,7 +313,7 @@ class Run:
 
     def _find_groups(self) -> None:
         self.groups |= {
-            name for each in self.cluster.requests(GROUP_APIS, since=self._started_ms) for name in each["groups"]
+            name for each in requests_of(self.cluster, GROUP_APIS, since=self._started_ms) for name in each.groups
         }
 
     def _records_of(self, topic: str) -> Sequence[Any]:
@@ -343,6 +346,6 @@ class Run:
             return None
         allowed = self.behaviour.resting_lag if self.behaviour else 0
         if rows := [row for row in rows if row["lag"] > (0 if row["offset"] is None else allowed)]:
-            starts: Mapping[Any, int] = first_fetch_offsets(self.cluster.requests("Fetch", since=self._started_ms))
+            starts: Mapping[Any, int] = first_fetch_offsets(requests_of(self.cluster, "Fetch", since=self._started_ms))
             rows = [row for row in rows if starts.get((row["topic"], row["partition"]), -1) < row["end"]]
         return rows

@@ -1,10 +1,11 @@
-"""A search reads the timeline's typed entries, so a text that resembles one of klamm's does not mislead it."""
+"""A search reads the timeline and the request log as typed data, so no text can mislead it."""
 
 import pytest
+from confluent_kafka import Consumer, Producer
 
 from klamm.control.errors import TIMED_OUT
 from klamm.control.timeline import Event
-from klamm.explore.history import add_event, timeline_of
+from klamm.explore.history import add_event, requests_of, timeline_of
 from klamm.testing import Cluster
 
 
@@ -25,3 +26,32 @@ def test_only_a_timeout_and_an_event_count_as_such(monkeypatch):
         (None, TIMED_OUT),
         (None, TIMED_OUT),
     ]
+
+
+def test_the_typed_requests_agree_with_the_logged_ones(monkeypatch):
+    monkeypatch.setattr("klamm.testing.hook.prefers_child", True)
+    with Cluster(topics=["t"]) as cluster:
+        producer = Producer({**cluster.client_config, "transactional.id": "tx", "transaction.timeout.ms": 45_000})
+        producer.init_transactions(30)
+        producer.begin_transaction()
+        producer.produce("t", "a")
+        producer.commit_transaction(30)
+        consumer = Consumer({**cluster.client_config, "group.id": "g", "auto.offset.reset": "earliest"})
+        consumer.subscribe(["t"])
+        consumer.commit(consumer.poll(30), asynchronous=False)
+        consumer.close()
+        apis = "InitProducerId|Produce|EndTxn|OffsetCommit|LeaveGroup"
+        requests, logged = requests_of(cluster, apis), cluster.requests(apis)
+        fetch = next(each for each in requests_of(cluster, "Fetch") if each.delivered)
+    assert [(each.time, each.api, each.topics, each.errors) for each in requests] == [
+        (each["time"], each["api"], each["topics"], each["errors"]) for each in logged
+    ]
+    last = {each.api: each.content for each in requests}
+    assert (last["InitProducerId"].transactional_id, last["InitProducerId"].transaction_timeout_ms) == ("tx", 45_000)
+    assert [(row.topic, row.records, row.offset, row.is_transactional) for row in last["Produce"].batches] == [
+        ("t", 1, 0, True)
+    ]
+    assert last["EndTxn"].commits_transaction is True
+    assert (fetch.fetch_offsets, fetch.delivered) == ({("t", 0): 0}, [("t", 0)])
+    assert {(row.group, row.topic) for row in last["OffsetCommit"].offsets} == {("g", "t")}
+    assert last["LeaveGroup"].is_leaving and last["LeaveGroup"].member_ids == last["OffsetCommit"].member_ids

@@ -14,17 +14,16 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
-from klamm.client.offsets import LATEST
 from klamm.control.names import are_siblings, partition_names, similar_name
 from klamm.control.reporting.missing_steps import MissingSteps, no_client
-from klamm.control.reporting.traffic import NAMES_MAX, listed, partitions
+from klamm.control.reporting.traffic import NAMES_MAX, listed
 
 if TYPE_CHECKING:
     from klamm.control.engine_interface import ReportRow
     from klamm.control.reporting.client_errors import ClientErrors
     from klamm.control.reporting.overview import GroupFacts, Overview, TopicFacts
     from klamm.control.reporting.traffic import Traffic
-    from klamm.control.results import LoggedRequest
+    from klamm.control.requests.decoding import Request
     from klamm.control.timeline import Entry
     from klamm.kproto.request import TopicPartition
 
@@ -143,9 +142,9 @@ class Diagnosis:
     async def _unknown_topics(self) -> list[str]:
         if (names := self._overview.topic_names) is None:
             return []
-        lookups: dict[str, list[LoggedRequest]] = {}
+        lookups: dict[str, list[Request]] = {}
         for each in await self._traffic.of("Metadata"):
-            for name in set(each["topics"]).difference(names) if "UNKNOWN_TOPIC_OR_PARTITION" in each["errors"] else ():
+            for name in set(each.topics).difference(names) if "UNKNOWN_TOPIC_OR_PARTITION" in each.errors else ():
                 if not name.startswith("__"):  # `names` lacks the internal topics
                     lookups.setdefault(name, []).append(each)
         causes = []
@@ -155,7 +154,7 @@ class Diagnosis:
             # the missing topic is probably an effect.
             if similar or (not self.causes and (self._has_failed or len(lookups[name]) > 1)):
                 advice = f"It may be a typo for {similar}." if similar else "It was not created automatically."
-                clients = listed(str(each["client_id"]) for each in lookups[name])
+                clients = listed(str(each.client_id) for each in lookups[name])
                 causes.append(f"Client {clients} has asked for topic {name}, which does not exist. {advice}")
         return causes
 
@@ -172,9 +171,9 @@ class Diagnosis:
 
     async def _throttled(self) -> list[str]:
         delays = {
-            each["client_id"]: (each["response"] or {}).get("throttle_time_ms", 0)
+            each.client_id: each.content.throttle_ms
             for each in await self._traffic.of("Produce", "Fetch")
-            if each["response"]
+            if each.has_response
         }
         return [
             f"Client {client_id} has exceeded a quota, and is throttled for {delay_ms} ms."
@@ -189,17 +188,16 @@ class Diagnosis:
         ranges = {key: each for topic in self._overview.topics.values() for key, each in topic.ranges.items()}
         ends: dict[str, dict[TopicPartition, tuple[int, float]]] = {}
         for each in await self._traffic.of("ListOffsets"):
-            for key, offset in _log_ends(each):
-                if key in ranges and key[0] not in self._errors.topics and offset > ranges[key][0]:
-                    ends.setdefault(each["client_id"] or "", {}).setdefault(key, (offset, each["time"]))
+            for row in each.content.offsets:
+                key, offset, is_end = (row.topic, row.partition), row.offset, row.is_latest and not row.error_code
+                if is_end and key in ranges and key[0] not in self._errors.topics and offset > ranges[key][0]:
+                    ends.setdefault(each.client_id or "", {}).setdefault(key, (offset, each.time))
         for client_id, of_client in ends.items():
             own = [
-                each
-                for each in await self._traffic.of("Fetch", "OffsetFetch")
-                if (each["client_id"] or "") == client_id
+                each for each in await self._traffic.of("Fetch", "OffsetFetch") if (each.client_id or "") == client_id
             ]
-            resumed = {pair for each in own if each["api"] == "OffsetFetch" for pair in _committed(each)}
-            for key, offset, time_ms in _first_fetches(each for each in own if each["api"] == "Fetch"):
+            resumed = {((row.topic, row.partition), row.offset) for each in own for row in each.content.offsets}
+            for key, offset, time_ms in _first_fetches(own):
                 if (
                     key in of_client
                     and of_client[key][0] == offset
@@ -216,11 +214,11 @@ class Diagnosis:
     async def _slow_polls(self) -> list[str]:
         """Quote the consumers that have given their poll interval as the reason for leaving (KIP-800)."""
         causes = [
-            f"Consumer {each['client_id']} has left group {each['request']['group_id']}, with the reason "
+            f"Consumer {each.client_id} has left group {each.content.group_id}, with the reason "
             f"{reason[:200]!r}. Poll more often, or raise max.poll.interval.ms."
             for each in await self._traffic.of("LeaveGroup")
-            for member in each["request"].get("members", ())
-            if re.search(r"poll.(timeout|interval)", reason := member.get("reason") or "")
+            for reason in each.content.leave_reasons
+            if re.search(r"poll.(timeout|interval)", reason)
         ]
         return list(dict.fromkeys(causes))
 
@@ -249,28 +247,14 @@ def _idle_members(facts: GroupFacts) -> str:
     )
 
 
-def _log_ends(entry: LoggedRequest) -> Iterator[tuple[TopicPartition, int]]:
-    """Yield the offsets in a ListOffsets response for the partitions whose end the client has asked for."""
-    asked = {key for key, row in partitions(entry["request"]) if row.get("timestamp") == LATEST}
-    for key, row in partitions(entry["response"] or {}):
-        if key in asked and not row["error_code"]:
-            yield key, row["offset"]
-
-
-def _committed(entry: LoggedRequest) -> Iterator[tuple[TopicPartition, int]]:
-    response = entry["response"] or {}
-    for group in response.get("groups") or [response]:
-        yield from ((key, row["committed_offset"]) for key, row in partitions(group))
-
-
-def _first_fetches(entries: Iterable[LoggedRequest]) -> Iterator[tuple[TopicPartition, int, float]]:
+def _first_fetches(fetches: Iterable[Request]) -> Iterator[tuple[TopicPartition, int, float]]:
     """Yield the partition, offset and time of each connection's first Fetch request for each partition."""
     seen = set()
-    for entry in entries:
-        for key, row in partitions(entry["request"]):
-            if (place := (entry["node"], entry["connection"], key)) not in seen:
-                seen.add(place)
-                yield key, row["fetch_offset"], entry["time"]
+    for fetch in fetches:
+        for key, offset in fetch.fetch_offsets.items():
+            if (fetch.connection, key) not in seen:
+                seen.add((fetch.connection, key))
+                yield key, offset, fetch.time
 
 
 def _records(topic: TopicFacts) -> str:

@@ -8,13 +8,13 @@ with a wrong password, and count unless `recoveries.py` finds that the refusal h
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Collection, Hashable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
 
 from klamm.control.failure_rows import ErrorResponse, HttpError
 from klamm.control.reporting import advice
 from klamm.control.reporting.recoveries import is_later, is_lookup, is_settled, topic_of
-from klamm.control.reporting.traffic import listed, partitions, served
+from klamm.control.reporting.traffic import listed
 from klamm.kproto import errors
 from klamm.server.network.rejections import UNEXPLAINED, Problem, Rejection
 from klamm.tuples import NamedTuple
@@ -24,8 +24,9 @@ if TYPE_CHECKING:
     from klamm.control.reporting.overview import Overview
     from klamm.control.reporting.recoveries import Recoveries
     from klamm.control.reporting.traffic import Traffic
-    from klamm.control.results import LoggedRequest
+    from klamm.control.requests.decoding import Request
     from klamm.control.timeline import FailedWaits
+    from klamm.observations.reader import Content
 
 _RECONNECTS: Final = frozenset({Problem.SESSION_EXPIRED, Problem.IDLE, Problem.CLOSED})
 """Problems after which a healthy client connects again."""
@@ -108,7 +109,7 @@ class ClientErrors:
         for index, error in enumerate(self._errors):
             is_about_owner = error.name.startswith(("GROUP_", "TRANSACTIONAL_ID_"))
             if not _is_transient(error) and (not error.places or (error.topics and is_about_owner)):
-                owners = (_owner(each["request"], error.name) for each in await _requests_with(error, traffic))
+                owners = (_owner(each.content, error.name) for each in await _requests_with(error, traffic))
                 self._errors[index] = error._replace(owner=listed(filter(None, owners)))
 
     async def _still_refused(self, error: _Error) -> _Error | None:
@@ -150,7 +151,7 @@ class ClientErrors:
             if problem in self._reconnects and (has_failed or problem is Problem.CLOSED):
                 apis = [last["api"]] if last["api"] != "connection" else _apis_after(last["facts"])
                 later = [each for each in await traffic.of(*apis) if is_later(each, last)]
-                if not any(each["response"] and not each["errors"] for each in later):
+                if not any(each.has_response and not each.errors for each in later):
                     causes.append(_rejection_text(rows))
         for error in filter(_is_transient, self._errors):
             if error.name == "OFFSET_OUT_OF_RANGE" and not error.is_injected:
@@ -179,20 +180,20 @@ class ClientErrors:
             self.elsewhere.add(cause)
         return cause
 
-    def _out_of_range(self, error: _Error, fetches: Sequence[LoggedRequest], overview: Overview) -> Iterator[str]:
+    def _out_of_range(self, error: _Error, fetches: Sequence[Request], overview: Overview) -> Iterator[str]:
         """Describe a fetch outside the log, unless the consumer has gone on to read that partition."""
-        own = [each for each in fetches if each["client_id"] == error.last["client_id"]]
-        read = {key for each in own if is_later(each, error.last) for key in served(each)}
+        own = [each for each in fetches if each.client_id == error.last["client_id"]]
+        read = {key for each in own if is_later(each, error.last) for key in each.delivered}
         ranges = {key: each for topic in overview.topics.values() for key, each in topic.ranges.items()}
-        for each in reversed([each for each in own if error.name in each["errors"]]):
-            for key, row in partitions(each["request"]):
+        for each in reversed([each for each in own if error.name in each.errors]):
+            for key, offset in each.fetch_offsets.items():
                 start, end = ranges.get(key, (0, 0))
                 # After a reset, a consumer is ahead of its empty topic, and misses nothing.
                 if f"{key[0]}-{key[1]}" in error.places and key not in read and end:
                     self.topics.add(key[0])
                     yield self._about(
                         [key[0]],
-                        f"Consumer {each['client_id']} has got OFFSET_OUT_OF_RANGE for offset {row['fetch_offset']} of "
+                        f"Consumer {each.client_id} has got OFFSET_OUT_OF_RANGE for offset {offset} of "
                         f"{key[0]}-{key[1]}, which now begins at {start} and ends at {end}. "
                         f"{advice.FOR_ERROR[error.name]}",
                     )
@@ -225,16 +226,14 @@ def _is_transient(error: _Error) -> bool:
     return is_retriable or error.name in _RECOVERED or (error.is_injected and error.api != "Produce")
 
 
-async def _requests_with(error: _Error, traffic: Traffic) -> list[LoggedRequest]:
+async def _requests_with(error: _Error, traffic: Traffic) -> list[Request]:
     """Return the client's logged requests that have got the error."""
     logged = await traffic.of(error.api)
-    return [each for each in logged if each["client_id"] == error.last["client_id"] and error.name in each["errors"]]
+    return [each for each in logged if each.client_id == error.last["client_id"] and error.name in each.errors]
 
 
-def _owner(request: Mapping[str, Any], error_name: str) -> str:
-    group_id, transactional_id = request.get("group_id"), request.get("transactional_id")
-    if key := request.get("key"):  # FindCoordinator
-        group_id, transactional_id = (None, key) if request.get("key_type") else (key, None)
+def _owner(content: Content, error_name: str) -> str:
+    group_id, transactional_id = content.group_id, content.transactional_id
     if group_id and (not transactional_id or error_name.startswith("GROUP_")):
         return f"group {group_id[:_ID_MAX]}"
     return f"transactional id {transactional_id[:_ID_MAX]}" if transactional_id else ""
@@ -247,19 +246,16 @@ async def _commit_after_leaving(error: _Error, traffic: Traffic) -> str:
     if not (commits := await _requests_with(error, traffic)):
         return ""
     commit = commits[-1]
-    group_id, member_id = commit["request"]["group_id"], commit["request"].get("member_id")
+    group_id, member_id = commit.content.group_id, next(iter(commit.content.member_ids), "")
     for each in reversed(await traffic.of("JoinGroup", "LeaveGroup", "ConsumerGroupHeartbeat")):
-        request = each["request"]
-        if each["time"] > commit["time"] or request["group_id"] != group_id or each["client_id"] != commit["client_id"]:
+        if each.time > commit.time or each.content.group_id != group_id or each.client_id != commit.client_id:
             continue
         # librdkafka forgets its member id when it leaves, so only the connection identifies it.
-        is_same_connection = (each["node"], each["connection"]) == (commit["node"], commit["connection"])
-        member_ids = [member.get("member_id") for member in request.get("members") or [request]]
-        if member_id in member_ids if member_id else is_same_connection:
-            if each["errors"] or (each["api"] != "LeaveGroup" and request.get("member_epoch", 0) >= 0):
+        if member_id in each.content.member_ids if member_id else each.connection == commit.connection:
+            if each.errors or not each.content.is_leaving:
                 return ""
             return (
-                f"The consumer had left group {group_id} by itself {commit['time'] - each['time']:.0f} ms before it "
+                f"The consumer had left group {group_id} by itself {commit.time - each.time:.0f} ms before it "
                 f"committed. {advice.AFTER_LEAVING}"
             )
     return ""
@@ -301,9 +297,9 @@ def _apis_after(rejection: Rejection) -> list[str]:
     return work if rejection.problem is Problem.CLOSED else [*work, "Metadata"]
 
 
-def _is_success(request: LoggedRequest, error: _Error) -> bool:
-    is_about = not error.topics or not set(error.topics).isdisjoint(request["topics"])
-    return is_about and request["response"] is not None and error.name not in request["errors"]
+def _is_success(request: Request, error: _Error) -> bool:
+    is_about = not error.topics or not set(error.topics).isdisjoint(request.topics)
+    return is_about and request.has_response and error.name not in request.errors
 
 
 def _times(rows: Sequence[ReportRow]) -> str:

@@ -89,7 +89,7 @@ class MissingSteps:
         return " ".join([seen, *others])
 
     async def _fetched_topics(self) -> set[str]:
-        return {name for each in await self._traffic.of("Fetch", "ShareFetch") for name in each["topics"]}
+        return {name for each in await self._traffic.of("Fetch", "ShareFetch") for name in each.topics}
 
     def _idle_groups(self) -> list[str]:
         sentences = []
@@ -104,15 +104,15 @@ class MissingSteps:
         if (topic := self._overview.topics.get(name)) and topic.records:
             return ""
         sent = await self._traffic.of("Produce")
-        if own := [each for each in sent if name in each["topics"]]:
-            if any(each["response"] or not each["request"]["acks"] for each in own):
+        if own := [each for each in sent if name in each.topics]:
+            if any(each.has_response or not each.content.expects_response for each in own):
                 return ""
-            return f"Client {own[-1]['client_id']} has sent records to topic {name}, but has got no response."
-        if written := {each for request in sent for each in request["topics"]}:
+            return f"Client {own[-1].client_id} has sent records to topic {name}, but has got no response."
+        if written := {each for request in sent for each in request.topics}:
             seen = f"No client has sent a record to topic {name}."
             # A topic that is being read is probably the application's input, and not its output under a wrong name.
             if unread := sorted(written - await self._fetched_topics()):
-                clients = listed(str(each["client_id"]) for each in sent if not set(unread).isdisjoint(each["topics"]))
+                clients = listed(str(each.client_id) for each in sent if not set(unread).isdisjoint(each.topics))
                 seen += f" Client {clients} has sent records to {listed(unread)}, which no client has fetched."
             return seen
         return (
@@ -131,7 +131,7 @@ class MissingSteps:
         if not facts.group.members:
             return f"Group {group_id} has no members, and its committed offsets are behind."
         commits = await self._traffic.of("OffsetCommit", "TxnOffsetCommit")
-        if any(group_id in each["groups"] for each in commits) or facts.group.type == groups.SHARE:
+        if any(group_id in each.groups for each in commits) or facts.group.type == groups.SHARE:
             return ""
         assigned = {partition for member in facts.group.members for partition in member.partitions}
         if assigned.isdisjoint(key for _, _, key, _ in await self._traffic.deliveries()):

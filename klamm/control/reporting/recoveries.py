@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.control.engine_interface import ReportRow
     from klamm.control.failure_rows import HttpError
     from klamm.control.reporting.traffic import Traffic
-    from klamm.control.results import LoggedRequest
+    from klamm.control.requests.decoding import Request
 
 _DEFAULT_CLIENT_ID: Final = re.compile(r"|rdkafka|sarama|kgo|kafkajs|(aiokafka|kafka-python)-[\d.]+")
 
@@ -39,8 +39,10 @@ class Recoveries:
         """Return whether a connection has got past the refused login or the connection limit in `row`."""
         rejection = row["facts"]
         if rejection.problem is Problem.LIMIT:  # the client is unknown, because it could not send a request
-            first_requests = [each for each in await self._traffic.of("ApiVersions") if each["node"] == row["node"]]
-            return any(each["time"] >= row["time"] + 1 and each["response"] for each in first_requests)
+            first_requests = [
+                each for each in await self._traffic.of("ApiVersions") if each.connection[0] == row["node"]
+            ]
+            return any(each.time >= row["time"] + 1 and each.has_response for each in first_requests)
         if rejection.problem is not Problem.LOGIN or not self._is_identified(row):
             return False
         users = {each["principal"] for each in self._logins if _follows(each, row)}
@@ -55,11 +57,10 @@ class Recoveries:
         principal = row["facts"].principal
         return any(
             is_later(each, row)
-            and each["response"] is not None
-            and error_name not in each["errors"]
-            and self._users.get((each["node"], each["connection"]), "") == principal
-            # The log has no list of a request's transactional ids.
-            and (not resource or resource in each["topics"] or repr(resource) in repr(each["request"]))
+            and each.has_response
+            and error_name not in each.errors
+            and self._users.get(each.connection, "") == principal
+            and (not resource or resource in _resources(each))
             for each in await self._traffic.of(row["api"])
         )
 
@@ -67,9 +68,13 @@ class Recoveries:
         return self.expects_refusals or not _DEFAULT_CLIENT_ID.fullmatch(row["client_id"] or "")
 
 
-def is_later(request: LoggedRequest, row: ReportRow) -> bool:
+def is_later(request: Request, row: ReportRow) -> bool:
     """Return whether the client in `row` has got the response to `request` after its error."""
-    return bool(request["client_id"] == row["client_id"] and (request["response_time"] or 0) >= row["time"])
+    return bool(request.client_id == row["client_id"] and (request.response_time or 0) >= row["time"])
+
+
+def _resources(request: Request) -> tuple[str, ...]:
+    return *request.topics, *request.groups, request.content.transactional_id, *request.content.names
 
 
 def _follows(login: ReportRow, row: ReportRow) -> bool:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError
 from klamm.control.names import misspelling_of
 from klamm.control.requests.collecting import Collector, NodeLog
-from klamm.control.requests.decoding import EntryDecoder
+from klamm.control.requests.decoding import EntryDecoder, Request
 from klamm.control.requests.plain_form import names_topics
 from klamm.control.results import RequestLog
 from klamm.faults.reach import names_group
@@ -26,11 +26,13 @@ from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Collection, Iterable, Iterator
 
-    from klamm.control.call import ControlCall
+    from klamm.control.call import ControlCall, ControlledNode
+    from klamm.kproto.frame import RequestHeader
     from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
+    from klamm.server.network.request_log import Entry
 
 R = TypeVar("R")
 
@@ -74,25 +76,41 @@ async def requests(
         raise ControlError(BAD_ARGUMENT, f"node {node} is only a controller, and requests to it are not logged")
     if since is not None and since > call.cluster.clock.time_ms() + _FUTURE_MS:
         raise ControlError(BAD_ARGUMENT, f"since={since} is in the future; it must be milliseconds since the epoch")
-    collector = _collector(call)
     # The brokers are read one after another. Without a common end, the list could have a request but lack its cause.
-    wanted = _Filter(api_keys, topic, group, client_id, since or 0, real_time.monotonic())
-    rings = sorted({ring_of(key) for key in api_keys})
-    logs = [await collector.read(each, rings) for each in call.cluster.brokers if chosen in (None, each)]
-    log, epoch_ms = RequestLog(), collector.epoch_ms()
-    log.dropped = sum(each.dropped for each in logs if epoch_ms + 1000 * each.complete_since_s >= wanted.since_ms)
-    if log.dropped and complete is not False:
-        gap = f"requests: the list is incomplete, because {log.dropped} older requests were evicted from the log"
-        gap += ". Pass `api` or `since` to ask for less"
-        if complete:
-            raise ControlError(CONFLICT, gap)
-        call.warnings.append(f"{gap}, or complete=false to accept that")
-    call.waits_for("the log is still being decoded: pass `api`, `client_id` or `since` to decode less")
+    wanted, log = _Filter(api_keys, topic, group, client_id, since or 0, real_time.monotonic()), RequestLog()
+    logs, epoch_ms, log.dropped = await _collect(call, wanted, chosen, complete=complete)
     seen = await run_in_turns(call.cluster.clock, _list(logs, wanted, epoch_ms, log))
     for key, name in ("topic", topic), ("group", group), ("client_id", client_id):
         if name is not None and (meant := misspelling_of(name, seen[key])):
             call.warnings.append(f"requests: no request has {key}={name}; did you mean {meant}?")
     return log
+
+
+async def request_facts(
+    call: ControlCall, *, api: str, since: float | None, complete: bool | None = False, **_other_filters: None
+) -> tuple[list[Request], int]:
+    """Return the requests of some APIs as typed facts, and the number of evicted requests that may have matched."""
+    wanted = _Filter(_api_keys(api), None, None, None, since or 0, real_time.monotonic())
+    logs, epoch_ms, dropped = await _collect(call, wanted, None, complete=complete)
+    return await run_in_turns(call.cluster.clock, _read(logs, wanted, epoch_ms)), dropped
+
+
+async def _collect(
+    call: ControlCall, wanted: _Filter, chosen: ControlledNode | None, *, complete: bool | None
+) -> tuple[list[NodeLog], float, int]:
+    """Return the logs of all brokers or the chosen one, their clock's epoch, and the number of evicted requests."""
+    collector, rings = _collector(call), sorted({ring_of(key) for key in wanted.api_keys})
+    logs = [await collector.read(each, rings) for each in call.cluster.brokers if chosen in (None, each)]
+    epoch_ms = collector.epoch_ms()
+    dropped = sum(each.dropped for each in logs if epoch_ms + 1000 * each.complete_since_s >= wanted.since_ms)
+    if dropped and complete is not False:
+        gap = f"requests: the list is incomplete, because {dropped} older requests were evicted from the log"
+        gap += ". Pass `api` or `since` to ask for less"
+        if complete:
+            raise ControlError(CONFLICT, gap)
+        call.warnings.append(f"{gap}, or complete=false to accept that")
+    call.waits_for("the log is still being decoded: pass `api`, `client_id` or `since` to decode less")
+    return logs, epoch_ms, dropped
 
 
 async def run_in_turns(clock: Clock, work: Work[R]) -> R:
@@ -149,18 +167,9 @@ def _names_topics(api_key: int) -> bool:
 def _list(logs: list[NodeLog], wanted: _Filter, epoch_ms: float, result: RequestLog) -> Work[dict[str, set[str]]]:
     """Append the matching requests to `result`, in short steps. Return the names that each filter was applied to."""
     seen: dict[str, set[str]] = {"topic": set(), "group": set(), "client_id": set()}
-    names = {topic_id: name for log in logs for topic_id, name in log.topic_names.items()}
-    rings = []
-    for log in logs:
-        decoder = EntryDecoder(log.node_id, names, epoch_ms)
-        rings += [zip(entries, repeat(decoder)) for entries in log.rings]
-    for entry, decoder in heapq.merge(*rings, key=lambda pair: pair[0].time_s):
+    for entry, header, decoder in _entries(logs, wanted, epoch_ms):
         yield
-        if entry.time_s > wanted.until_s:
-            break
-        if epoch_ms + 1000 * entry.time_s < wanted.since_ms or entry.request[1] not in wanted.api_keys:
-            continue
-        if (header := header_of(entry)) is None:
+        if header is None:
             continue
         seen["client_id"].add(header.client_id or "")
         if _has_match([header.client_id or ""], wanted.client_id):
@@ -170,6 +179,34 @@ def _list(logs: list[NodeLog], wanted: _Filter, epoch_ms: float, result: Request
                 if _has_match(logged["topics"], wanted.topic) and _has_match(logged["groups"], wanted.group):
                     result.append(logged)
     return seen
+
+
+def _read(logs: list[NodeLog], wanted: _Filter, epoch_ms: float) -> Work[list[Request]]:
+    requests: list[Request] = []
+    for entry, header, decoder in _entries(logs, wanted, epoch_ms):
+        yield
+        if header is not None:
+            requests += yield from decoder.read(entry, header)
+    return requests
+
+
+def _entries(
+    logs: list[NodeLog], wanted: _Filter, epoch_ms: float
+) -> Iterator[tuple[Entry, RequestHeader | None, EntryDecoder]]:
+    """Yield all brokers' entries in order of arrival, each with its header and its broker's decoder.
+
+    An entry of another API or time has no header. It is still yielded, so that the caller's steps stay short.
+    """
+    names = {topic_id: name for log in logs for topic_id, name in log.topic_names.items()}
+    rings = []
+    for log in logs:
+        decoder = EntryDecoder(log.node_id, names, epoch_ms)
+        rings += [zip(entries, repeat(decoder)) for entries in log.rings]
+    for entry, decoder in heapq.merge(*rings, key=lambda pair: pair[0].time_s):
+        if entry.time_s > wanted.until_s:
+            break
+        is_wanted = epoch_ms + 1000 * entry.time_s >= wanted.since_ms and entry.request[1] in wanted.api_keys
+        yield entry, header_of(entry) if is_wanted else None, decoder
 
 
 def _has_match(names: Iterable[str], pattern: str | None) -> bool:

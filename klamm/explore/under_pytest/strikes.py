@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from klamm.explore import faults
 from klamm.explore.behaviour import FETCHES, GROUP_APIS, Behaviour, delivered_topics, observe
+from klamm.explore.history import requests_of
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -35,21 +36,21 @@ def observe_test(cluster: Cluster) -> Behaviour:
     arranges them: it has written them before the first delivery, or with the producer that has written an input.
     """
     deliveries = [
-        (each["response_time"] or 0, topic) for each in cluster.requests(FETCHES) for topic in delivered_topics(each)
+        (each.response_time or 0, topic) for each in requests_of(cluster, FETCHES) for topic in delivered_topics(each)
     ]
-    writes = cluster.requests("Produce")
+    writes = requests_of(cluster, "Produce")
     began_ms = min(deliveries, default=(0, ""))[0]
-    early = {topic for each in writes if each["time"] <= began_ms for topic in each["topics"]}
-    late = {topic for each in writes for topic in each["topics"]} - early
+    early = {topic for each in writes if each.time <= began_ms for topic in each.topics}
+    late = {topic for each in writes for topic in each.topics} - early
     inputs = {topic for _, topic in deliveries} - late
     topics_by_group: dict[str, set[str]] = {}
-    for each in cluster.requests(GROUP_APIS):
-        for group in each["groups"]:
-            topics_by_group.setdefault(group, set()).update(each["topics"])
+    for each in requests_of(cluster, GROUP_APIS):
+        for group in each.groups:
+            topics_by_group.setdefault(group, set()).update(each.topics)
     groups = sorted(group for group, topics in topics_by_group.items() if topics & inputs)
     read = inputs.union(*(topics_by_group[group] for group in groups))
-    arranging = {(each["node"], each["connection"]) for each in writes if not inputs.isdisjoint(each["topics"])}
-    arranged = {topic for each in writes if (each["node"], each["connection"]) in arranging for topic in each["topics"]}
+    arranging = {each.connection for each in writes if not inputs.isdisjoint(each.topics)}
+    arranged = {topic for each in writes if each.connection in arranging for topic in each.topics}
     behaviour = observe(cluster, inputs, is_batch=False)
     return behaviour._replace(
         written=sorted(late - read - arranged),
