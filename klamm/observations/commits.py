@@ -1,7 +1,8 @@
 """Finds groups that commit the offset of the record that they have processed, instead of the next offset.
 
-A correct consumer also commits the offset of a partition's last record: just before it processes that record. So one
-such commit proves nothing. The rule needs a group that rests there in all its partitions, and a sign of a habit.
+For example, a partition has the records 0 to 4, and the group commits 4 instead of 5. One such commit proves nothing,
+because a correct consumer also commits 4 just before it processes the last record. So a group is reported only if it
+stays one offset short in every partition, and has committed too low repeatedly.
 """
 
 from __future__ import annotations
@@ -24,19 +25,27 @@ if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
     from klamm.observations.facts import Facts, Offset, Read
 
-_RESTING_S: Final = 6.0
-"""How long a consumer must go on fetching after its last commit. Most clients commit automatically every 5 s."""
-_SETTLED_S: Final = 1.0
-"""The age that the last commit needs if the consumer commits after each record."""
-_HABIT_MIN: Final = 3
+_IDLE_S: Final = 6.0
+"""How long a consumer must keep fetching without a new commit to count as idle.
+
+Most clients commit automatically every 5 s, so a correct commit would have arrived by then.
+"""
+_COMMIT_AGE_MIN_S: Final = 1.0
+"""The minimum age of the last commit of a consumer that commits each record. Until then, another one may follow."""
+_LOW_COMMITS_MIN: Final = 3
+"""How many commits in a row must be too low. A correct consumer can send one or two that look like that."""
 _TRAILING_MAX: Final = 100
-"""The number of offsets after the last record that may belong to markers, aborted records and gaps."""
+"""How many offsets after the last record may belong to markers, aborted records and gaps.
+
+A group that is further from the end is almost certainly just behind, so the rule does not read the log for it.
+"""
 
 
 class Progress(NamedTuple):
-    """What a group's clients have of a partition after a fetch.
+    """How far a group has read a partition.
 
-    `start` is where the latest consumer began to read, or -1. `received` follows the last record that it has received.
+    `start` is the offset at which the latest consumer began to read, or -1 if that is unknown. `received` is the offset
+    after the last record that this consumer has received.
     """
 
     time_s: float
@@ -47,14 +56,14 @@ class Progress(NamedTuple):
 
 
 class Commit(NamedTuple):
-    """A commit, with the progress at its time. `progress` is None if the log has no earlier fetch."""
+    """A commit, and how far the group had read by then. `progress` is None if the log has no earlier fetch."""
 
     sent: Offset
     progress: Progress | None
 
     @property
     def is_at_start(self) -> bool:
-        """Whether it has the offset of the first record that the consumer has received."""
+        """Whether the committed offset is that of the first record that the consumer has received."""
         return self.progress is not None and self.progress.start == self.sent.offset < self.progress.received
 
     @property
@@ -64,7 +73,7 @@ class Commit(NamedTuple):
 
     @property
     def is_caught_up(self) -> bool:
-        """Whether it follows all the records that the consumer has received, which proves that it adds 1."""
+        """Whether the committed offset is past all received records, which proves that the consumer adds 1."""
         progress = self.progress
         return progress is not None and self.sent.offset >= max(progress.received, progress.log_end, progress.start + 1)
 
@@ -95,6 +104,7 @@ def commits_by_group(facts: Facts) -> Operation[dict[str, GroupCommits]]:
 
 
 def _history(reads: Sequence[Read], clients: Collection[str]) -> Operation[list[Progress]]:
+    """Return the progress of these clients at each fetch request and response, oldest first."""
     history: list[Progress] = []
     start = log_end = -1
     for read in reads:
@@ -109,29 +119,35 @@ def _history(reads: Sequence[Read], clients: Collection[str]) -> Operation[list[
 
 
 def commits_too_low(facts: Facts, groups: dict[str, GroupCommits], now_s: float) -> Operation[list[Observation]]:
+    """Report each group that commits too low, and has stopped one offset short in all its partitions."""
     observations = []
     for group, partitions in groups.items():
         yield
         last = [commits[-1] for commits in partitions.values()]
         members = {commit.sent.member for commit in last}
         if any(each.is_caught_up and each.sent.member in members for own in partitions.values() for each in own):
-            continue
-        if any(map(commits_each_record, partitions.values())):
-            is_resting = now_s - max(commit.sent.time_s for commit in last) >= _SETTLED_S or _rests(facts, last)
+            continue  # a member that has once committed past all its records does add 1
+        if any(map(commits_each_record, partitions.values())):  # strong evidence, so a short wait is enough
+            has_stopped_short = now_s - max(
+                commit.sent.time_s for commit in last
+            ) >= _COMMIT_AGE_MIN_S or _have_stopped(facts, last)
         elif any(_counts_up(commits, 1, 2) for commits in partitions.values()):
-            continue  # it adds 1
+            continue  # it has committed 1 and 2 for the records 0 and 1, which is correct
         else:
             # A correct consumer also commits its position in partitions from which it has not taken a record yet.
+            # It processes one record at a time, so it can be just before the last record in only one of the others.
             advanced = sum(any(not each.is_at_start for each in commits) for commits in partitions.values())
-            is_resting = (advanced > 1 or any(map(_has_habit, partitions.values()))) and _rests(facts, last)
-        if is_resting and (yield from _are_last_records(group, last)):
+            has_stopped_short = (advanced > 1 or any(map(_is_repeatedly_low, partitions.values()))) and _have_stopped(
+                facts, last
+            )
+        if has_stopped_short and (yield from _are_last_records(group, last)):
             observations.append(_observation(last))
     return observations
 
 
 def commits_each_record(commits: Sequence[Commit]) -> bool:
     """Return whether a consumer has committed the offsets of its first records, such as 0, 1, 2 instead of 1, 2, 3."""
-    return _counts_up(commits, 0, _HABIT_MIN)
+    return _counts_up(commits, 0, _LOW_COMMITS_MIN)
 
 
 def _counts_up(commits: Sequence[Commit], shift: int, count: int) -> bool:
@@ -139,7 +155,7 @@ def _counts_up(commits: Sequence[Commit], shift: int, count: int) -> bool:
 
     Later commits do not count, because their `start` may be that of another consumer with the same client id.
     """
-    changes = _changes(commits)
+    changes = _without_repeats(commits)
     return any(
         progress is not None
         and 0 <= progress.start < progress.received
@@ -149,35 +165,38 @@ def _counts_up(commits: Sequence[Commit], shift: int, count: int) -> bool:
     )
 
 
-def _has_habit(commits: Sequence[Commit]) -> bool:
-    """Return whether the commits of a single partition show that the last one is no accident.
+def _is_repeatedly_low(commits: Sequence[Commit]) -> bool:
+    """Return whether a single partition's commits were too low more than once.
 
-    Either several batches in a row each got the offset of their last record, or a later member has received the last
-    record again, and has committed its offset again.
+    Either several batches in a row were each committed with the offset of their last record, or a later member has
+    received the last record again, and has committed the same offset.
     """
-    latest, last = _changes(commits)[-_HABIT_MIN:], commits[-1]
-    if len(latest) == _HABIT_MIN and all(each.is_at_last for each in latest):
+    latest, last = _without_repeats(commits)[-_LOW_COMMITS_MIN:], commits[-1]
+    if len(latest) == _LOW_COMMITS_MIN and all(each.is_at_last for each in latest):
+        # Steps of 1 prove nothing: if records arrive singly, a correct consumer's late commits look the same.
         return all(later.sent.offset > earlier.sent.offset + 1 for earlier, later in pairwise(latest))
     return last.is_at_start and not latest[-1].is_at_start and latest[-1].is_at_last
 
 
-def _changes(commits: Sequence[Commit]) -> list[Commit]:
+def _without_repeats(commits: Sequence[Commit]) -> list[Commit]:
     """Return the commits without those that repeat the previous offset."""
     return [commits[0], *(later for earlier, later in pairwise(commits) if later.sent.offset != earlier.sent.offset)]
 
 
-def _rests(facts: Facts, last: Sequence[Commit]) -> bool:
-    """Return whether each commit's member has left the group or has long been idle. A killed one has done neither."""
+def _have_stopped(facts: Facts, last: Sequence[Commit]) -> bool:
+    """Return whether each commit's member has left the group or is idle.
+
+    A killed member does not count, because it may have been about to process the last record.
+    """
     left = {(each.group, each.member) for each in facts.memberships if each.has_left}
     return all(
-        (sent.group, sent.member) in left
-        or (progress is not None and progress.read.active_s >= sent.time_s + _RESTING_S)
+        (sent.group, sent.member) in left or (progress is not None and progress.read.active_s >= sent.time_s + _IDLE_S)
         for sent, progress in last
     )
 
 
 def _are_last_records(group: str, last: Sequence[Commit]) -> Operation[bool]:
-    """Return whether the commits are still in effect, and each has the offset of a received last record."""
+    """Return whether the commits are still in effect, and each is at its partition's last, received record."""
     for sent, progress in last:
         if progress is None or not sent.offset < progress.log_end <= min(
             progress.received, sent.offset + _TRAILING_MAX

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 class BrokerLog(NamedTuple):
     """A copy of a broker's request log. `rings` and `has_dropped` have an item for each ring.
 
-    `stopped_s` is when a broker was last stopped. Earlier connections may have ended for that reason.
+    `stopped_s` is when any broker was last stopped. A client may have had to replace the connections opened before.
     """
 
     node_id: int
@@ -39,6 +39,7 @@ class _Connection:
 
     def __init__(self, entry: Entry) -> None:
         correlation_id = int.from_bytes(entry.request[4:8])
+        # Clients begin with ApiVersions. Those that skip it number their requests from 0.
         is_first = entry.request[1] == apis.API_VERSIONS or correlation_id == 0
         self.opened_s = entry.time_s if is_first else None
         self.has_unanswered = False
@@ -60,6 +61,8 @@ def extract(log: BrokerLog, since_s: float, until_s: float) -> Work[Facts]:
 
 
 class _Extraction:
+    """Collects the facts of one broker. Add its entries in order of arrival."""
+
     def __init__(self, log: BrokerLog, since_s: float) -> None:
         self._log, self._reader, self._pace = log, Reader(log.topic_names.get), Pace(64)
         complete_s = [
@@ -76,7 +79,7 @@ class _Extraction:
     def add(self, entry: Entry) -> Work[None]:
         if entry.connection not in self._connections:
             self._connections[entry.connection] = _Connection(entry)
-        if entry.response_s is None and entry.request[1] != apis.PRODUCE:  # acks=0 has none
+        if entry.response_s is None and entry.request[1] != apis.PRODUCE:  # with acks=0, Produce has no response
             self._connections[entry.connection].has_unanswered = True
         if entry.request[1] not in _HANDLERS or (header := header_of(entry)) is None:
             return
@@ -88,6 +91,7 @@ class _Extraction:
                         yield
 
     def finish(self) -> Work[Facts]:
+        """Return the facts, with the fields that depend on a connection's later requests filled in."""
         self._facts.trim()
         yield
         reads = zip(
@@ -111,20 +115,20 @@ class _Extraction:
 
     def _produce(self, entry: Entry, client: str, content: Content) -> Iterator[None]:
         connection = self._connections[entry.connection]
-        is_whole = (connection.opened_s or -1) >= self._writes_since_s
+        is_fully_logged = (connection.opened_s or -1) >= self._writes_since_s
         for row in content.batches:
             if row.records is not None:
                 write = Write(
                     entry.time_s, client, row.topic, row.partition, row.offset, row.records, row.timestamp_ms,
-                    self._log.node_id, entry.connection, connection.opened_s if is_whole else None, row.producer_id,
-                    row.is_transactional, connection.library,
+                    self._log.node_id, entry.connection, connection.opened_s if is_fully_logged else None,
+                    row.producer_id, row.is_transactional, connection.library,
                 )  # fmt: skip
                 self._facts.writes.append(write)
             yield
 
     def _fetch(self, entry: Entry, client: str, content: Content) -> Iterator[None]:
         connection = self._connections[entry.connection]
-        is_whole = (connection.opened_s or -1) >= self._facts.complete_since_s
+        is_fully_logged = (connection.opened_s or -1) >= self._facts.complete_since_s
         connection.fetched_s = entry.time_s
         for row in content.fetches:
             before = connection.offsets.get(partition := (row.topic, row.partition))
@@ -134,7 +138,7 @@ class _Extraction:
                 end = max(offset, row.end)
                 read = Read(
                     entry.time_s, client, *partition, offset, end, row.log_end, entry.response_s or entry.time_s,
-                    row.error_code, content.is_read_committed, is_whole and before is None, 0.0,
+                    row.error_code, content.is_read_committed, is_fully_logged and before is None, 0.0,
                 )  # fmt: skip
                 self._facts.reads.append(read)
                 self._read_connections.append(connection)
@@ -147,7 +151,7 @@ class _Extraction:
         return _add_offsets(self._facts.fetched_offsets, entry, client, content)
 
     def _commit(self, entry: Entry, client: str, content: Content) -> Iterator[None]:
-        """Add the commits that were not refused. One without a response may have been stored."""
+        """Add the commits that were not refused. A commit without a response counts, because it may be stored."""
         return _add_offsets(self._facts.commits, entry, client, content, content.member_ids[0])
 
     def _metadata(self, entry: Entry, client: str, content: Content) -> Iterator[None]:

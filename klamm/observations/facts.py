@@ -1,4 +1,4 @@
-"""What the rules need to know about the clients' requests. All times are in seconds on the request log's clock."""
+"""The facts about clients' requests on which the rules work. All times are seconds on the request log's clock."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 _NUMBERED: Final = re.compile(r"(?<=producer-)\d+$")
 _ROWS_MAX: Final = 5000
-"""The limit for each list of facts. Sending the facts to another process is one step, and must not block the loop."""
+"""The maximum length of each list of facts. They are sent to another process in one step, which must be short."""
 
 
 class Observation(TypedDict):
@@ -49,10 +49,11 @@ class Write(NamedTuple):
 
 
 class Read(NamedTuple):
-    """A consumer's fetch of a partition at `offset`. Repetitions that have returned nothing are omitted.
+    """A consumer's fetch of a partition at `offset`. Repeated fetches that have returned nothing are omitted.
 
-    - `end` follows the last record that is known to have been returned. It equals `offset` if there is none.
+    - `end` is the offset after the last record that is known to have been returned. Without one, it is `offset`.
     - `log_end` is the end of what the consumer could read, or -1 if the response does not say.
+    - `is_committed` means that the consumer uses the isolation level read_committed.
     - `is_first` means that this is certainly the connection's first fetch of the partition.
     - `active_s` is the time of the connection's last fetch of any partition.
     """
@@ -84,6 +85,8 @@ class Offset(NamedTuple):
 
 
 class Membership(NamedTuple):
+    """A member's request to join or to leave a group."""
+
     time_s: float
     client: str
     group: str
@@ -124,8 +127,9 @@ class Facts:
         return facts
 
     def trim(self) -> None:
-        """Keep only the newest facts, and those about consumers only from when all their lists are complete.
+        """Drop the oldest facts of each list that is too long.
 
+        The lists about consumers are all cut at the same time, or a dropped fetch would look like a skipped record.
         Each list must be in order of time. klamm's own writes have no time, and are always kept.
         """
         own = [write for write in self.writes if write.client is None]
@@ -152,7 +156,7 @@ _LISTS: Final[Mapping[str, type[Any]]] = {
 
 
 def merged(parts: Iterable[Facts]) -> Facts:
-    """Join the facts of all brokers, oldest first. Facts about consumers begin where every log is complete."""
+    """Merge all brokers' facts, oldest first. Facts about consumers are kept from when every log is complete."""
     parts = list(parts)
     facts = Facts(max((part.complete_since_s for part in parts), default=0.0))
     for name in _LISTS:

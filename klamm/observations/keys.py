@@ -22,13 +22,17 @@ if TYPE_CHECKING:
     from klamm.observations.facts import Facts, Write
 
 _RECORDS_MAX: Final = 200
-"""The number of records that are read for each client and partition."""
+"""The maximum number of records to read for each client and partition. A few keys already show the hash function."""
 _READS_MAX: Final = 200
-"""The number of such reads for all topics together."""
+"""The maximum number of those reads for all topics together, so that a large cluster does not delay the report."""
 _KEY_BYTES_MAX: Final = 1024
+"""Longer keys are ignored, because hashing them in Python would block the event loop."""
 _SHOWN_MAX: Final = 60
 _ODDS_MIN: Final = 100
-"""A hash that is not the library's default needs so many keys that only 1 in this many clients matches by chance."""
+"""The odds against a chance match that are needed to name a hash function other than the library's default.
+
+For example, with 3 partitions, 5 keys all match by chance once in 243 times, which is enough, but 4 keys are not.
+"""
 _JAVA, _LIBRDKAFKA, _SARAMA = "murmur2, as in Java", "CRC32, as in librdkafka", "FNV-1a, as in sarama"
 
 
@@ -54,21 +58,22 @@ def _default_hash(write: Write) -> str:
 
 
 class _Writer(NamedTuple):
-    """A client whose keys are all where the hash function `hash_name` puts them. `client` is None for klamm."""
+    """A client whose keys are all in the partitions that `hash_name` selects. `client` is None for klamm."""
 
     client: str | None
     hash_name: str
-    places: dict[bytes, int]
+    partition_by_key: dict[bytes, int]
 
     def describe(self, key: bytes) -> str:
         name = "klamm's produce control or seed" if self.client is None else shown_client(self.client)
-        return f"in partition {self.places[key]} from {name} ({self.hash_name})"
+        return f"in partition {self.partition_by_key[key]} from {name} ({self.hash_name})"
 
 
 def keys_in_two_partitions(facts: Facts) -> Operation[list[Observation]]:
+    """Report one key for each topic in which two clients' hash functions disagree."""
     topics: defaultdict[str, dict[str | None, dict[int, list[Write]]]] = defaultdict(dict)
     logged = {(write.topic, write.partition, write.offset) for write in facts.writes if write.client is not None}
-    for write in facts.writes:
+    for write in facts.writes:  # klamm's own write is out of date if a client has since written at the same offset
         if write.offset >= 0 and (
             write.client is not None or (write.topic, write.partition, write.offset) not in logged
         ):
@@ -85,16 +90,18 @@ def keys_in_two_partitions(facts: Facts) -> Operation[list[Observation]]:
             continue
         writers = []
         for client, partitions in clients.items():
-            chosen = sorted(partitions.items())[: reads_left // 2]
+            chosen = sorted(partitions.items())[: reads_left // 2]  # leave some reads for the other clients
             reads_left -= len(chosen)
             if (writer := (yield from _writer(client, [writes for _, writes in chosen], count))) is not None:
                 writers.append(writer)
         for one, other in combinations(writers, 2):
-            keys = [key for key, index in one.places.items() if other.places.get(key, index) != index]
+            keys = [
+                key for key, index in one.partition_by_key.items() if other.partition_by_key.get(key, index) != index
+            ]
             if (
                 keys
-                and not (yield from _may_predate_growth(facts, topic, count, one, other))
-                and not (yield from _may_predate_growth(facts, topic, count, other, one))
+                and not (yield from _may_have_seen_fewer_partitions(facts, topic, count, one, other))
+                and not (yield from _may_have_seen_fewer_partitions(facts, topic, count, other, one))
             ):
                 observations.append(_observation(topic, min(keys), one, other))
                 break
@@ -103,22 +110,24 @@ def keys_in_two_partitions(facts: Facts) -> Operation[list[Observation]]:
 
 
 def _writer(client: str | None, partitions: Sequence[list[Write]], count: int) -> Operation[_Writer | None]:
-    """Read a client's keys. Returns None if it has none, or no hash function explains them.
+    """Read a client's keys. Returns None if it has none, or if no hash function explains their partitions.
 
-    That happens with explicit partitions. A few such keys often match one of the hash functions by chance.
+    A client may choose its partitions itself. A few of its keys can then match a hash function by chance, so a function
+    other than the library's default needs more evidence.
     """
-    names, places = [_JAVA] if client is None else list(_HASHES), dict[bytes, int]()
+    names, partition_by_key = [_JAVA] if client is None else list(_HASHES), dict[bytes, int]()
     for writes in partitions:
         for key in (yield from _keys(writes)):
-            index = places[key] = writes[0].partition
+            index = partition_by_key[key] = writes[0].partition
             if not (names := [name for name in names if _HASHES[name](key) % count == index]):
                 return None
             yield
-    if not places:
+    if not partition_by_key:
         return None
     if (default := _default_hash(partitions[0][0])) in names:
-        return _Writer(client, default, places)
-    return _Writer(client, names[0], places) if count ** min(len(places), _ODDS_MIN) >= _ODDS_MIN else None
+        return _Writer(client, default, partition_by_key)
+    odds = count ** min(len(partition_by_key), _ODDS_MIN)
+    return _Writer(client, names[0], partition_by_key) if odds >= _ODDS_MIN else None
 
 
 def _keys(writes: list[Write]) -> Operation[set[bytes]]:
@@ -139,9 +148,15 @@ def _keys(writes: list[Write]) -> Operation[set[bytes]]:
     return keys
 
 
-def _may_predate_growth(facts: Facts, topic: str, count: int, writer: _Writer, other: _Writer) -> Operation[bool]:
-    """Return whether `writer` may use the other's hash function, and has written to fewer partitions."""
-    if writer.client is None:
+def _may_have_seen_fewer_partitions(
+    facts: Facts, topic: str, count: int, writer: _Writer, other: _Writer
+) -> Operation[bool]:
+    """Return whether `writer` may use the same hash function as `other`, but with an earlier partition count.
+
+    Adding partitions also moves keys, and is no mistake of the clients. If the log does not show which counts `writer`
+    has seen, every lower count is tried.
+    """
+    if writer.client is None:  # klamm's own hash function is known
         return False
     seen = {
         each.partitions
@@ -149,7 +164,7 @@ def _may_predate_growth(facts: Facts, topic: str, count: int, writer: _Writer, o
         if each.topic == topic and producer_name(each.client) == writer.client
     }
     hashes = []
-    for key, index in writer.places.items():
+    for key, index in writer.partition_by_key.items():
         hashes.append((_HASHES[other.hash_name](key), index))
         yield
     for earlier in seen or range(1, count):

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from klamm.client.producing import Appended, NewRecord
 
 _KEPT: Final = 1000
-"""The number of records that are described for each call, and the number of writes that are kept."""
+"""The maximum number of records to describe for each call, and of writes to keep."""
 
 
 class OwnWrites(deque[Write]):

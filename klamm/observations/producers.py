@@ -12,16 +12,18 @@ if TYPE_CHECKING:
     from klamm.observations.facts import Facts, Write
 
 _PRODUCERS_MIN: Final = 10
+"""How many producers make a series. A test may well create a few, each for a single record."""
 _WITHIN_S: Final = 60.0
-"""The time in which that many producers must follow each other. A job that runs every few minutes is no mistake."""
+"""The time within which those producers must appear. A job that runs every few minutes needs a new one each time."""
 _TOOLS: Final = frozenset({"klamm", "console-producer"})
 """The client ids of command-line tools, which cannot keep a producer between runs."""
 
 
 def producers_per_message(facts: Facts) -> Operation[list[Observation]]:
-    """Report each series of producers that have sent one record to a topic, each connecting after the last has sent.
+    """Report each series of producers that have each sent a single record to a topic.
 
-    Instances of an application that run side by side are not such a series.
+    Each producer must have connected after the previous one has sent its record. That excludes the instances of an
+    application that run side by side.
     """
     records = Counter[tuple[object, str]]()
     for write in facts.writes:
@@ -31,6 +33,7 @@ def producers_per_message(facts: Facts) -> Operation[list[Observation]]:
     series: defaultdict[tuple[str, str, int], list[Write]] = defaultdict(list)
     for write in facts.writes:
         yield
+        # A transactional id may need a producer of its own. Without `opened_s`, a client may merely have reconnected.
         if write.client is None or write.client in _TOOLS or write.is_transactional or write.opened_s is None:
             continue
         is_idempotent = write.producer_id >= 0

@@ -22,15 +22,15 @@ if TYPE_CHECKING:
 Row = TypeVar("Row", "Read", "Offset")
 
 _RELATED_S: Final = 10.0
-"""The time within which an offset lookup and a fetch can belong together."""
+"""The maximum time from an offset lookup to the fetch that uses it. A consumer fetches right after its lookup."""
 _CHECKED_MAX: Final = 20
-"""The number of skipped offsets that are looked up in the log, for each consumer."""
+"""The maximum number of skipped offsets to look up for each consumer. Each lookup reads the log."""
 
 
 class _Resume(NamedTuple):
     """A consumer's first fetch of a partition, and the offset at which it should have begun.
 
-    `group` is empty if the consumer stores its offsets itself. `expected` is then where its predecessor has stopped.
+    `group` is empty if the consumer stores its offsets itself. `expected` is then where the previous one stopped.
     """
 
     read: Read
@@ -39,6 +39,7 @@ class _Resume(NamedTuple):
 
 
 def resumes_too_high(facts: Facts, groups: dict[str, GroupCommits]) -> Operation[list[Observation]]:
+    """Report each consumer that has begun one offset too high, and so has skipped a record or got an error."""
     fetched, listed = _by_client(facts.fetched_offsets), _by_client(facts.listed_offsets)
     consumers = defaultdict[tuple[str, str, str], dict[int, _Resume]](dict)
     for key, reads in _by_client(facts.reads).items():
@@ -55,10 +56,11 @@ def resumes_too_high(facts: Facts, groups: dict[str, GroupCommits]) -> Operation
         too_high = [each for _, each in sorted(latest.items()) if each.read.offset == each.expected + 1]
         if not too_high or any(each.read.offset == each.expected > 0 for each in latest.values()):
             continue  # a consumer that adds 1 does so in every partition
+        # Without a group, the expected offset is only inferred, so one partition could be a deliberate seek.
         if _commits_processed_offsets(groups.get(group, {}), too_high) if group else len(too_high) < 2:
             continue
         for resume in sorted(too_high, key=lambda each: each.read.error_code)[:_CHECKED_MAX]:
-            if (yield from _has_effect(resume)):
+            if (yield from _is_harmful(resume)):
                 observations.append(_observation(resume))
                 break
     return observations
@@ -79,7 +81,7 @@ def _between(rows: Sequence[Row], first_s: float, last_s: float) -> Sequence[Row
 def _resume(
     facts: Facts, reads: Sequence[Read], at: int, fetched: Sequence[Offset], listed: Sequence[Offset]
 ) -> _Resume | None:
-    """Return what the first fetch `reads[at]` continues, or None if that is unknown.
+    """Return where the first fetch `reads[at]` should have begun, or None if that is unknown.
 
     The three lists are for one client id and partition, so they can mix several consumers that share the id.
     """
@@ -91,16 +93,17 @@ def _resume(
         return None  # a reset, or a seek to a time or to the end
     if not lookups:
         if before is None or before.end < before.log_end or before.error_code or fetched:
-            return None
+            return None  # a stored offset is known only if a consumer without a group had read to the end
         if _between(listed, before.time_s, read.time_s):
             return None  # it may have calculated its position, for example to read the last record
         return _Resume(read, before.end, "")
     lookup = lookups[-1]
-    if lookup.offset < 0:
+    if lookup.offset < 0:  # the group has no committed offset
         return None
-    until_s = read.time_s + (0 if read.error_code else _RELATED_S)  # after a reset, it may pass that offset itself
+    # After OFFSET_OUT_OF_RANGE, this consumer may itself fetch the committed offset, so later fetches do not count.
+    until_s = read.time_s + (0 if read.error_code else _RELATED_S)
     if any(each.offset == lookup.offset for each in _between(reads, lookup.time_s, until_s)):
-        return None  # the consumer that has looked the offset up has started there
+        return None  # another consumer with this client id has made the lookup, and has begun correctly
     if before is not None and before.offset <= read.offset <= max(before.end, before.log_end):
         # A running consumer may have reconnected, just after someone has looked up its lag.
         has_joined = any(
@@ -113,7 +116,7 @@ def _resume(
 
 
 def _commits_processed_offsets(partitions: GroupCommits, resumes: Sequence[_Resume]) -> bool:
-    """Return whether the group may commit one too low as well, in which case adding 1 loses nothing."""
+    """Return whether the group may also commit one offset too low, in which case adding 1 skips nothing."""
     return any(map(commits_each_record, partitions.values())) or all(
         any(
             commit.sent.offset == expected and commit.is_at_last
@@ -123,7 +126,7 @@ def _commits_processed_offsets(partitions: GroupCommits, resumes: Sequence[_Resu
     )
 
 
-def _has_effect(resume: _Resume) -> Operation[bool]:
+def _is_harmful(resume: _Resume) -> Operation[bool]:
     """Return whether the fetch has skipped a record, or has failed. Skipping a marker or a gap is harmless."""
     read, expected, _ = resume
     if read.error_code:

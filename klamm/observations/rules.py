@@ -14,10 +14,11 @@ if TYPE_CHECKING:
     from klamm.observations.facts import Facts, Observation
 
 _EACH_KIND_MAX: Final = 10
+"""The maximum number of observations from each rule. More would only repeat the same advice."""
 
 
 def observe(facts: Facts, now_s: float) -> Operation[list[Observation]]:
-    """Return what the merged facts of all brokers show. The operation only reads, and only to confirm a suspicion."""
+    """Apply all rules to the merged facts of all brokers. A rule reads from the cluster only to confirm a match."""
     groups = yield from commits_by_group(facts)
     kinds = [
         (yield from producers_per_message(facts)),

@@ -1,4 +1,4 @@
-"""Reads the records to which facts refer. The request log has no keys, and may not show what is at an offset."""
+"""Reads records from the cluster, because the request log has no keys, and may not show what is at an offset."""
 
 from __future__ import annotations
 

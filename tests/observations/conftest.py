@@ -14,6 +14,6 @@ def shared():
 
 @pytest.fixture
 def cluster(shared, monkeypatch):
-    monkeypatch.setattr(commits, "_SETTLED_S", 0.0)  # so that no look-alike passes merely because it is recent
+    monkeypatch.setattr(commits, "_COMMIT_AGE_MIN_S", 0.0)  # so that no look-alike passes merely because it is recent
     shared.reset()
     return shared

@@ -45,7 +45,7 @@ def test_one_commit_in_each_partition_counts_after_the_member_has_left(cluster, 
 
 
 def test_a_member_that_stays_idle(cluster, monkeypatch):
-    monkeypatch.setattr(commits, "_RESTING_S", 0.05)
+    monkeypatch.setattr(commits, "_IDLE_S", 0.05)
     fill(cluster, "three", 2, 3)
 
     async def main():
