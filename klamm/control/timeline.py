@@ -96,7 +96,7 @@ class Entry(NamedTuple):
     message: str = ""
     control: str = ""
     arguments: tuple[tuple[str, str], ...] = ()
-    """A control's arguments by name, abbreviated and without secrets."""
+    """A control's arguments by name. They are abbreviated, and any secret is hidden."""
     topic: str | None = None
     group: str | None = None
     status: int | None = None
