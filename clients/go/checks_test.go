@@ -144,6 +144,10 @@ func TestAnUnusedRuleFailsItsOwnTest(t *testing.T) {
 		ok(c.Control(ctx, "fault", klamm.Args{"do": "count"}, &added))
 		must(c.WaitForFault(ctx, added.ID, 0))
 	}), "")
+	equal(t, failuresOf(t, c, func() {
+		ok(c.Control(ctx, "fault", klamm.Args{"do": "count"}, nil))
+		must(c.Report(ctx, time.Time{}))
+	}), "")
 
 	// Only a test that passes can leave a rule for later tests.
 	failuresOf(t, c, func() {
@@ -164,7 +168,7 @@ func TestAFailureDuringShutdownFailsTheTest(t *testing.T) {
 	t.Parallel()
 	c, lost := launch(t, klamm.Options{}), errors.New("the last commit has failed")
 	for action, want := range map[string]string{
-		"'exit 1'": "exit status 1 after SIGTERM", "'kill -KILL $$'": "killed after SIGTERM", "'exit 0'": "", "'exit 143'": "", "-": "",
+		"'exit 1'": "exit status 1 after SIGTERM", "'kill -KILL $$'": "killed after SIGTERM", "'exit 0'": "", "'exit 143'": "", "'exit 241'": "", "-": "",
 		"'echo signal: terminated; exit 1'": "", // as "go run" does
 	} {
 		failures := failuresOf(t, c, func() {

@@ -117,15 +117,6 @@ func Launch(ctx context.Context, options Options) (*Cluster, error) {
 	return c, nil
 }
 
-// stopLimit returns how long a cluster may take to stop. More than the default time for its start declares a slow
-// machine, and so applies to the stop too.
-func stopLimit(start context.Context) time.Duration {
-	if deadline, ok := start.Deadline(); ok && time.Until(deadline) > startTimeout {
-		return time.Until(deadline).Round(time.Second)
-	}
-	return stopTimeout
-}
-
 // withDefaultTimeout limits a context that has no deadline.
 func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if _, hasDeadline := ctx.Deadline(); hasDeadline {

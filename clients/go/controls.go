@@ -95,7 +95,9 @@ func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time
 	} else if err != nil {
 		return nil, err
 	}
-	c.observe(name, body)
+	if ctx.Value(isOwnKey{}) == nil {
+		c.observe(name, body)
+	}
 	if result == nil {
 		return warnings, nil
 	}

@@ -48,7 +48,6 @@ func (p *child) end(patience time.Duration) error {
 
 // startInOwnProcess starts a cluster in a new process, and returns it with the function that stops it.
 func startInOwnProcess(ctx context.Context, program string, spec []byte) (ready, func() error, error) {
-	limit := stopLimit(ctx)
 	p, err := startChild(program, "embed")
 	if err != nil {
 		return ready{}, nil, err
@@ -66,11 +65,11 @@ func startInOwnProcess(ctx context.Context, program string, spec []byte) (ready,
 	case line := <-lines:
 		var cluster ready
 		if json.Unmarshal(line, &cluster) != nil || cluster.Control == "" {
-			_ = p.end(limit)
+			_ = p.end(stopTimeout)
 			cause := fmt.Sprintf(`%s ended with %v before the cluster was ready; it needs the command "klamm embed"`, program, p.cmd.ProcessState)
 			return ready{}, nil, notStarted(cmp.Or(cluster.Error, cause))
 		}
-		return cluster, func() error { return p.end(limit) }, nil
+		return cluster, func() error { return p.end(stopTimeout) }, nil
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"time"
 )
 
 // A trackedRule is a fault rule that was added through a Cluster, and that must have applied when its test ends.
@@ -21,10 +22,10 @@ func anyRule(trackedRule) bool { return true }
 // observe reads the result of a control for new rules, and for the hits that the test has seen.
 func (c *Cluster) observe(control string, body []byte) {
 	var result struct {
-		ID    FaultID
-		Rules []RuleState
+		ID            FaultID
+		Rules, Faults []RuleState
 	}
-	if !slices.Contains([]string{"fault", "wait", "clear"}, control) || json.Unmarshal(body, &result) != nil {
+	if !slices.Contains([]string{"fault", "wait", "clear", "report"}, control) || json.Unmarshal(body, &result) != nil {
 		return
 	}
 	if control == "fault" {
@@ -33,7 +34,7 @@ func (c *Cluster) observe(control string, body []byte) {
 		c.rules = append(c.rules, trackedRule{id: result.ID, isOfTest: len(c.watches) > 0, isByName: true})
 		return
 	}
-	for _, state := range append(result.Rules, RuleState{ID: result.ID}) {
+	for _, state := range slices.Concat(result.Rules, result.Faults, []RuleState{{ID: result.ID}}) {
 		c.update(state.ID, func(r *trackedRule) { r.isInspected = r.isByName })
 	}
 }
@@ -64,7 +65,7 @@ func (c *Cluster) adoptRules(isChosen func(trackedRule) bool) {
 	}
 	if !hasRules {
 		return
-	} else if _, err := c.send(context.Background(), "report", nil, 0, &report); err != nil {
+	} else if err := c.ownReport(nil, 0, &report); err != nil {
 		return // check warns if the cluster does not respond
 	}
 	c.mu.Lock()
@@ -75,6 +76,14 @@ func (c *Cluster) adoptRules(isChosen func(trackedRule) bool) {
 		}
 	}
 }
+
+// ownReport gets a report for klamm itself. The test does not see the hits in it.
+func (c *Cluster) ownReport(args Args, timeout time.Duration, result any) error {
+	_, err := c.send(context.WithValue(context.Background(), isOwnKey{}, true), "report", args, timeout, result)
+	return err
+}
+
+type isOwnKey struct{}
 
 // take returns the rules that are due, and stops tracking them.
 func (c *Cluster) take(isDue func(trackedRule) bool) []trackedRule {

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 )
 
 // A sharedProcess is a running "klamm embed --shared", which serves many clusters.
@@ -86,7 +85,6 @@ func isInSynctestBubble() bool {
 }
 
 func startInSharedProcess(ctx context.Context, program string, spec []byte) (ready, func() error, error) {
-	limit := stopLimit(ctx)
 	for {
 		p, id, isNew, err := useSharedProcess(program)
 		if err != nil {
@@ -95,7 +93,7 @@ func startInSharedProcess(ctx context.Context, program string, spec []byte) (rea
 		directory, _ := os.Getwd()
 		result, err := p.call(ctx, request{ID: id, Start: spec, Directory: directory, Environment: environment()})
 		if result.Ready != nil {
-			return *result.Ready, func() error { return p.stop(id, limit) }, nil
+			return *result.Ready, func() error { return p.stop(id) }, nil
 		}
 		isUnfit := err != nil || result.NeedsNewProcess
 		if ctx.Err() != nil {
@@ -155,13 +153,13 @@ func (p *sharedProcess) retire() {
 	}
 }
 
-func (p *sharedProcess) stop(id int, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+func (p *sharedProcess) stop(id int) error {
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	result, err := p.call(ctx, request{ID: id, Stop: true})
 	p.release(err != nil)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("klamm: the cluster did not stop within %v", limit)
+		return fmt.Errorf("klamm: the cluster did not stop within %v", stopTimeout)
 	} else if result.Error != "" {
 		return errors.New(result.Error)
 	}

@@ -18,7 +18,7 @@ const (
 )
 
 // cleanStatuses are success, and death by SIGTERM or SIGINT as the system, a JVM or exit(signal) reports it.
-var cleanStatuses = []int{0, 143, 15, 130}
+var cleanStatuses = []int{0, 143, 15, 241, 130, 254}
 
 var (
 	// reportedSignal matches how "go run", npm, make, Click and contexts report the signal before they exit with an error.

@@ -121,8 +121,8 @@ func isOver(t testing.TB) bool {
 }
 
 func (c *Cluster) reportText(since time.Time) string {
-	report, err := c.Report(context.Background(), since)
-	if err != nil {
+	var report Report
+	if err := c.ownReport(Args{"since": max(since.UnixMilli(), 0)}, controlTimeout, &report); err != nil {
 		return err.Error()
 	} else if report.Text == "" {
 		return ""

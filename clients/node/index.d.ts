@@ -462,7 +462,7 @@ export interface Report {
   groups: (GroupOffsets & { state: string; members: number })[];
   errors: { time: number; node: number; api: string; clientId: string | null; text: string; count: number }[];
   /** Failed connections and logins, with the `api` "connection", and errors of the HTTP services, with "HTTP". */
-  otherErrors: Report["errors"];
+  otherErrors?: Report["errors"];
   events: { time: number; group: string; text: string }[];
   warnings: { time: number; text: string; count: number }[];
   faults: RuleState[];

@@ -4,15 +4,18 @@
 const { inspect, types } = require("node:util");
 const { DISPOSE, Supervisor } = require("./lib/applications.js");
 const { ControlError, describe, post } = require("./lib/control-port.js");
-const { START_MS, embed } = require("./lib/embedded.js");
+const { embed } = require("./lib/embedded.js");
 const { ApplicationError } = require("./lib/launches.js");
 const { matchingRecords } = require("./lib/record-waits.js");
+const { IS_INTERNAL } = require("./lib/rule-checks.js");
 const { warn } = require("./lib/warnings.js");
 const { watcherOf } = require("./lib/watcher.js");
 const { camelCase, isObject, toArguments, toRecord, toSpec } = require("./lib/wire.js");
 
+const START_MS = 120_000;
 /** The default timeouts in seconds of the controls that have more than 10. */
 const LONG_TIMEOUTS = { reset: 30, end_outage: 120, restore: 120 };
+const AWAIT_HINT = "Is an await missing?";
 
 async function start(options = {}) {
   if (!isObject(options)) throw new TypeError("the options must be an object");
@@ -50,19 +53,21 @@ class Cluster {
   }
 
   async control(name, args = {}) {
-    if (this.#isStopped) throw new Error(`${name} failed: the cluster has been stopped`);
+    if (this.#isStopped) throw new Error(`${name} failed: the cluster has been stopped. ${AWAIT_HINT}`);
     const [url, body] = [this.#url, toArguments({ ...optionsOf(args) })];
     body.timeout ??= LONG_TIMEOUTS[name];
     if (name === "reset" || name === "restore") await watcherOf().resetting(this);
     const send = (signal, timeout) => post(url, name, timeout ? { ...body, ...toArguments({ timeout }) } : body, signal);
     if (name === "records") warnOfUndefined(args.where, "where");
     const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send()).catch((error) => {
-      if (!this.#isStopped || error instanceof ControlError) throw error;
-      throw new Error(`${name} failed: the cluster was stopped before it had finished. Is an await missing?`, { cause: error });
+      if (!this.#isStopped) throw error;
+      const message = `${name} failed: the cluster was stopped meanwhile. ${AWAIT_HINT}`;
+      throw error instanceof ControlError ? new ControlError(message, error.status, error.saw) : new Error(message, { cause: error });
     });
     for (const text of warnings) warn(`klamm: ${text}`);
     if (name === "fault") watcherOf().rules.add({ cluster: this, id: result.id, isOfTest: watcherOf().isInTest, isByName: true });
     if (name === "wait" || name === "clear") for (const { id } of result.rules ?? [result]) watcherOf().rules.inspected(this, id);
+    if (name === "report" && !args?.[IS_INTERNAL]) for (const { id } of result.faults) watcherOf().rules.inspected(this, id);
     return camelCase(result);
   }
 

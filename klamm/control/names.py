@@ -47,6 +47,17 @@ def misspelling_of(name: str, known: Collection[str]) -> str | None:
     return None if re.sub(label, "?", name) == re.sub(label, "?", similar) else similar
 
 
+def is_slip(name: str, meant: str) -> bool:
+    """Return whether two names differ only in case, separators, one missing letter or two swapped neighbours.
+
+    A replaced letter does not count, because that often gives another word: "shipping" and "shopping".
+    """
+    short, long = sorted((_letters(name), _letters(meant)), key=len)
+    shortened = (long[:at] + long[at + 1 :] for at in range(len(long)))
+    swapped = (long[:at] + long[at + 1] + long[at] + long[at + 2 :] for at in range(len(long) - 1))
+    return short in (long, *shortened, *swapped)
+
+
 def suggestion(name: str, known: Iterable[str]) -> str:
     """Return the end of an error message, such as "; did you mean orders?", or "" if no known name is similar."""
     similar = similar_name(name, known)

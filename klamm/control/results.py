@@ -275,7 +275,7 @@ class Report(TypedDict):
     topics: list[TopicSummary]
     groups: list[GroupSummary]
     errors: list[ReportEntry]
-    other_errors: list[ReportEntry]
+    other_errors: NotRequired[list[ReportEntry]]
     events: list[ReportEntry]
     warnings: list[ReportEntry]
     faults: list[RuleState]

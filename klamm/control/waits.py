@@ -26,7 +26,7 @@ from klamm.control.fetches import fetched_since, watch_fetches
 from klamm.control.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.lag import Lag, explanations, lags_of
 from klamm.control.member_tracker import MemberTracker
-from klamm.control.names import misspelling_of, partition_names
+from klamm.control.names import is_slip, misspelling_of, partition_names
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -162,14 +162,16 @@ async def _wait_until_stable(
 async def _check_missing_group(call: ControlCall, group_id: str) -> None:
     """Check a wait for no members in a group that does not exist, which a misspelled name would also satisfy.
 
-    Raises ControlError if a group with almost that name has members. The wait can also be correct, for example after a
-    reset, so it otherwise only warns.
+    Raises ControlError if the name is a clear typo for a group that has members. The wait can also be correct, for
+    example after a reset, so it otherwise only warns.
     """
     if any(await call.run_on_brokers(former_topics, group_id)):  # the group has existed, and has expired
         return
-    if meant := misspelling_of(group_id, await call.run_on_any_broker(_groups_with_members)):
-        raise ControlError(NOT_FOUND, f"group {group_id} does not exist; did you mean {meant}, which has members?")
-    call.warnings.append(f"wait: group {group_id} has no members only because it does not exist")
+    meant = misspelling_of(group_id, await call.run_on_any_broker(_groups_with_members))
+    question = f"; did you mean {meant}, which has members?" if meant else ""
+    if meant and is_slip(group_id, meant):
+        raise ControlError(NOT_FOUND, f"group {group_id} does not exist{question}")
+    call.warnings.append(f"wait: group {group_id} has no members only because it does not exist{question}")
 
 
 def _groups_with_members(context: NodeContext) -> Work[list[str]]:
@@ -190,7 +192,7 @@ async def _check_fetched(call: ControlCall, group_id: str, stable: _Stable) -> N
     reason = f"group {group_id} is stable, but has not fetched {partition_names(missing)}"
     if stable.warning:
         reason += f", and {stable.warning}"
-    elif rivals:
+    if rivals:
         reason += (
             f", or its fetches cannot be told from those of group {', '.join(sorted(rivals))}, which has the same "
             "client id: give the consumers different client ids"

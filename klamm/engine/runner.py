@@ -33,8 +33,11 @@ from klamm.runtime.network import TcpNetwork
 log = logging.getLogger(__name__)
 
 _STOP_S: Final = 15.0
-_STOP_SHARE: Final = 1 / 8
-"""The share of the startup's time limit that a stop may take. With the default of two minutes, that is `_STOP_S`."""
+
+
+def stop_limit_s(start_timeout_s: float) -> float:
+    """Return how long a stop may take: 15 s with the default start timeout of 120 s, and more with a longer one."""
+    return _STOP_S if start_timeout_s >= NO_LIMIT_S else max(_STOP_S, start_timeout_s / 8)
 
 
 def machine_for(choice: KafkaChoice, directories: Sequence[Path], ports: Sequence[int]) -> Machine:
@@ -139,11 +142,9 @@ class KafkaRunner(Runner):
         """Stop the nodes, with a time limit.
 
         The limit is needed because the last node that is both broker and controller can wait forever for a quorum.
-        It grows with the time that the user has allowed for the startup.
         """
-        share_s = self.timeout_s * _STOP_SHARE if self.timeout_s < NO_LIMIT_S else 0
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(super().stop(), max(_STOP_S, share_s))
+            await asyncio.wait_for(super().stop(), stop_limit_s(self.timeout_s))
 
     async def kill(self) -> None:
         try:

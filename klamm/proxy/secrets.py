@@ -37,7 +37,10 @@ _NAME: Final = (
     r"(?![\w.-]{0,60}[._-](?:ms|seconds|count|length|enabled?|failed|endpoint.url)(?![\w.-]))[\w.-]{0,60}"
 )
 """A secret's name, from its marking word on. `max_tokens=100` and `token.lifetime.ms` only say something about one."""
-_FAILURES: Final = "to get|to fetch|to obtain|to refresh|to read|to load|error checking|during|unexpected"
+_FAILURES: Final = (
+    "to get|to fetch|to obtain|to refresh|to read|to load|error checking|failed checking|while checking|during"
+    "|unexpected"
+)
 _AFTER_FAILURE: Final = "|".join(f"(?<={words} {kind})" for words in _FAILURES.split("|") for kind in ("", "access "))
 _NOT_PROSE: Final = (
     rf"(?!(?:{_AFTER_FAILURE})"

@@ -730,9 +730,10 @@ class Cluster(Controls["testing.Fault"]):
             raise error.with_traceback(None) from error.__cause__  # klamm's frames would not help the user
         if name == "fault":
             self._watch(result["id"], is_by_name=True)
-        elif name == "clear" or (name == "wait" and arguments.get("fault") is not None):
+        elif name in ("clear", "report") or (name == "wait" and arguments.get("fault") is not None):
+            rules = result["faults"] if name == "report" else result.get("rules", [result])
             for watcher in testing.hook.watchers:
-                watcher.inspected(self, [rule["id"] for rule in result.get("rules", [result])])
+                watcher.inspected(self, [rule["id"] for rule in rules])
         return result
 
     def _watch(self, rule_id: int, *, is_by_name: bool = False) -> testing.Fault:

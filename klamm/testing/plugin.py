@@ -336,7 +336,8 @@ class _Watcher(testing.Watcher):
         try:
             # The full report takes some milliseconds, which is too much for each test that passes.
             timeout_s = 0 if self.is_tearing_down else _REPORT_S
-            text = cluster.control("report", since=self._running[cluster], timeout=timeout_s)["text"]
+            # The public method would count as the test's own look at the hits of its rules.
+            text = cluster._control("report", since=self._running[cluster], timeout=timeout_s)["text"]
             return text and f"cluster {cluster.bootstrap_servers}\n{text}"
         except testing.ClusterError:  # the cluster has stopped or hangs
             return ""

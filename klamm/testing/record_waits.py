@@ -11,6 +11,7 @@ from klamm.control.arguments import CONVERTERS, duration_ms
 from klamm.control.errors import NOT_FOUND, TIMED_OUT, ClusterError, ControlError, ControlTimeoutError
 from klamm.control.records import shortage
 from klamm.system import real_time
+from klamm.testing.doubts import warn
 from klamm.testing.threads import on_cancel
 
 _POLL_S: Final = 0.02
@@ -25,7 +26,10 @@ def _verdict(result: object) -> bool:
     if inspect.isgenerator(result) or (isinstance(result, tuple) and {type(each) for each in result} == {bool}):
         raise TypeError("where has returned several conditions, which is always true: combine them with all(...)")
     if inspect.isroutine(result):
-        raise TypeError(f"where has returned the function {result.__name__}, which is always true: call it")
+        problem = f"where has returned the function {result.__name__}, which is always true"
+        if isinstance(getattr(result, "__self__", None), bytes | str | dict | list):  # such as `record.value.isdigit`
+            raise TypeError(f"{problem}: call it")
+        warn(f"{problem}: call it, or return a boolean")  # a correct predicate can look up a handler
     return bool(result)
 
 

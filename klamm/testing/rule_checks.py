@@ -46,12 +46,16 @@ class RuleChecks:
             self._shared[rule_id] = self._unchecked.pop(rule_id)
 
     def discover(self, *, is_shared: bool) -> None:
-        """Add the rules that did not come from this process. One that a rule has added belongs to the current test."""
+        """Add the rules that did not come from this process.
+
+        One that a rule has added belongs to the current test, unless the adding rule is shared.
+        """
         with contextlib.suppress(ClusterError):  # there is no further rule, or the cluster has stopped
             while True:
                 if self._next_id not in self._known:
                     state = self._cluster.wait(fault=self._next_id, hits=0)
-                    self.add(Fault(self._cluster, state["id"]), is_shared=is_shared or "added_by" not in state)
+                    is_own = "added_by" in state and state["added_by"] in self._removable
+                    self.add(Fault(self._cluster, state["id"]), is_shared=is_shared or not is_own)
                 self._known.discard(self._next_id)
                 self._next_id += 1
 

@@ -139,6 +139,8 @@ def test_each_field_of_a_filter_counts(cluster, change):
     ("name", "arguments", "kind", "message"),
     [
         ("wait", {"group": "biling", "members": 0}, ControlError, "did you mean billing, which has members"),
+        ("wait", {"group": "billign", "members": 0}, ControlError, "did you mean billing, which has members"),
+        ("wait", {"group": "filling", "members": 0}, KlammWarning, "did you mean billing, which has members"),
         ("wait", {"group": "other", "members": 0}, KlammWarning, "only because it does not exist"),
         ("wait", {"group": "audit", "lag": 0, "partition": 0}, ControlError, "needs a topic"),
         ("wait", {"group": "audit", "lag": 0, "topic": "orders", "partition": 2}, ControlError, "no partition 2"),
@@ -151,6 +153,7 @@ def test_each_field_of_a_filter_counts(cluster, change):
         ("records", {"where": lambda record: (record.key == b"", record.offset == 9)}, TypeError, "all"),
         ("records", {"where": lambda record: (each == 9 for each in record)}, TypeError, "all"),
         ("records", {"where": lambda record: record.value.isdigit}, TypeError, "function isdigit"),
+        ("records", {"where": lambda record: {0: print}.get(record.offset)}, KlammWarning, "function print"),
         ("requests", {"api": "Heartbeat", "topic": "orders"}, ControlError, "no Heartbeat request names a topic"),
         ("requests", {"since": time.time()}, ControlError, "rather than seconds"),
     ],

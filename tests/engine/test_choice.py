@@ -1,11 +1,15 @@
 """Tests how the Kafka engine's release or installation is selected, and the errors for invalid choices."""
 
+import asyncio
+from unittest.mock import AsyncMock
+
 import pytest
 
 from klamm.engine.choice import KafkaChoice, kafka_choice, not_offered
 from klamm.engine.installation import Installation
 from klamm.engine.releases import version_of
-from klamm.engine.runner import machine_for
+from klamm.engine.runner import KafkaRunner, machine_for
+from klamm.launch.runner import NO_LIMIT_S
 from klamm.launch.spec import ClusterSpec
 from klamm.testing import Cluster
 
@@ -84,3 +88,13 @@ def test_without_any_provider_both_reasons_are_named(install, monkeypatch):
         machine_for(KafkaChoice("4.1"), [], [])
     with pytest.raises(ValueError, match=r"^Kafka cannot run in a container: "):
         machine_for(KafkaChoice("4.1", "containers"), [], [])
+
+
+@pytest.mark.parametrize(("start_timeout_s", "limit_s"), [(5, 15), (120, 15), (800, 100), (NO_LIMIT_S, 15)])
+def test_a_longer_start_timeout_gives_kafka_longer_to_stop(monkeypatch, start_timeout_s, limit_s):
+    wait_for = AsyncMock(side_effect=lambda stopping, _: stopping.close())
+    monkeypatch.setattr(asyncio, "wait_for", wait_for)
+    runner = object.__new__(KafkaRunner)
+    runner.timeout_s = start_timeout_s
+    asyncio.run(runner.stop())
+    assert wait_for.call_args.args[1] == limit_s

@@ -69,6 +69,7 @@ def test_a_secret_that_is_an_ordinary_word_is_hidden(text):
         "Failed to get access token: connection refused",
         "Failed to load credentials: file not found",
         "Error checking authorization: connection refused",
+        "Error while checking authorization: connection refused",
         "Basic Consumer started",
         "Bearer access token expired",
         "Bearer scheme required",

@@ -40,7 +40,7 @@ def test_exactly_the_wrong_tests_go_red(tmp_path):
     command = [sys.executable, "-m", "pytest", "--tb=line", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     outcomes = json.loads((tmp_path / "outcomes.json").read_text())
-    assert len(outcomes) == 55, done.stdout
+    assert len(outcomes) == 58, done.stdout
     failed = [name for name in outcomes if "failed" in outcomes[name]]
     assert failed == [name for name in outcomes if "test_wrong" in name]
     warned = [name for name in outcomes if "warned" in outcomes[name] and name not in failed]
@@ -71,6 +71,7 @@ def outcome_of_stop(application):
         ("-", "clean"),
         ("exit 0", "clean"),
         ("exit 143", "clean"),
+        ("exit 241", "clean"),
         ("exit 130", "clean"),
         ("exit 1", "failed"),
         ("kill -ABRT $$", "failed"),

@@ -11,13 +11,7 @@ const { resolvesWithin } = require("./time.js");
 const { warn } = require("./warnings.js");
 const { camelCaseText, parsed, toJson } = require("./wire.js");
 
-const START_MS = 120_000;
-const STOP_MS = 35_000; // klamm itself kills the nodes after 30 s
-
-/** More than the default time for the start declares a slow machine, and so applies to the stop too. */
-function stopLimitMs(startMs) {
-  return startMs > START_MS ? startMs : STOP_MS;
-}
+const STOP_MS = 35_000;
 
 /** Resolves to the description of a new cluster, and a function that stops it. It also ends when this process does. */
 async function embed(spec, timeoutMs, ownProcess) {
@@ -46,7 +40,7 @@ async function inSharedProcess(start, key) {
     }
     if (response.ready) {
       const stop = async () => {
-        const { isLate, hasEnded } = await call(shared, id, '"stop":true', stopLimitMs(timeoutMs));
+        const { isLate, hasEnded } = await call(shared, id, '"stop":true', STOP_MS);
         await shared.release(isLate || hasEnded);
       };
       return { ready: response.ready, stop };
@@ -88,7 +82,7 @@ async function inOwnProcess(start) {
   const kill = () => [child.kill("SIGKILL"), child.stdin.destroy(), child.stdout.destroy()];
   const stop = async () => {
     child.ref();
-    child.stdout.ref().setTimeout(stopLimitMs(timeoutMs), kill);
+    child.stdout.ref().setTimeout(STOP_MS, kill);
     child.stdin.end();
     await ended;
   };
@@ -157,4 +151,4 @@ function notReady(timeoutMs) {
   return `klamm was not ready after ${timeoutMs} ms (startTimeout)`;
 }
 
-module.exports = { START_MS, embed, stopLimitMs };
+module.exports = { embed };

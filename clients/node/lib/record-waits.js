@@ -4,6 +4,7 @@
 const { inspect } = require("node:util");
 const { ControlError } = require("./control-port.js");
 const { now, sleep, timeoutMs } = require("./time.js");
+const { warn } = require("./warnings.js");
 const { wellFormed } = require("./wire.js");
 
 const POLL_MS = 20;
@@ -25,7 +26,7 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
     const matching = [];
     for (const record of records) {
       const id = `${record.partition} ${record.offset} ${record.timestamp}`;
-      if (!verdicts.has(id)) verdicts.set(id, verdict(await where(record)));
+      if (!verdicts.has(id)) verdicts.set(id, verdict(await where(record), record));
       if (verdicts.get(id)) matching.push(record);
     }
     if (matching.length >= wanted) return matching;
@@ -41,8 +42,13 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
   }
 }
 
-function verdict(result) {
-  if (typeof result === "function") throw new TypeError(`where has returned the function ${result.name}, which is always true: call it`);
+/** A method of the key or value is a missing call. Another function can be the result of a lookup, such as a handler. */
+function verdict(result, { key, value }) {
+  if (typeof result === "function") {
+    const problem = `where has returned the function ${result.name}, which is always true`;
+    if ([key, value].some((data) => data?.[result.name] === result)) throw new TypeError(`${problem}: call it`);
+    warn(`klamm: ${problem}: call it, or return a boolean`);
+  }
   return Boolean(result);
 }
 

@@ -3,6 +3,9 @@
 
 const { warn } = require("./warnings.js");
 
+/** Marks the options of a report that klamm itself asks for, because the test does not see the hits in it. */
+const IS_INTERNAL = Symbol.for("klamm.isInternal");
+
 class RuleChecks {
   /** Each has `cluster` and `id`, and the flags `isOfTest`, `isByName`, `isInspected` and `hasPassed`. */
   #rules = [];
@@ -28,7 +31,7 @@ class RuleChecks {
   /** Adds the rules that the controls of some rules have added. They are due together with those. */
   async adopt(isChosen) {
     for (const cluster of new Set(this.#rules.filter(isChosen).map((rule) => rule.cluster))) {
-      const { faults = [] } = await cluster.control("report", { timeout: 0 }).catch(() => ({})); // #check warns of that
+      const { faults = [] } = await cluster.control("report", { timeout: 0, [IS_INTERNAL]: true }).catch(() => ({})); // #check warns of that
       for (const { id, addedBy } of faults) {
         const parent = this.find(cluster, addedBy);
         if (parent && !this.find(cluster, id)) this.add({ cluster, id, isOfTest: parent.isOfTest });
@@ -81,4 +84,4 @@ class RuleChecks {
   }
 }
 
-module.exports = { RuleChecks };
+module.exports = { IS_INTERNAL, RuleChecks };

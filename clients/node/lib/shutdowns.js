@@ -2,7 +2,7 @@
 "use strict";
 
 /** Success, and death by SIGTERM or SIGINT as the system, a JVM or `exit(signal)` reports it. */
-const CLEAN_ENDS = [0, 143, 15, 130, "SIGTERM", "SIGINT"];
+const CLEAN_ENDS = [0, 143, 15, 241, 130, 254, "SIGTERM", "SIGINT"];
 /** How `go run`, npm, make, Click and Go's contexts report the signal before they exit with an error. */
 const REPORTED_SIGNAL = /^(signal: terminated|npm .* SIGTERM|(make.*)?Terminated|Aborted!|(.*\d |Error: )?context canceled)\s*$/m;
 const UNCAUGHT = /^(Traceback \(most recent call last\)|Exception in thread |panic: )/m;

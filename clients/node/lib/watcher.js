@@ -1,7 +1,7 @@
 // What the three test runners share: a failed test's reports, and the end of a test's rules and applications.
 "use strict";
 
-const { RuleChecks } = require("./rule-checks.js");
+const { IS_INTERNAL, RuleChecks } = require("./rule-checks.js");
 const { now } = require("./time.js");
 const { warn } = require("./warnings.js");
 
@@ -107,7 +107,8 @@ class Watcher {
     if (test.outcome() === "failed" && this.#isInnermost(test)) {
       await Promise.all([...new Set([supervisor, ...this.#clusters.values()])].map((each) => each.reportWaits(cluster.controlUrl)));
     }
-    const { text } = await cluster.control("report", { since: test.since, timeout }).catch((error) => ({ text: error.message }));
+    const options = { since: test.since, timeout, [IS_INTERNAL]: true };
+    const { text } = await cluster.control("report", options).catch((error) => ({ text: error.message }));
     test.reports.set(cluster.controlUrl, text && `cluster ${cluster.bootstrapServers}\n${text}`);
   }
 }

@@ -6,7 +6,6 @@ import net from "node:net";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { start } from "klamm";
-import { stopLimitMs } from "../lib/embedded.js";
 import { watcherOf } from "../lib/watcher.js";
 
 const slow = { timeout: 60_000 };
@@ -94,6 +93,11 @@ test("an incomplete request log is not silent", async (t) => {
   assert.equal(await warningsOf(t, () => query(false)), "");
 });
 
+test("a predicate that looks up a function gets only a warning", async (t) => {
+  await cluster.produce("orders", "tea");
+  assert.match(await warningsOf(t, () => cluster.records("orders", { where: () => ping, ...slow })), /returned the function ping/);
+});
+
 test("a filter warns of a field that is undefined", async (t) => {
   const where = { value: { cups: undefined } };
   assert.match(await warningsOf(t, () => cluster.records("orders", { where, count: 0, ...slow })), /where.value.cups is undefined/);
@@ -127,6 +131,7 @@ test("an unused rule fails its own test, and only a test that passes can leave a
   assert.match(await failuresOf(adding), /\(added\) never applied/);
   const expectingNoHit = async () => cluster.wait({ fault: await cluster.control("fault", { do: "count", ...slow }), hits: 0 });
   assert.equal(await failuresOf(expectingNoHit), "");
+  assert.equal(await failuresOf(() => cluster.control("fault", { do: "count", ...slow }).then(() => cluster.report(slow))), "");
 
   await failuresOf(() => Promise.all([true, false].map((optional) => cluster.fault("hold", { api: "Produce", optional, ...slow }))));
   assert.equal(await failuresOf(() => cluster.fault("count", slow).then(() => ping())), "");
@@ -139,6 +144,7 @@ test("a failure during shutdown fails the test", async () => {
     "'kill -KILL $$'": /SIGKILL after SIGTERM/,
     "'exit 0'": /^$/,
     "'exit 143'": /^$/,
+    "'exit 241'": /^$/,
     "-": /^$/,
     "'echo signal: terminated; exit 1'": /^$/, // as `go run` does
   };
@@ -209,13 +215,8 @@ test("options that are no object are never ignored in silence", async (t) => {
   assert.match(await warningsOf(t, () => cluster.records("orders", 5)), /the options must be an object.*not 5; they are ignored/);
 });
 
-test("only a longer start timeout changes the limit for the stop", () => {
-  assert.deepEqual([1000, 120_000, 600_000].map(stopLimitMs), [35_000, 35_000, 600_000]);
-});
-
 test("a wait that outlives its cluster asks whether an await is missing", async () => {
   const own = await start({ topics: ["empty"], startTimeout: 300_000 });
-  const failed = assert.rejects(own.records("empty", { count: 1, ...slow }), /records failed: the cluster was stopped.*await missing/);
-  await own.stop();
-  await failed;
+  const waits = [{ count: 1 }, { where: () => false }].map((options) => own.records("empty", { ...options, ...slow }));
+  await Promise.all([...waits.map((wait) => assert.rejects(wait, /records failed: the cluster.*stopped.*await missing/)), own.stop()]);
 });

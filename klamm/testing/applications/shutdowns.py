@@ -10,10 +10,11 @@ from typing import Final
 
 INTERRUPTIONS: Final = (KeyboardInterrupt, asyncio.CancelledError)
 """The exceptions with which klamm stops a function or a task."""
-_CLEAN_STATUSES: Final = frozenset({0, -15, 143, 15, -2, 130, 0xC000013A})
+_CLEAN_STATUSES: Final = frozenset({0, -15, 143, 15, 241, -2, 130, 254, 0xC000013A})
 """Success; death by SIGTERM, as the system, a JVM or `sys.exit(signum)` reports it; and the same for Ctrl-C.
 
-A program can treat SIGTERM like Ctrl-C. The last status is Ctrl-C on Windows.
+241 and 254 come from a wrapper's `sys.exit(child.wait())`. A program can treat SIGTERM like Ctrl-C.
+The last status is Ctrl-C on Windows.
 """
 _KILLED_STATUSES: Final = frozenset({1} if sys.platform == "win32" else {-9, 137})
 _REPORTED_SIGNAL: Final = re.compile(

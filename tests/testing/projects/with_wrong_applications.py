@@ -177,6 +177,24 @@ def test_doubtful_rule_whose_hits_the_test_has_seen(klamm_cluster):
     assert klamm_cluster.clear(klamm_cluster.control("fault", **UNUSED)["id"])["hits"] == 0
 
 
+def test_doubtful_rule_whose_hits_the_test_has_seen_in_a_report(klamm_cluster):
+    klamm_cluster.control("fault", **UNUSED)
+    assert klamm_cluster.report()["faults"][0]["hits"] == 0
+
+
+class TestRuleAddedByASharedRule:
+    @pytest.fixture(scope="class")
+    @staticmethod
+    def shared():
+        with Cluster() as cluster:
+            cluster.fault("run", api="ListGroups", times=1, control="fault count api=ListGroups")
+            yield cluster
+
+    @pytest.mark.parametrize("step", ["adds it", "triggers it"])
+    def test_a_later_test_may_trigger_it(self, shared, step):
+        list_groups(shared)
+
+
 def test_doubtful_startup_rule():
     with Cluster(faults=[UNUSED]):
         pass

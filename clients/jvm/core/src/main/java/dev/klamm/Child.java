@@ -17,12 +17,13 @@ import java.util.concurrent.TimeoutException;
 
 /** A cluster's own `klamm embed`. It reads its options, prints its addresses, and ends when its input closes. */
 final class Child implements Host {
+    /** klamm kills its nodes if they have not stopped after 30 s. */
+    static final int STOP_SECONDS = 35;
+
     private final Map<String, Object> ready;
     private final Process process;
-    private final Duration stopLimit;
 
     Child(List<String> klamm, Options options) {
-        stopLimit = options.stopLimit();
         process = spawn(klamm, "embed");
         try {
             ready = awaitReady(klamm.get(0), options);
@@ -53,7 +54,7 @@ final class Child implements Host {
         try {
             String line = firstLine.get(options.startTimeout.toMillis(), MILLISECONDS);
             if (line == null || !line.startsWith("{")) {
-                String cause = line != null ? line : lastError.get(stopLimit.toSeconds(), SECONDS);
+                String cause = line != null ? line : lastError.get(STOP_SECONDS, SECONDS);
                 throw new KlammException(program + " did not start a cluster; it must be klamm " + Executable.version()
                         + " or later" + (cause.isEmpty() ? "" : ". It printed: " + cause));
             }
@@ -109,7 +110,7 @@ final class Child implements Host {
     public void stop() {
         try {
             process.getOutputStream().close();
-            if (!process.waitFor(stopLimit.toSeconds(), SECONDS)) {
+            if (!process.waitFor(STOP_SECONDS, SECONDS)) {
                 kill(process);
             }
         } catch (IOException error) {

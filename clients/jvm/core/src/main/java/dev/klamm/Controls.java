@@ -275,12 +275,12 @@ public abstract class Controls {
     }
 
     public String report(Instant since) {
-        return Json.string(call("report", "since", since.toEpochMilli()), "text");
+        return Json.string(reportSince(since), "text");
     }
 
     /** Returns the report as data. A timeout of zero omits the causes, observations, topics and groups. */
     public Report reportDetails(Instant since) {
-        return Report.of(call("report", "since", since.toEpochMilli()));
+        return Report.of(reportSince(since));
     }
 
     /** Adds a line to the report's timeline. */
@@ -418,8 +418,15 @@ public abstract class Controls {
         } else if (name.equals("wait") || name.equals("clear")) {
             Json.objects(Json.object(result).getOrDefault("rules", List.of(result)))
                     .forEach(state -> inspected(state.get("id")));
+        } else if (name.equals("report")) {
+            Json.objects(Json.object(result).get("faults")).forEach(state -> inspected(state.get("id")));
         }
         return result;
+    }
+
+    /** Unlike {@link #control}, this does not count as a look at the hits of the rules, which its callers omit. */
+    Map<String, Object> reportSince(Instant since) {
+        return Json.object(send("report", Map.of("since", since.toEpochMilli())));
     }
 
     /** Returns whether a control waits for the application. With 0 hits, "wait" only reads the state of a rule. */

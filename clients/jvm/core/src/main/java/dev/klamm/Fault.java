@@ -1,6 +1,7 @@
 package dev.klamm;
 
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
@@ -13,6 +14,7 @@ public final class Fault implements AutoCloseable {
     /** The ids of the rules that this rule's control has added. */
     private final Set<Long> addedRules = new TreeSet<>();
     private Map<String, Object> lastState;
+    private boolean hasShownHits;
     volatile boolean isChecked;
     /** Whether the rule comes from {@link Controls#control}. */
     volatile boolean isByName;
@@ -31,6 +33,7 @@ public final class Fault implements AutoCloseable {
 
     /** The number of requests to which the rule has applied, in the whole cluster. */
     public synchronized long hits() {
+        hasShownHits = true;
         return Json.number(lastState != null ? lastState : controls.call("wait", "fault", id, "hits", 0), "hits");
     }
 
@@ -67,12 +70,22 @@ public final class Fault implements AutoCloseable {
         }
     }
 
+    /**
+     * Closes a rule that its test has left open on a cluster without the JUnit extension. If the test has read the
+     * hits, it may expect none, so an unused rule gets only a warning.
+     */
+    public synchronized void closeLeftOver() {
+        mayBeUnused |= hasShownHits;
+        close();
+    }
+
     /** Registers the added rules, so that they are checked too. The report lists only those since the last reset. */
     synchronized void findAddedRules() {
         if (!mayAddRules) {
             return;
         }
-        for (Map<String, Object> state : Json.objects(controls.within(Duration.ZERO).call("report").get("faults"))) {
+        Map<String, Object> report = controls.within(Duration.ZERO).reportSince(Instant.EPOCH);
+        for (Map<String, Object> state : Json.objects(report.get("faults"))) {
             long added = Json.number(state, "id");
             if (Long.valueOf(id).equals(state.get("added_by")) && addedRules.add(added)) {
                 controls.added(new Fault(controls, added, true));

@@ -304,7 +304,7 @@ public class Klamm extends Controls implements AutoCloseable {
         List<AssertionError> failures = new ArrayList<>();
         for (Fault fault; (fault = nextUnchecked()) != null;) { // closing a rule can reveal those that it has added
             try {
-                fault.close();
+                fault.closeLeftOver();
             } catch (AssertionError error) {
                 failures.add(error);
             } catch (KlammException | IllegalStateException error) { // the test may have killed the cluster on purpose

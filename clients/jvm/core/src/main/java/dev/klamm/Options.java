@@ -12,10 +12,6 @@ import java.util.Map;
  * a changed copy. klamm checks the values when it starts.
  */
 public final class Options {
-    private static final Duration START_TIMEOUT = Duration.ofSeconds(120);
-    /** klamm itself kills the nodes after 30 s. */
-    private static final Duration STOP_TIMEOUT = Duration.ofSeconds(35);
-
     final Map<String, Object> fields;
     final Duration startTimeout;
 
@@ -30,7 +26,7 @@ public final class Options {
 
     /** Reads a system property, because the clusters of Spring and Quarkus take no options. */
     private static Duration defaultStartTimeout() {
-        String seconds = System.getProperty("klamm.start-timeout", String.valueOf(START_TIMEOUT.toSeconds())).strip();
+        String seconds = System.getProperty("klamm.start-timeout", "120").strip();
         if (!seconds.matches("[1-9]\\d{0,8}")) {
             throw new IllegalArgumentException("klamm.start-timeout must be a whole number of seconds, not " + seconds);
         }
@@ -194,11 +190,6 @@ public final class Options {
     /** How long the start may take. The default is the system property klamm.start-timeout in seconds, or 120 s. */
     public Options startTimeout(Duration timeout) {
         return new Options(fields, timeout);
-    }
-
-    /** More than the default time for the start declares a slow machine, and so applies to the stop too. */
-    Duration stopLimit() {
-        return startTimeout.compareTo(START_TIMEOUT) > 0 ? startTimeout : STOP_TIMEOUT;
     }
 
     private Options with(String name, Object value) {

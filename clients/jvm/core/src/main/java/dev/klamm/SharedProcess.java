@@ -24,6 +24,7 @@ import java.util.concurrent.TimeoutException;
  * <p>A JVM cannot change its working directory or its environment, so the requests do not name them.
  */
 final class SharedProcess {
+    private static final Duration STOP_TIMEOUT = Duration.ofSeconds(Child.STOP_SECONDS);
     /** Stands for the response of a process that has ended. */
     private static final Map<String, Object> ENDED = Map.of("error", "klamm's process has ended unexpectedly");
     /** The commands that lack --shared. */
@@ -44,10 +45,10 @@ final class SharedProcess {
     private int users;
 
     /** A cluster in a shared process. */
-    private record Lease(SharedProcess owner, long id, Map<String, Object> ready, Duration stopLimit) implements Host {
+    private record Lease(SharedProcess owner, long id, Map<String, Object> ready) implements Host {
         @Override
         public void stop() {
-            owner.stop(id, stopLimit);
+            owner.stop(id);
         }
     }
 
@@ -99,7 +100,7 @@ final class SharedProcess {
             }
             Map<String, Object> response = shared.awaitStart(id, fields, options.startTimeout);
             if (response.containsKey("ready")) {
-                return new Lease(shared, id, Json.object(response.get("ready")), options.stopLimit());
+                return new Lease(shared, id, Json.object(response.get("ready")));
             }
             boolean isUnfit = response == ENDED || response.containsKey("needs_new_process");
             shared.release(isUnfit);
@@ -122,13 +123,13 @@ final class SharedProcess {
         }
     }
 
-    private void stop(long id, Duration limit) {
+    private void stop(long id) {
         boolean isUnfit = true;
         boolean wasInterrupted = Thread.interrupted(); // as after a test's timeout
         try {
-            isUnfit = call(id, "\"stop\":true", limit) == ENDED;
+            isUnfit = call(id, "\"stop\":true", STOP_TIMEOUT) == ENDED;
         } catch (TimeoutException error) {
-            warn("a cluster did not stop within " + limit.toSeconds() + " s");
+            warn("a cluster did not stop within " + STOP_TIMEOUT.toSeconds() + " s");
         } catch (InterruptedException error) {
             wasInterrupted = true;
         } finally {

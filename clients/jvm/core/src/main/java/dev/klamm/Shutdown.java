@@ -11,7 +11,7 @@ enum Shutdown {
     FAILED;
 
     /** Success, and death by SIGTERM or SIGINT as the system, a JVM or {@code exit(signal)} reports it. */
-    private static final Set<Integer> CLEAN_STATUSES = Set.of(0, 143, 15, 130);
+    private static final Set<Integer> CLEAN_STATUSES = Set.of(0, 143, 15, 241, 130, 254);
     /** How `go run`, npm, make, Click and Go's contexts report the signal before they exit with an error. */
     private static final Pattern REPORTED_SIGNAL = Pattern.compile(
         "(?m)^(signal: terminated|npm .* SIGTERM|(make.*)?Terminated|Aborted!|(.*\\d |Error: )?context canceled)\\s*$");

@@ -144,8 +144,12 @@ class ChecksTest {
         Klamm attached = Klamm.attach(klamm.controlUrl());
         Object inspected = Json.object(attached.control("fault", Map.of("do", "count"))).get("id");
         attached.control("wait", Map.of("fault", inspected, "hits", 0)); // so this test may expect no hit
+        attached.control("fault", Map.of("do", "count"));
+        attached.control("report", Map.of());
+        assertEquals(0, attached.fault(Rule.count()).hits());
         attached.control("fault", Map.of("do", "hold", "name", "generic"));
-        assertFails(AssertionError.class, "(generic) never applied", attached::close);
+        attached.report(Instant.EPOCH); // its text is no look at the hits
+        assertFails(AssertionError.class, "(generic) never applied", attached::close); // the first failure
         assertFails(AssertionError.class, "(startup) never applied",
                 Klamm.start(new Options().faults("do=hold,name=startup"))::close);
     }
@@ -153,7 +157,7 @@ class ChecksTest {
     @Test
     @DisabledOnOs(OS.WINDOWS)
     void aCommandThatFailsDuringItsShutdownHasCrashed() throws InterruptedException {
-        for (String action : List.of("'exit 0'", "'exit 143'", "-")) {
+        for (String action : List.of("'exit 0'", "'exit 143'", "'exit 241'", "-")) {
             trapping(action).stop(PATIENT);
         }
         for (String action : List.of("'echo signal: terminated; exit 1'", "'echo Exception in thread x; exit 143'")) {
@@ -174,8 +178,6 @@ class ChecksTest {
         try {
             System.setProperty("klamm.start-timeout", "600");
             assertEquals(Duration.ofMinutes(10), new Options().startTimeout);
-            assertEquals(Duration.ofMinutes(10), new Options().stopLimit());
-            assertEquals(Duration.ofSeconds(35), new Options().startTimeout(Duration.ofSeconds(1)).stopLimit());
             System.setProperty("klamm.start-timeout", "10m");
             assertFails(IllegalArgumentException.class, "whole number of seconds, not 10m", Options::new);
         } finally {

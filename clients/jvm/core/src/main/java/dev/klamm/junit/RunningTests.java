@@ -59,7 +59,7 @@ final class RunningTests implements Klamm.Observer {
         }
         for (Fault fault; (fault = test.faults.poll()) != null;) {
             try {
-                fault.close();
+                fault.closeLeftOver();
             } catch (AssertionError error) {
                 test.failed(error);
             } catch (KlammException | IllegalStateException error) { // the test may have killed the cluster on purpose
