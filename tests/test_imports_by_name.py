@@ -54,10 +54,8 @@ OTHERS = {
     "klamm.cli.compat": 1,
     # It loads all modules before pyfakefs hides their files, and uses none of them.
     "klamm.testing.fake_files": 3,
-    # This one hides a cycle: it imports `dispatch`, which the cluster's creator should pass in.
-    "klamm.control.rule_controls": 1,
 }
-"""The number of imports by name that the contracts are not checked with."""
+"""The number of imports by name that add no dependency between klamm's modules."""
 
 
 def count_imports_by_name(source):

@@ -86,6 +86,8 @@ class ControlledCluster:
     """The factor by which the default timeout of controls is multiplied. It is higher for a Kafka cluster."""
     retry_ms = 10_000
     """How long an operation inside a node retries by default."""
+    run_control: Callable[[ControlledCluster, str, Mapping[str, Any]], Awaitable[Any]]
+    """Runs a control for a fault rule. The cluster's creator sets it, because `dispatch.py` imports all controls."""
 
     def __init__(self, nodes: Iterable[ControlledNode], clock: Clock) -> None:
         self.clock = clock

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import importlib
 import shlex
 from collections import Counter
 from collections.abc import Collection, Iterator
@@ -94,7 +93,7 @@ class RuleRuns:
 
     async def _run(self, cluster: ControlledCluster, rule: Rule, name: str, arguments: dict[str, Any]) -> None:
         try:
-            result = await importlib.import_module("klamm.control.dispatch").run_control(cluster, name, arguments)
+            result = await cluster.run_control(cluster, name, arguments)
             if name == "fault":
                 self.added_by[result["id"]] = rule.id
         except ControlError as error:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client import quotas
 from klamm.control.call import ControlCall, ControlledCluster
 from klamm.control.consumers import watch_consumers
+from klamm.control.dispatch import run_control
 from klamm.control.errors import NOT_OFFERED, ControlError, NotYet
 from klamm.control.failure_log import begin_report
 from klamm.engine.choice import NO_FAULTS_IN_TLS
@@ -55,7 +56,7 @@ class ControlledKafka(ControlledCluster):
         self.fault_proxies = [node.fault_proxy for node in nodes if node.fault_proxy is not None]
         for proxy in self.fault_proxies:
             proxy.needs_tls, proxy.mechanism = is_encrypted, mechanism
-        self.began_ms = 0
+        self.began_ms, self.run_control = 0, run_control
         self.settling = asyncio.Lock()
         for node in nodes:
             node.controlled = self

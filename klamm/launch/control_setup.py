@@ -6,7 +6,7 @@ import asyncio
 import logging
 from contextlib import AsyncExitStack
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode, admit_clients
 from klamm.control.errors import ControlError
@@ -18,7 +18,7 @@ from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.system.addresses import Address
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from klamm.control.seed import Seed
     from klamm.launch.node import NodeRunner
@@ -36,7 +36,7 @@ async def take_control(
     nothing extra.
     """
     cluster = ControlledCluster(nodes, SystemClock(asyncio.get_running_loop()))
-    cluster.on_rules = partial(_await_rules, nodes)
+    cluster.on_rules, cluster.run_control = partial(_await_rules, nodes), _run_control
     if has_controls:
         await start_observing(cluster)
         manage_request_log(cluster)
@@ -50,6 +50,12 @@ async def take_control(
     for node in nodes:
         node.plan = node.plan._replace(holds_clients=has_controls and node.serving.is_broker)
     return cluster
+
+
+async def _run_control(cluster: ControlledCluster, name: str, arguments: Mapping[str, Any]) -> Any:
+    from klamm.control.dispatch import run_control  # startup does not need it
+
+    return await run_control(cluster, name, arguments)
 
 
 async def start_observing(cluster: ControlledCluster) -> None:
