@@ -107,5 +107,6 @@ def test_the_contracts_hold_with_the_imports_from_tables(tmp_path):
     done = lint_imports(tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
 
-    add_imports(tmp_path, "klamm.control.compaction", ["klamm.control.dispatch"])  # a cycle only with the table
+    # This is a cycle only with the table.
+    add_imports(tmp_path, "klamm.control.disruptions.compaction", ["klamm.control.dispatch"])
     assert "no import cycles, also of types BROKEN" in lint_imports(tmp_path).stdout

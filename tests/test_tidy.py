@@ -67,7 +67,7 @@ BARE_TASKS_ALLOWED = (
     *("control/http_api.py", "launch/child.py", "testing/applications/launches.py"),  # send the error to the caller
     *(
         "control/call.py",
-        "control/nodes.py",
+        "control/disruptions/nodes.py",
         "control/rollback/snapshots.py",
         "engine/node.py",
         "engine/node_context.py",

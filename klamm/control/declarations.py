@@ -188,7 +188,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topics", "topic")
+    @control("topic_data.topics", "topic")
     def create_topic(
         self,
         topic: str,
@@ -215,7 +215,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topics", "topic")
+    @control("topic_data.topics", "topic")
     def add_partitions(self, topic: str, total: int, *, timeout: Duration | None = None) -> results.CreatedTopic:
         """Add partitions to a topic, and wait until they accept records.
 
@@ -229,7 +229,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topics", "topic", deletes=True)
+    @control("topic_data.topics", "topic", deletes=True)
     def delete_topic(self, topic: str, *, timeout: Duration | None = None) -> results.DeletedTopic:
         """Delete a topic with its records.
 
@@ -242,7 +242,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topics", "topic", deletes=True)
+    @control("topic_data.topics", "topic", deletes=True)
     def delete_records(
         self, topic: str, partition: int | None = None, *, before: int | None = None, timeout: Duration | None = None
     ) -> results.LogStarts:
@@ -259,7 +259,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("producing", "topic", is_cancellable=False)
+    @control("topic_data.producing", "topic", is_cancellable=False)
     def produce(
         self,
         topic: str,
@@ -310,7 +310,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("transactions", "transactional_id", is_cancellable=False)
+    @control("topic_data.transactions", "transactional_id", is_cancellable=False)
     def end_transaction(
         self, transactional_id: str, *, commit: bool = True, timeout: Duration | None = None
     ) -> results.EndedTransaction:
@@ -327,7 +327,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("positions", "group")
+    @control("topic_data.positions", "group")
     def seek(
         self,
         group: str,
@@ -377,7 +377,7 @@ class Controls(ABC, Generic[FaultHandle]):
         self, *, fault: FaultHandle | int, hits: int | None = None, timeout: Duration | None = None
     ) -> results.RuleState: ...
 
-    @control("waits")
+    @control("waiting.waits")
     def wait(
         self,
         *,
@@ -438,7 +438,7 @@ class Controls(ABC, Generic[FaultHandle]):
         timeout: Duration | None = None,
     ) -> list[DecodedRecord]: ...
 
-    @control("records", "topic")
+    @control("topic_data.records", "topic")
     def records(
         self,
         topic: str,
@@ -466,7 +466,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("positions", "group")
+    @control("topic_data.positions", "group")
     def offsets(self, group: str, topic: str | None = None, *, timeout: Duration | None = None) -> results.GroupOffsets:
         """Show a group's committed offset and lag in each partition.
 
@@ -514,7 +514,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("groups", "group")
+    @control("disruptions.groups", "group")
     def events(self, group: str | None = None, *, timeout: Duration | None = None) -> list[results.GroupEvent]:
         """List the joins, removals and rebalances of a group, oldest first.
 
@@ -544,7 +544,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("timeline", "text")
+    @control("tracking.timeline", "text")
     def note(
         self,
         text: str,
@@ -568,7 +568,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("faults", "do", is_cancellable=False)
+    @control("disruptions.faults", "do", is_cancellable=False)
     def fault(
         self, do: FaultAction, times: int | None = None, *, timeout: Duration | None = None, **keys: Unpack[RuleKeys]
     ) -> FaultHandle:
@@ -589,7 +589,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("faults", "id", is_cancellable=False)
+    @control("disruptions.faults", "id", is_cancellable=False)
     def clear(self, id: FaultHandle | int | None = None, *, timeout: Duration | None = None) -> results.ClearedRules:
         """Remove fault rules, and release the requests that they hold or delay.
 
@@ -602,7 +602,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("groups", "group")
+    @control("disruptions.groups", "group")
     def expel(self, group: str, client_id: str = "*", *, timeout: Duration | None = None) -> results.Expelled:
         """Remove members from a group, as if their sessions had timed out.
 
@@ -618,7 +618,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("groups", "group")
+    @control("disruptions.groups", "group")
     def rebalance(self, group: str, *, timeout: Duration | None = None) -> results.Rebalanced:
         """Rebalance a group, and wait until it is stable again.
 
@@ -633,7 +633,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("compaction", "topic", is_cancellable=False, deletes=True)
+    @control("disruptions.compaction", "topic", is_cancellable=False, deletes=True)
     def compact(self, topic: str, *, timeout: Duration | None = None) -> results.Compacted:
         """Compact a topic now, including its active segments.
 
@@ -646,7 +646,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("leaders", "topic")
+    @control("disruptions.leaders", "topic")
     def move(
         self,
         topic: str | None = None,
@@ -675,7 +675,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("nodes", "do", is_cancellable=False)
+    @control("disruptions.nodes", "do", is_cancellable=False)
     def node(self, id: int, do: NodeAction, *, timeout: Duration | None = None) -> results.NodeState:
         """Kill, stop, start or restart a node.
 
@@ -689,7 +689,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("nodes", is_cancellable=False)
+    @control("disruptions.nodes", is_cancellable=False)
     def outage(self, *, timeout: Duration | None = None) -> results.ChangedNodes:
         """Kill all nodes at once. They keep their data and ports.
 
@@ -699,7 +699,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("nodes", is_cancellable=False)
+    @control("disruptions.nodes", is_cancellable=False)
     def end_outage(self, *, timeout: Duration | None = 120) -> results.ChangedNodes:
         """Start all nodes that are not running, and wait until every partition has a leader again.
 
@@ -709,7 +709,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("logins", "user")
+    @control("disruptions.logins", "user")
     def expire_sessions(
         self, user: str = "*", *, client_id: str = "*", timeout: Duration | None = None
     ) -> results.ExpiredSessions:
@@ -725,7 +725,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("logins", "user")
+    @control("disruptions.logins", "user")
     def expire_tokens(self, user: str = "*", *, timeout: Duration | None = None) -> results.ExpiredTokens:
         """Make the existing OAuth and delegation tokens expire now, together with their sessions.
 
@@ -748,7 +748,7 @@ class Controls(ABC, Generic[FaultHandle]):
     @overload
     def advance(self, by: Duration, *, details: bool = False, timeout: Duration | None = None) -> results.Advanced: ...
 
-    @control("advance", "by", is_exclusive=True, is_cancellable=False, deletes=True)
+    @control("disruptions.advance", "by", is_exclusive=True, is_cancellable=False, deletes=True)
     def advance(
         self, by: Duration, *, details: bool = False, timeout: Duration | None = None
     ) -> results.Advanced | results.AdvanceDetails:

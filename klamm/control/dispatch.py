@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from klamm.control.arguments import checked_arguments, duration_ms
 from klamm.control.declarations import CONTROLS, RuleKeys
 from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError, ControlTimeoutError, Warned
-from klamm.control.timeline import add_control
+from klamm.control.tracking.timeline import add_control
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:

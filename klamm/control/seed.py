@@ -1,4 +1,4 @@
-"""`Seed`: the topics, schemas and records that a cluster starts with, as plain data. `seeding.py` creates them."""
+"""`Seed`: the topics, schemas and records that a cluster starts with. `topic_data/seeding.py` creates them."""
 
 from __future__ import annotations
 

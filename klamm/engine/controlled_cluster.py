@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import quotas
 from klamm.control.call import ControlCall, ControlledCluster
-from klamm.control.consumers import watch_consumers
 from klamm.control.dispatch import run_control
 from klamm.control.errors import NOT_OFFERED, ControlError, NotYet
-from klamm.control.failure_log import begin_report
+from klamm.control.tracking.consumers import watch_consumers
+from klamm.control.tracking.failure_log import begin_report
 from klamm.engine.choice import NO_FAULTS_IN_TLS
 from klamm.engine.node_context import RETRY_MS
 from klamm.engine.reset import remember, reset

@@ -7,12 +7,12 @@ from collections import Counter, defaultdict, deque
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.libraries import library_of
-from klamm.control.consumers import NOTED_APIS, ConsumerNotes
 from klamm.control.engine_interface import PartitionReader, ReportRow, RuleMisses
-from klamm.control.failure_rows import failure_row, rejection_row
-from klamm.control.member_tracker import MEMBER_APIS, MEMBERSHIP_APIS, MemberConnections, MemberKey
 from klamm.control.rollback.commit_fence import rejection_of
 from klamm.control.rollback.transaction_fence import TRANSACTION_APIS, TransactionFence
+from klamm.control.tracking.consumers import NOTED_APIS, ConsumerNotes
+from klamm.control.tracking.failure_rows import failure_row, rejection_row
+from klamm.control.tracking.member_tracker import MEMBER_APIS, MEMBERSHIP_APIS, MemberConnections, MemberKey
 from klamm.engine.proxy_log import ProxyLog
 from klamm.faults import rules
 from klamm.faults.items import items_of, items_text

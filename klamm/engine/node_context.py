@@ -38,9 +38,9 @@ from klamm.system import real_time
 if TYPE_CHECKING:
     from klamm.control import results
     from klamm.control.call import ControlledNode
-    from klamm.control.consumers import ConsumerNotes
     from klamm.control.engine_interface import FenceState, ReportRow, SeenProducers
-    from klamm.control.member_tracker import MemberKey
+    from klamm.control.tracking.consumers import ConsumerNotes
+    from klamm.control.tracking.member_tracker import MemberKey
     from klamm.engine.fault_proxy import FaultProxy
     from klamm.faults.rules import Rule
     from klamm.http.message import Request, Response

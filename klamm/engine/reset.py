@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import acls, configs, groups, quotas, topics, users
 from klamm.client.operation import FindCoordinators, Operation, Send, check
-from klamm.control.baseline import restore_features
 from klamm.control.call import ControlCall
 from klamm.control.errors import NotYet
+from klamm.control.rollback.baseline import restore_features
 from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.deletion_report import report_deletion
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.reset import held_for_members
 from klamm.control.rollback.transaction_fence import fenced_transactions
 from klamm.control.seed import Seed
-from klamm.control.seeding import create_seed
-from klamm.control.topics import DeletedTopics
+from klamm.control.topic_data.seeding import create_seed
+from klamm.control.topic_data.topics import DeletedTopics
 from klamm.engine.node_context import KafkaNodeContext, ask, remove_members
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError

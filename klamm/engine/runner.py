@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from klamm.control.disruptions.faults import adopt
 from klamm.control.errors import ControlError
-from klamm.control.faults import adopt
-from klamm.control.seeding import create_seed
+from klamm.control.topic_data.seeding import create_seed
 from klamm.engine.choice import AUTO, CONTAINERS, JARS, KafkaChoice
 from klamm.engine.container import Container, engine_is_missing
 from klamm.engine.controlled_cluster import ControlledKafka

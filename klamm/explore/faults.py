@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.timeline import Event
+from klamm.control.tracking.timeline import Event
 from klamm.explore import instances
 from klamm.explore.history import add_event
 from klamm.explore.run import abort_transactions, transactional_ids, transactional_inits

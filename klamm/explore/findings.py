@@ -8,7 +8,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.names import partition_names
-from klamm.control.timeline import Entry, Event
+from klamm.control.tracking.timeline import Entry, Event
 from klamm.explore import verdicts
 from klamm.explore.advice import advice_for
 from klamm.explore.behaviour import COMMITS

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from klamm.control.reporting.report import timeline_entries
 from klamm.control.requests.listing import request_facts
-from klamm.control.timeline import Entry, Event, note
+from klamm.control.tracking.timeline import Entry, Event, note
 
 if TYPE_CHECKING:
     from klamm.control.requests.decoding import Request

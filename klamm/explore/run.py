@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.timeline import Event
+from klamm.control.tracking.timeline import Event
 from klamm.explore import instances
 from klamm.explore.behaviour import FETCHES, GROUP_APIS, first_fetch_offsets
 from klamm.explore.history import add_event, requests_of

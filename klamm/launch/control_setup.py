@@ -41,7 +41,7 @@ async def take_control(
         await start_observing(cluster)
         manage_request_log(cluster)
     if plan.spec.faults:
-        from klamm.control.faults import adopt
+        from klamm.control.disruptions.faults import adopt
 
         await adopt(cluster, plan.spec.faults)
     if plan.seed is not None:
@@ -60,10 +60,10 @@ async def _run_control(cluster: ControlledCluster, name: str, arguments: Mapping
 
 async def start_observing(cluster: ControlledCluster) -> None:
     """Remember the metadata at startup, and start the request observers that controls rely on."""
-    from klamm.control.baseline import remember_metadata
-    from klamm.control.consumers import watch_consumers
-    from klamm.control.failure_log import begin_report
-    from klamm.control.member_tracker import watch_members
+    from klamm.control.rollback.baseline import remember_metadata
+    from klamm.control.tracking.consumers import watch_consumers
+    from klamm.control.tracking.failure_log import begin_report
+    from klamm.control.tracking.member_tracker import watch_members
 
     call = cluster.new_call(0)
     await cluster.repeat("members", watch_members)
@@ -101,7 +101,7 @@ def _await_rules(nodes: Sequence[NodeRunner]) -> None:
 
 
 async def _create_seed(cluster: ControlledCluster, seed: Seed, timeout_s: float) -> None:
-    from klamm.control.seeding import create_seed
+    from klamm.control.topic_data.seeding import create_seed
 
     cluster.seed, call = seed, cluster.new_call(timeout_s)
     if not any(node.serving.is_broker for node in call.running):

@@ -209,7 +209,7 @@ def _startup_rules(spec: ClusterSpec) -> list[str | Mapping[str, Any]]:
             brokers = f"{broker_ids[0]} to {broker_ids[-1]}"
             raise RuleError(f"the fault rule {rule.name} names no broker: the brokers are {brokers}")
         if rule.do == RUN:
-            from klamm.control.rule_controls import control_of
+            from klamm.control.disruptions.rule_controls import control_of
 
             control_of(rule)
     warn_if_unmatchable(rules)

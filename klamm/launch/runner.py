@@ -106,7 +106,7 @@ class Runner:
 
     def _issuer_refused(self, request: Request, response: Response) -> None:
         if self.controlled is not None:
-            from klamm.control.failure_log import issuer_refused
+            from klamm.control.tracking.failure_log import issuer_refused
 
             issuer_refused(self.controlled, request, response)
 

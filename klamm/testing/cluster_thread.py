@@ -31,7 +31,7 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster
     from klamm.control.dispatch import Implementation
-    from klamm.control.nodes import NodeStarts
+    from klamm.control.disruptions.nodes import NodeStarts
     from klamm.engine.choice import KafkaChoice
     from klamm.launch.spec import ClusterSpec
 
@@ -199,7 +199,7 @@ class ClusterThread:
             ) from error
 
     async def _start_node(self, node: NodeRunner) -> None:
-        from klamm.control.nodes import NodeStarts
+        from klamm.control.disruptions.nodes import NodeStarts
 
         cluster = self._controlled
         self._list_in_timeline(node, "start")
@@ -223,7 +223,7 @@ class ClusterThread:
         await self._controlled.end_node(node, is_clean=is_clean)
 
     def _list_in_timeline(self, node: NodeRunner, action: str) -> None:
-        from klamm.control.timeline import add_control
+        from klamm.control.tracking.timeline import add_control
 
         add_control(self._controlled, "node", {"id": node.serving.node_id, "do": action})
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from klamm.control.arguments import CONVERTERS, duration_ms
 from klamm.control.errors import NOT_FOUND, TIMED_OUT, ClusterError, ControlError, ControlTimeoutError
-from klamm.control.records import shortage
+from klamm.control.topic_data.records import shortage
 from klamm.system import real_time
 from klamm.testing.doubts import warn
 from klamm.testing.threads import on_cancel

@@ -176,7 +176,8 @@ def test_after_a_move_a_member_gets_time_to_find_its_coordinator(monkeypatch):
             assert running.losses == 0
         world.create_topic()
         join(world, "consumer", 1)[0].wire.close()
-        monkeypatch.setattr("klamm.control.group_timers.SILENCE_MS", 120_000)  # the member must not count as dead yet
+        # The member must not count as dead yet.
+        monkeypatch.setattr("klamm.control.disruptions.group_timers.SILENCE_MS", 120_000)
         cluster.move(group=world.name)
         timeouts = (0.05 * 2**attempt for attempt in range(10))
 

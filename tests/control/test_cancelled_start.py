@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from klamm.control.call import ControlledCluster
-from klamm.control.nodes import NodeStarts
+from klamm.control.disruptions.nodes import NodeStarts
 
 
 class LateNode:

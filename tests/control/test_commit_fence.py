@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from compat.harness.waiting import wait_until
-from klamm.control.member_tracker import MemberConnections
+from klamm.control.tracking.member_tracker import MemberConnections
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.testing import Cluster

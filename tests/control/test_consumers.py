@@ -2,7 +2,7 @@
 
 import pytest
 
-from klamm.control.consumers import ConsumerNotes
+from klamm.control.tracking.consumers import ConsumerNotes
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 
 

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from klamm.control.crash_output import quote
+from klamm.control.tracking.crash_output import quote
 from klamm.testing import ApplicationError, Cluster
 
 TRACEBACK = 'Traceback (most recent call last):\n  File "app.py", line 5, in <module>\n    main()\n'

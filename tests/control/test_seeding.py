@@ -7,8 +7,8 @@ from urllib.request import urlopen
 import pytest
 
 from compat.harness.ports import free_port
-from klamm.control import seeding
 from klamm.control.seed import NewTopic
+from klamm.control.topic_data import seeding
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.launch.initial_topics import initial_seed
 from klamm.launch.spec import ClusterSpec

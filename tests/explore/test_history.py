@@ -4,7 +4,7 @@ import pytest
 from confluent_kafka import Consumer, Producer
 
 from klamm.control.errors import TIMED_OUT
-from klamm.control.timeline import Event
+from klamm.control.tracking.timeline import Event
 from klamm.explore.history import add_event, requests_of, timeline_of
 from klamm.testing import Cluster
 

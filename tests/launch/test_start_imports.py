@@ -27,7 +27,7 @@ pytestmark = pytest.mark.posix("it has other modules, and no limit of descriptor
 
 MODULES_MAX = {"response": 269, "produced": 282, "consumed": 343}
 """Of klamm, for `klamm start`. Before you raise one, try to import the new module where it is first needed."""
-MORE_FOR_A_CLUSTER = 18
+MORE_FOR_A_CLUSTER = 20
 NEVER = (
     "klamm.console", "klamm.coordinators.groups.consumer", "klamm.coordinators.groups.share.",
     "klamm.coordinators.groups.streams", "klamm.coordinators.shares.", "klamm.faults", "klamm.http",

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from klamm.client.channel import Channel, Channels
-from klamm.control.groups import remove_members
+from klamm.control.disruptions.groups import remove_members
 from klamm.control.node_context import NodeContext
 from klamm.coordinators.groups.group_settings import GroupConfigCache
 from klamm.kproto import errors

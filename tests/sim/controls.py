@@ -14,8 +14,8 @@ import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from klamm.control.advance import ClusterAges
 from klamm.control.dispatch import run_control
+from klamm.control.disruptions.advance import ClusterAges
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
 from klamm.launch.control_setup import start_observing
 from klamm.log.partition.partition_log import PartitionLog

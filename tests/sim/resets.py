@@ -16,7 +16,7 @@ from klamm.control.call import ControlledCluster
 from klamm.control.dispatch import run_control
 from klamm.control.errors import ControlError
 from klamm.control.seed import NewTopic, Seed
-from klamm.control.seeding import create_seed
+from klamm.control.topic_data.seeding import create_seed
 from klamm.launch.control_setup import start_observing
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.network.injected_fault import hold_clients

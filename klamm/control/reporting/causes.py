@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from klamm.control.reporting.overview import GroupFacts, Overview, TopicFacts
     from klamm.control.reporting.traffic import Traffic
     from klamm.control.requests.decoding import Request
-    from klamm.control.timeline import Entry
+    from klamm.control.tracking.timeline import Entry
     from klamm.kproto.request import TopicPartition
 
 _REPEATS_MIN: Final = 5

@@ -11,10 +11,10 @@ import re
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
-from klamm.control.failure_rows import ErrorResponse, HttpError
 from klamm.control.reporting import advice
 from klamm.control.reporting.recoveries import is_later, is_lookup, is_settled, topic_of
 from klamm.control.reporting.traffic import listed
+from klamm.control.tracking.failure_rows import ErrorResponse, HttpError
 from klamm.kproto import errors
 from klamm.server.network.rejections import UNEXPLAINED, Problem, Rejection
 from klamm.tuples import NamedTuple
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from klamm.control.reporting.recoveries import Recoveries
     from klamm.control.reporting.traffic import Traffic
     from klamm.control.requests.decoding import Request
-    from klamm.control.timeline import FailedWaits
+    from klamm.control.tracking.timeline import FailedWaits
     from klamm.observations.reader import Content
 
 _RECONNECTS: Final = frozenset({Problem.SESSION_EXPIRED, Problem.IDLE, Problem.CLOSED})

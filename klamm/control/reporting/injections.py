@@ -6,15 +6,15 @@ from collections import deque
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
-from klamm.control.failure_rows import ErrorResponse
+from klamm.control.tracking.failure_rows import ErrorResponse
 from klamm.kproto.apis import APIS
 from klamm.kproto.errors import name_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from klamm.control.disruptions.faults import FaultLedger
     from klamm.control.engine_interface import ReportRow
-    from klamm.control.faults import FaultLedger
     from klamm.faults.rules import Rule
 
 _SKEW_MS: Final = 2

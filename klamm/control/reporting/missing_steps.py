@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client import groups
 from klamm.control.reporting.traffic import NAMES_MAX, listed
-from klamm.control.timeline import Event
+from klamm.control.tracking.timeline import Event
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from klamm.control.engine_interface import ReportRow
     from klamm.control.reporting.overview import Overview
     from klamm.control.reporting.traffic import Traffic
-    from klamm.control.timeline import Entry
+    from klamm.control.tracking.timeline import Entry
 
 _REBALANCING: Final = ("PreparingRebalance", "CompletingRebalance")
 

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client import groups, offsets, topics, transactions
 from klamm.client.reading import Reader
-from klamm.control.counting import count_records
+from klamm.control.disruptions.nodes import has_quorum
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
-from klamm.control.nodes import has_quorum
-from klamm.control.positions import group_offsets
-from klamm.control.timeline import Timeline
-from klamm.control.topics import CreatedTopics, is_automatic
+from klamm.control.topic_data.positions import group_offsets
+from klamm.control.topic_data.topics import CreatedTopics, is_automatic
+from klamm.control.tracking.timeline import Timeline
+from klamm.control.waiting.counting import count_records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import LOOPBACK
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
@@ -117,7 +117,7 @@ async def take_overview(call: ControlCall) -> Overview:
     overview.stopped = [node_id for node_id, node in cluster.nodes.items() if not node.is_ready]
     overview.has_broker, overview.has_quorum = bool(cluster.running_brokers), has_quorum(cluster, ())
     if "faults" in cluster.repeated:
-        from klamm.control.faults import FaultLedger
+        from klamm.control.disruptions.faults import FaultLedger
         from klamm.faults.rules import HOLD
 
         holding = [rule for rule in cluster.singleton(FaultLedger).active if rule.do == HOLD and rule.applied]

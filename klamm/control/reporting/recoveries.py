@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from klamm.control.engine_interface import ReportRow
-    from klamm.control.failure_rows import HttpError
     from klamm.control.reporting.traffic import Traffic
     from klamm.control.requests.decoding import Request
+    from klamm.control.tracking.failure_rows import HttpError
 
 _DEFAULT_CLIENT_ID: Final = re.compile(r"|rdkafka|sarama|kgo|kafkajs|(aiokafka|kafka-python)-[\d.]+")
 

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.earlier_behaviour import is_earlier
-from klamm.control.failure_log import recorded_rows
-from klamm.control.failure_rows import OTHER_APIS, ErrorResponse, HttpError
-from klamm.control.timeline import Entry, Timeline, failed_waits
+from klamm.control.tracking.failure_log import recorded_rows
+from klamm.control.tracking.failure_rows import OTHER_APIS, ErrorResponse, HttpError
+from klamm.control.tracking.timeline import Entry, Timeline, failed_waits
 from klamm.proxy.secrets import redact
 from klamm.server.network.rejections import UNEXPLAINED, Problem
 
@@ -40,7 +40,7 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     first_ms = max(since, timeline.reset_ms)
     faults: list[results.RuleState] = []
     if "faults" in cluster.repeated:
-        from klamm.control.faults import FaultLedger
+        from klamm.control.disruptions.faults import FaultLedger
         from klamm.control.reporting.injections import mark_injected
 
         ledger = cluster.singleton(FaultLedger)
@@ -85,7 +85,7 @@ def _timeline(cluster: ControlledCluster, since_ms: int, events: Sequence[Report
     entries = [each for each in cluster.singleton(Timeline).entries if each.is_after(since_ms)]
     entries += [Entry(row["time"], "group", row["text"]) for row in events]
     if "faults" in cluster.repeated:
-        from klamm.control.faults import FaultLedger
+        from klamm.control.disruptions.faults import FaultLedger
 
         entries += [hit for hit in cluster.singleton(FaultLedger).hits if hit.time > since_ms]
     return sorted(entries, key=lambda each: each.time)

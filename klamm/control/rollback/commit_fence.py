@@ -14,8 +14,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.member_tracker import MemberConnections, MemberKey, MemberTracker
 from klamm.control.node_context import per_engine
+from klamm.control.tracking.member_tracker import MemberConnections, MemberKey, MemberTracker
 from klamm.faults.rules import Rule
 from klamm.kproto import apis
 from klamm.server.network.injected_fault import faults_of

@@ -17,7 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from klamm.client import groups
-from klamm.control.member_tracker import MemberTracker
+from klamm.control.tracking.member_tracker import MemberTracker
 from klamm.kproto.errors import KafkaError
 from klamm.log.state_machine import Decision
 from klamm.server.topic_listing import INTERNAL_TOPICS

@@ -14,14 +14,13 @@ from typing import Final
 
 from klamm.client import groups, topics
 from klamm.control import results
-from klamm.control.baseline import Baseline, restore_metadata
 from klamm.control.call import ControlCall
 from klamm.control.declarations import KeptKind
+from klamm.control.disruptions.groups import commit, group_of, remove_members
 from klamm.control.errors import CONFLICT, ControlError, NotYet
-from klamm.control.groups import commit, group_of, remove_members
-from klamm.control.member_tracker import SILENCE_MS, MemberKey, MemberTracker
 from klamm.control.node_context import NodeContext
 from klamm.control.rollback import sequences
+from klamm.control.rollback.baseline import Baseline, restore_metadata
 from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.deletion_report import report_deletion
 from klamm.control.rollback.hold import hold_requests, released_at_exit
@@ -30,8 +29,9 @@ from klamm.control.rollback.recreated_topics import remember_topics
 from klamm.control.rollback.schema_ids import reserve_schema_ids
 from klamm.control.rollback.transaction_fence import fenced_transactions
 from klamm.control.seed import Seed
-from klamm.control.seeding import create_seed
-from klamm.control.topics import DeletedTopics
+from klamm.control.topic_data.seeding import create_seed
+from klamm.control.topic_data.topics import DeletedTopics
+from klamm.control.tracking.member_tracker import SILENCE_MS, MemberKey, MemberTracker
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC

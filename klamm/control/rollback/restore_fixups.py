@@ -16,17 +16,17 @@ from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mappi
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control import faults, group_timers
 from klamm.control.call import ControlCall
+from klamm.control.disruptions import faults, group_timers
+from klamm.control.disruptions.groups import commit, remove_members
+from klamm.control.disruptions.replicas import await_replication, positions
 from klamm.control.errors import NotYet
-from klamm.control.groups import commit, remove_members
-from klamm.control.member_tracker import MEMBER_APIS, SILENCE_MS, MemberKey, MemberTracker
 from klamm.control.node_context import NodeContext, check_loaded
-from klamm.control.replicas import await_replication, positions
 from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.recreated_topics import continue_epochs, keep_counts, leader_epochs, read_topics
 from klamm.control.rollback.sequences import ByTopic, carry_over
-from klamm.control.topics import DeletedTopics
+from klamm.control.topic_data.topics import DeletedTopics
+from klamm.control.tracking.member_tracker import MEMBER_APIS, SILENCE_MS, MemberKey, MemberTracker
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import apis, errors

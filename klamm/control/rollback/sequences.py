@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
-from klamm.control.replicas import PartitionKey
+from klamm.control.disruptions.replicas import PartitionKey
 from klamm.server.topic_listing import INTERNAL_TOPICS
 from klamm.tuples import NamedTuple
 

@@ -14,11 +14,11 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol, cast
 
 from klamm.control import results
-from klamm.control.advance import ClusterAges, remember_ages
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+from klamm.control.disruptions.advance import ClusterAges, remember_ages
+from klamm.control.disruptions.replicas import await_replication
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.replicas import await_replication
 from klamm.control.rollback import restore_fixups, sequences
 from klamm.control.rollback.client_connections import ClientConnections
 from klamm.control.rollback.deletion_report import report_deletion

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 from klamm import testing
 from klamm.control.arguments import duration_ms
 from klamm.control.errors import ApplicationError
-from klamm.control.timeline import ENDED
+from klamm.control.tracking.timeline import ENDED
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd
 from klamm.testing.doubts import warn
 from klamm.testing.threads import in_background

@@ -7,8 +7,8 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Any
 from unittest import mock
 
-from klamm.control import advance, compaction
-from klamm.control.member_tracker import MemberTracker
+from klamm.control.disruptions import advance, compaction
+from klamm.control.tracking.member_tracker import MemberTracker
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
 from klamm.coordinators.groups.offsets.offset_table import OffsetTable

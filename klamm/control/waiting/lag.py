@@ -16,8 +16,8 @@ from klamm.client.groups import Committed
 from klamm.client.operation import Operation
 from klamm.client.reading import Reader, fetch_marked, open_batch
 from klamm.client.transactions import list_ongoing
-from klamm.control.counting import count_records
 from klamm.control.names import partition_names
+from klamm.control.waiting.counting import count_records
 from klamm.kproto import records
 from klamm.kproto.request import TopicPartition
 from klamm.tuples import NamedTuple

@@ -12,8 +12,8 @@ from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX, NodeContext
-from klamm.control.records import schemas_of
-from klamm.control.topics import check_not_internal, existing_partitions
+from klamm.control.topic_data.records import schemas_of
+from klamm.control.topic_data.topics import check_not_internal, existing_partitions
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.metadata import MetadataRequest

@@ -15,13 +15,13 @@ from collections.abc import Collection, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from klamm.control import group_timers
 from klamm.control.call import ControlCall
+from klamm.control.disruptions import group_timers
+from klamm.control.disruptions.replicas import LeaderPosition, PartitionKey, await_followers, positions
 from klamm.control.errors import NotYet
-from klamm.control.member_tracker import MemberKey
 from klamm.control.node_context import NodeContext, check_loaded, coordinators
-from klamm.control.replicas import LeaderPosition, PartitionKey, await_followers, positions
-from klamm.control.timeline import note
+from klamm.control.tracking.member_tracker import MemberKey
+from klamm.control.tracking.timeline import note
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import lag_delays_ms
 from klamm.log.disk.log_ages import LogAges, Mark

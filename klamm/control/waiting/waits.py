@@ -17,17 +17,17 @@ from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
 from klamm.client.topics import list_topics
 from klamm.control import results
 from klamm.control.call import ControlCall
-from klamm.control.consumers import former_topics, has_looked_up_end
-from klamm.control.counting import committed_reader, count_records, held_back
+from klamm.control.disruptions.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ClusterError, ControlError, NotYet
-from klamm.control.fetches import fetched_since, watch_fetches
-from klamm.control.groups import check_stable, epoch_of, group_of, on_coordinator
-from klamm.control.lag import Lag, explanations, lags_of
-from klamm.control.member_tracker import MemberTracker
 from klamm.control.names import is_slip, misspelling_of, partition_names
 from klamm.control.node_context import NodeContext, per_engine
+from klamm.control.tracking.consumers import former_topics, has_looked_up_end
+from klamm.control.tracking.fetches import fetched_since, watch_fetches
+from klamm.control.tracking.member_tracker import MemberTracker
+from klamm.control.waiting.counting import committed_reader, count_records, held_back
+from klamm.control.waiting.lag import Lag, explanations, lags_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -61,7 +61,7 @@ async def wait(
     if topic is not None and given <= {"topic", "partition", "records"}:
         return await _wait_for_records(call, topic, partition, 1 if records is None else records)
     if fault is not None and given <= {"fault", "hits"}:
-        from klamm.control.faults import wait_for_hits
+        from klamm.control.disruptions.faults import wait_for_hits
 
         return await wait_for_hits(call, fault, 1 if hits is None else hits)
     raise ControlError(BAD_ARGUMENT, f"wait takes one of: {_KINDS}; not {' '.join(sorted(given)) or 'nothing'}")
@@ -359,7 +359,7 @@ async def _wait_for_lag(
     except TimeoutError:
         if topic is not None:
             raise
-        from klamm.control.lag_doubts import lag_of_assigned
+        from klamm.control.waiting.lag_doubts import lag_of_assigned
 
         return await call.retry(lambda: lag_of_assigned(call, attempt(), allowed))  # this makes one more attempt
     with contextlib.suppress(KafkaError):  # a broker is stopping
@@ -371,7 +371,7 @@ async def _warn_if_nothing_was_read(call: ControlCall, state: results.GroupLag) 
     """Warn if a group has no lag only because it has a mistyped, empty topic, or has skipped all records."""
     if committed := {(row["topic"], row["partition"]) for row in state["partitions"] if row["offset"]}:
         if any(await call.cluster.run_on_running_brokers(has_looked_up_end, committed)):
-            from klamm.control.lag_doubts import warn_if_skipped
+            from klamm.control.waiting.lag_doubts import warn_if_skipped
 
             await warn_if_skipped(call, state)
     elif not state["lag"]:

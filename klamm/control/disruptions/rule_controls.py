@@ -14,7 +14,7 @@ from klamm.control.arguments import checked_arguments, duration_ms
 from klamm.control.command_line import parse_arguments
 from klamm.control.declarations import CONTROLS
 from klamm.control.errors import CONFLICT, ControlError
-from klamm.control.member_tracker import MEMBER_APIS
+from klamm.control.tracking.member_tracker import MEMBER_APIS
 from klamm.faults.rules import RUN, Rule, RuleError, checked_rule
 from klamm.kproto import apis
 from klamm.runtime.reply import Reply

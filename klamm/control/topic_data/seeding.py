@@ -14,9 +14,9 @@ from klamm.client.routing import partitions_of
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.producing import Rows, encode_rows, keep_writes, note_writes
 from klamm.control.seed import NewTopic, Seed
-from klamm.control.topics import DeletedTopics, create
+from klamm.control.topic_data.producing import Rows, encode_rows, keep_writes, note_writes
+from klamm.control.topic_data.topics import DeletedTopics, create
 from klamm.http.message import Request
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -25,7 +25,7 @@ from klamm.runtime.steps import Work, waited
 if TYPE_CHECKING:
     from klamm.observations.facts import Write
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("klamm.control.seeding")  # a released name, which users configure
 
 _SERVER_ERROR: Final = 500
 

@@ -199,7 +199,7 @@ async def note(
         return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": redact(text[-_OUTPUT_MAX:])}
     summary, has_output, output = text.partition(_BEFORE_OUTPUT)
     if is_cause and has_output:
-        from klamm.control.crash_output import quote
+        from klamm.control.tracking.crash_output import quote
 
         text = summary + quote(redact(output[-_OUTPUT_MAX:]))
     entry = Entry(

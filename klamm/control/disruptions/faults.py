@@ -19,11 +19,11 @@ from typing import Any, Final
 
 from klamm.control import results
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+from klamm.control.disruptions.rule_controls import RuleRuns, control_of
 from klamm.control.engine_interface import RuleMisses
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.rule_controls import RuleRuns, control_of
-from klamm.control.timeline import Entry
+from klamm.control.tracking.timeline import Entry
 from klamm.faults import rules
 from klamm.faults.items import Item
 from klamm.faults.rule_set import Candidate, decide

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from klamm.control.advance import cleaner_of
 from klamm.control.call import ControlCall
+from klamm.control.disruptions.advance import cleaner_of
+from klamm.control.disruptions.replicas import await_followers, positions
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
-from klamm.control.replicas import await_followers, positions
 from klamm.kproto.records import batches
 from klamm.runtime.steps import Work
 

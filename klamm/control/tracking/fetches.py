@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from klamm.control.consumers import consumer_notes
 from klamm.control.engine_interface import PartitionReader
 from klamm.control.node_context import per_engine
+from klamm.control.tracking.consumers import consumer_notes
 from klamm.kproto import apis
 from klamm.server.network.request_counts import is_node
 

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, TypeVar
 
 from klamm.client import groups
 from klamm.client.offsets import Position, find_positions
+from klamm.control.disruptions.groups import on_coordinator
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
-from klamm.control.groups import on_coordinator
 from klamm.control.names import suggestion
-from klamm.control.topics import existing_partitions
-from klamm.control.waits import group_lags, partitions_read
+from klamm.control.topic_data.topics import existing_partitions
+from klamm.control.waiting.waits import group_lags, partitions_read
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 

@@ -10,7 +10,7 @@ from collections.abc import Hashable
 from typing import TYPE_CHECKING, Any
 
 from klamm.control.errors import NotYet
-from klamm.control.member_tracker import SILENCE_MS, MemberKey, MemberTracker
+from klamm.control.tracking.member_tracker import SILENCE_MS, MemberKey, MemberTracker
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 
 if TYPE_CHECKING:

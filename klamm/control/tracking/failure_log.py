@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary, WeakSet
 
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
-from klamm.control.failure_rows import failure_row, http_row, rejection_row, schema_checksum
 from klamm.control.node_context import NodeContext, per_engine
+from klamm.control.tracking.failure_rows import failure_row, http_row, rejection_row, schema_checksum
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.message_summary import has_errors
 from klamm.kproto.request import ANONYMOUS
@@ -86,7 +86,7 @@ async def recorded_rows(cluster: ControlledCluster, since_ms: int) -> dict[str, 
 
 async def _forget(call: ControlCall) -> None:
     """Clear all rows for a reset. The group events move to the timeline."""
-    from klamm.control.timeline import Entry, Timeline
+    from klamm.control.tracking.timeline import Entry, Timeline
 
     timeline = call.cluster.singleton(Timeline)
     events = (await recorded_rows(call.cluster, timeline.reset_ms))["events"]

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any
 from klamm.client.reading import Consumed
 from klamm.client.routing import find_topic
 from klamm.control.call import ControlCall
-from klamm.control.counting import committed_reader, held_back
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
 from klamm.control.results import Record
-from klamm.control.topics import existing_partitions
+from klamm.control.topic_data.topics import existing_partitions
+from klamm.control.waiting.counting import committed_reader, held_back
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
 from klamm.tuples import NamedTuple

@@ -8,10 +8,10 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
-from klamm.control.consumers import former_topics
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.names import partition_names
 from klamm.control.requests.listing import requests
+from klamm.control.tracking.consumers import former_topics
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
