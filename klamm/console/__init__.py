@@ -2,4 +2,10 @@
 
 The package is imported only if the console is enabled. Begin with `api.py`, which lists the routes. The console reads
 the metadata image directly, and uses the operations of `klamm.client` for everything else.
+
+The pages are JavaScript modules, and use only relative URLs. They collect events with short polls instead of one long
+response (`polls.py`), because a browser allows only six connections to a host across all its windows.
+
+A broker with a console keeps a request log even without controls. `observations.py` asks the other consoles for their
+facts, and runs the same rules as the report.
 """

@@ -7,4 +7,6 @@ A control runs in the event loop that started the nodes, so it keeps working whi
 
 The files at the top declare, check and run the controls, and the folders implement them. `tracking/` has what is
 recorded for them. Begin with `disruptions/groups.py`, which has both sides of a small control.
+
+`call.retry(attempt)` repeats an attempt while it raises `NotYet`, and the last reason becomes the timeout's message.
 """

@@ -12,6 +12,9 @@ plugin provides the fixtures `klamm_cluster`, `klamm_module_cluster` and `klamm_
 To read the code, begin with `cluster.py`. `cluster_thread.py` runs the nodes on a thread of the test process, and
 `cluster_process.py` runs that thread in a child process instead. The pytest plugin and `--klamm-explore` reach all
 clusters through `hook`, below.
+
+Nodes that share an event loop get a clock that ignores the loop's stalls (`runtime/running_clock.py`), so that a busy
+test does not make them fence each other.
 """
 
 from __future__ import annotations
@@ -91,7 +94,7 @@ class Watcher:
 
 
 hook = Hook()
-"""The only state that all clusters of a process share. The pytest plugin replaces it during a run."""
+"""The hook of all clusters in this process. The pytest plugin replaces it during a run."""
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

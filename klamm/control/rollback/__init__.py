@@ -11,4 +11,8 @@ Both follow the same steps:
   and neither can transactions with old input (`rollback/transaction_fence.py`).
 
 Begin with `reset.py`.
+
+Clients also remember epochs, which `recreated_topics.py` and `restore_fixups.py` carry over. A restore moves the
+clients' sockets to the new nodes (`client_connections.py`). A broker that restarts later holds its clients until it has
+received the same state (`ControlledCluster.repeated`).
 """

@@ -2,4 +2,8 @@
 
 `consumers.py`, `fetches.py` and `member_tracker.py` watch the consumers for `wait` and `expel`. `timeline.py` and
 `failure_log.py` record what the report shows. Begin with `fetches.py`.
+
+What a node has recorded is saved before a control stops it (`ControlledCluster.before_end`). Failed connections, logins
+and HTTP requests arrive as typed events (`server/network/rejections.py`, `server/http_watch.py`). The timeline's
+entries are typed too, and their text is made last.
 """

@@ -5,6 +5,9 @@ Begin with `group.py`, the interface of all group types, and `group_shard.py`. E
 three subpackages are imported only when a request or record needs them.
 
 Requests reach them through `consumer_groups.py`, `share_groups.py` and `streams_groups.py`, which find the shard.
+
+The `Group` interface is all that offsets, listings and deletions use. In the test profile, `heartbeats.py` holds a
+heartbeat response until `heartbeat_waiters.py` reports a change, so members learn of a new assignment at once.
 """
 
 GROUP_METADATA_TOPIC = "__consumer_offsets"

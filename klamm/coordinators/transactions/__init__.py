@@ -2,6 +2,9 @@
 
 Begin with `transitions.py`, the state machine. The modules are imported only when a broker leads a partition of
 `__transaction_state`.
+
+The rules are functions from one state of a transactional id to the next. Once the decision to commit or abort is
+durable, `markers.py` sends markers to the partition leaders until all have them. A new coordinator resumes that work.
 """
 
 from typing import Final

@@ -1,4 +1,4 @@
 """Manages a node's log directories and the partitions in them. Each directory can fail on its own.
 
-Begin with `log_dirs.py`. `scan.py` and `loading.py` run at startup.
+Begin with `log_dirs.py`. At startup, `scan.py` only reads, and then `loading.py` opens the logs.
 """
