@@ -31,6 +31,8 @@ UNSUPPORTED: Final = {
     "compact": "its cleaner takes no orders",
     "rebalance": "it has no request for that",
     "events": "it does not show the history of a group",
+    "expire_sessions": "it has no request for that; set connections.max.reauth.ms instead",
+    "expire_tokens": "it cannot revoke an OAuth token, and only its owner or a renewer may expire a delegation token",
 }
 """Maps each control that does not work with Kafka to the reason, for the error message."""
 _MARK: Final = {quotas.CLIENT_ID: "klamm-node-settle"}

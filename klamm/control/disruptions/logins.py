@@ -42,7 +42,6 @@ class _Expiries:
 
 
 async def expire_sessions(call: ControlCall, *, user: str, client_id: str) -> results.ExpiredSessions:
-    call.cluster.require_klamm("expire_sessions", "it has no request for that; set connections.max.reauth.ms instead")
     await _mechanisms(call)
     count = sum(await call.cluster.run_on_running_brokers(_expire_matching, user, client_id))
     if not count:
@@ -53,8 +52,6 @@ async def expire_sessions(call: ControlCall, *, user: str, client_id: str) -> re
 
 
 async def expire_tokens(call: ControlCall, *, user: str) -> results.ExpiredTokens:
-    reason = "it cannot revoke an OAuth token, and only its owner or a renewer may expire a delegation token"
-    call.cluster.require_klamm("expire_tokens", reason)
     mechanisms = await _mechanisms(call)
     if OAUTHBEARER not in mechanisms and not await call.retry(lambda: call.run_on_any_broker(_has_delegation)):
         raise ControlError(
