@@ -21,6 +21,9 @@ from tools.docs.pages import generated
 ROOT = Path(__file__).parents[1]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("compat/**/*.md")])
 MANUAL = [page for page in PAGES if page.is_relative_to(ROOT / "docs")]
+MOVED = ["log-tools.md", "node.md", "proxy.md"]
+"""Earlier releases print these names, so a page that only links to the guide remains under each."""
+PRINTED = [*MOVED, *(f"guides/{name}" for name in MOVED), "reference/fault-rules.md", "reference/tools.md"]
 pages = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 
@@ -69,15 +72,29 @@ def test_the_messages_of_troubleshooting_are_klamms():
 
 
 def test_the_readme_has_the_measured_figures():
-    readme, report = text(ROOT / "README.md"), json.loads(text(KLAMM))
-    assert f"Of {report['answers']:,} responses, **{share(report)} are equal**" in readme
+    readme, report = " ".join(text(ROOT / "README.md").split()), json.loads(text(KLAMM))
+    assert f"**{share(report)} of {report['answers']:,} responses are equal**" in readme
     assert report["unexplained"] == 0
 
 
 def test_architecture_names_each_file_with_its_folder():
     paths = re.findall(r"`([\w./]+(?:\.py|\.c|/))`", text(ROOT / "ARCHITECTURE.md"))
     missing = [path for path in paths if not (ROOT / "klamm" / path).exists() and not (ROOT / path).exists()]
-    assert len(paths) > 100 and missing == []
+    assert len(paths) > 40 and missing == []
+
+
+def test_the_files_that_a_package_names_exist():
+    named = [
+        (package.parent, path)
+        for package in ROOT.glob("klamm/**/__init__.py")
+        for path in re.findall(r"`([\w./]+(?:\.py|\.c|/))`", text(package).split('"""')[1])
+    ]
+    missing = [
+        f"{folder.name}: {path}"
+        for folder, path in named
+        if not any((base / path).exists() for base in (folder, *folder.parents) if base.is_relative_to(ROOT))
+    ]
+    assert len(named) > 300 and missing == []
 
 
 def test_the_python_reference_has_every_public_name():
@@ -99,7 +116,16 @@ def test_the_site_loads_nothing_from_other_hosts(page):
 def test_every_page_is_in_the_navigation():
     navigation = json.dumps(tomllib.loads(text(ROOT / "tools/docs/zensical.toml"))["project"]["nav"])
     listed = [ROOT / "docs" / name for name in re.findall(r'"([^"]+\.md)"', navigation)]
-    assert sorted(listed) == MANUAL
+    assert sorted([*listed, *(ROOT / "docs" / name for name in MOVED)]) == MANUAL
+
+
+def test_the_pages_that_releases_print_exist():
+    assert [name for name in PRINTED if not (ROOT / "docs" / name).exists()] == []
+
+
+def test_the_overview_leads_to_every_guide():
+    overview = text(ROOT / "docs/index.md")
+    assert [page.name for page in ROOT.glob("docs/guides/*.md") if f"(guides/{page.name})" not in overview] == []
 
 
 def test_every_variable_in_the_server_is_documented():

@@ -9,14 +9,15 @@ import subprocess
 import sys
 import textwrap
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
 from compat.harness.waiting import wait_until
+from tools.docs.explore_picture import GUIDE, PICTURE, write_example
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM and a shell")]
 
-ROOT = Path(__file__).parents[2]
 EXPLORE = [sys.executable, "-m", "klamm", "explore"]
 BILLING = ["--", sys.executable, "billing.py"]
 CONNECT = """
@@ -85,14 +86,14 @@ def test_the_corrected_application_loses_nothing(project):
 
 
 def test_the_example_of_the_manual_prints_what_the_manual_and_the_readme_show(tmp_path):
-    guide, readme = ((ROOT / name).read_text("utf-8") for name in ("docs/guides/exploring.md", "README.md"))
-    for content, name in re.findall(r"```\w+\n(# (\w+\.\w+)\n.*?)```", guide, re.DOTALL):
-        (tmp_path / name).write_text(content)
+    write_example(tmp_path)
     done = explore(tmp_path, "--seed", "orders.toml", "--replay", "refused-write:invoices", *BILLING)
     printed = re.search(r"lost refused-write.*?billing.py\n", done.stdout, re.DOTALL)[0]
     printed = re.sub(r'{"order".*', '{"order": 1, "cents": 350}', printed)  # either partition can be read first
     printed = printed.replace(shlex.quote(sys.executable), "python")
-    assert printed in guide and printed in readme
+    assert printed in GUIDE.read_text("utf-8")
+    pictured = "".join(f"{line.text}\n" for line in ElementTree.parse(PICTURE).iterfind("{*}text"))
+    assert printed in re.sub(r'{"order".*', '{"order": 1, "cents": 350}', pictured)
 
 
 def test_duplicates_fail_with_exactly_once(project):
