@@ -18,7 +18,7 @@ from klamm.kproto.formats.control_records import (
     VotersRecord,
 )
 from klamm.kproto.schema import Message
-from klamm.log.disk.disk import Disk
+from klamm.log.disk.disk import Disk, InvalidFile
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.raft.voters import VoterSet
 from klamm.metadata.record_codec import control_batch, data_batch, decode_record
@@ -90,6 +90,10 @@ def encode_snapshot(
     return b"".join(parts)
 
 
+class IncompleteSnapshot(InvalidFile, ProtocolError):
+    """A snapshot file that lacks its header or footer."""
+
+
 def decode_snapshot(data: bytes, path: str) -> Snapshot:
     """Parse a snapshot file. Raises ProtocolError if it is damaged or lacks its header or footer."""
     messages: list[Message] = []
@@ -110,7 +114,6 @@ def decode_snapshot(data: bytes, path: str) -> Snapshot:
             elif kind == records.CONTROL_SNAPSHOT_FOOTER:
                 footer = True
     if timestamp is None or not footer:
-        raise ProtocolError(
-            f"{path} is an incomplete snapshot: the {'header' if timestamp is None else 'footer'} is missing"
-        )
+        part = "header" if timestamp is None else "footer"
+        raise IncompleteSnapshot(path, f"is an incomplete snapshot: the {part} is missing")
     return Snapshot(timestamp, kraft_version, voters, messages)

@@ -13,6 +13,7 @@ from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.uuids import uuid_text
 from klamm.log.disk.checkpoint import METADATA_TOPIC, RECOVERY_POINT
+from klamm.log.disk.disk import InvalidFile
 from klamm.log.segment.segment_file import LOG_SUFFIX
 from klamm.log.tools.dump.batch_walk import BatchAt, walk
 from klamm.log.tools.dump.data_files import partition_name
@@ -118,7 +119,8 @@ def _check_snapshots(disk: Disk, home: DirectoryChecked, report: Report) -> list
         except ProtocolError as error:
             newest = path == paths[-1] if paths else False
             recovery = _NO_START if newest or path.endswith(BOOTSTRAP_FILE) else "not read, there is a newer one"
-            report(Finding(ERROR, "bad_snapshot", path, str(error).removeprefix(f"{path} "), recovery))
+            reason = error.reason if isinstance(error, InvalidFile) else str(error)
+            report(Finding(ERROR, "bad_snapshot", path, reason, recovery))
             bad.append(path)
     return bad
 
@@ -198,7 +200,7 @@ def _check_quorum_state(disk: Disk, home: DirectoryChecked, epoch: int, report: 
             report(Finding(WARNING, "missing_quorum_state", path, message, f"epoch {epoch} of the log is used"))
         return epoch >= 0
     except InvalidQuorumState as error:
-        report(Finding(ERROR, "malformed_quorum_state", path, str(error).removeprefix(f"{path}: "), _NO_START))
+        report(Finding(ERROR, "malformed_quorum_state", path, error.reason, _NO_START))
         return True
     if state.epoch < epoch and not home.is_running:
         message = f"epoch {state.epoch}, but the metadata log has records of epoch {epoch}"

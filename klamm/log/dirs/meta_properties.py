@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.uuids import uuid_bytes, uuid_text
+from klamm.log.disk.disk import InvalidFile
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -16,8 +17,10 @@ if TYPE_CHECKING:
 FILE: Final = "meta.properties"
 
 
-class InvalidMetaProperties(Exception):
+class InvalidMetaProperties(InvalidFile):
     """A `meta.properties` that cannot be used. The message is for the user who starts the node."""
+
+    separator = ": "
 
 
 class MissingIdentity(InvalidMetaProperties):
@@ -53,7 +56,7 @@ def read(disk: Disk, path: str) -> MetaProperties | None:
     # A file without a version has version 0, and is from a cluster that once used ZooKeeper.
     version = values.get("version", "0")
     if version not in ("0", "1"):
-        raise InvalidMetaProperties(f"{path}: version {version!r}, expected 1")
+        raise InvalidMetaProperties(path, f"version {version!r}, expected 1")
     directory_id = values.get("directory.id")
     try:
         return MetaProperties(
@@ -63,9 +66,9 @@ def read(disk: Disk, path: str) -> MetaProperties | None:
         )
     except KeyError as error:
         kind = MissingIdentity if version == "0" else InvalidMetaProperties
-        raise kind(f"{path}: {error.args[0]} is missing") from None
+        raise kind(path, f"{error.args[0]} is missing") from None
     except ValueError as error:
-        raise InvalidMetaProperties(f"{path}: {error}") from None
+        raise InvalidMetaProperties(path, str(error)) from None
 
 
 def write(disk: Disk, path: str, properties: MetaProperties) -> None:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.request import TopicPartition
+from klamm.log.disk.disk import InvalidFile
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
@@ -31,7 +32,7 @@ INT32: Final = 31
 INT64: Final = 63
 
 
-class MalformedCheckpoint(Exception):
+class MalformedCheckpoint(InvalidFile):
     """A checkpoint file with an invalid format."""
 
 
@@ -43,26 +44,26 @@ def checkpoint_lines(data: bytes, path: str) -> list[list[str]]:
     try:
         lines = _LINE_END.split(data.decode())
     except UnicodeDecodeError:
-        raise MalformedCheckpoint(f"{path} is not a text file") from None
+        raise MalformedCheckpoint(path, "is not a text file") from None
     if not lines[-1]:
         del lines[-1]
     if not lines:
         return []
     if (version := number(lines[0], INT32, path)) != 0:
-        raise MalformedCheckpoint(f"{path} has version {version}, only version 0 is supported")
+        raise MalformedCheckpoint(path, f"has version {version}, only version 0 is supported")
     if len(lines) == 1:
         return []
     count = number(lines[1], INT32, path)
     entries = [_SPACES.split(line.rstrip()) for line in lines[2:]]
     if len(entries) != count:
-        raise MalformedCheckpoint(f"{path} has {len(entries)} entries instead of {count}")
+        raise MalformedCheckpoint(path, f"has {len(entries)} entries instead of {count}")
     return entries
 
 
 def number(text: str, bits: int, path: str) -> int:
     """Parse a signed decimal number of `bits` bits. Raises MalformedCheckpoint."""
     if len(text) > 20 or not _NUMBER.match(text) or not -(1 << bits) <= (value := int(text)) < 1 << bits:
-        raise MalformedCheckpoint(f"{path} has {text[:40]!r} instead of a number")
+        raise MalformedCheckpoint(path, f"has {text[:40]!r} instead of a number")
     return value
 
 
@@ -78,7 +79,7 @@ def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
     offsets = {}
     for words in checkpoint_lines(data, path):
         if len(words) != 3:
-            raise MalformedCheckpoint(f"{path} has the invalid entry {' '.join(words)[:80]!r}")
+            raise MalformedCheckpoint(path, f"has the invalid entry {' '.join(words)[:80]!r}")
         offsets[words[0], number(words[1], INT32, path)] = number(words[2], INT64, path)
     return offsets
 

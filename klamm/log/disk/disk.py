@@ -166,6 +166,19 @@ class Disk(Protocol):
         ...
 
 
+class InvalidFile(Exception):
+    """A file whose content cannot be used. The message is `path`, then `separator`, then `reason`."""
+
+    separator = " "
+
+    def __init__(self, path: str, reason: str) -> None:
+        super().__init__(path, reason)
+        self.path, self.reason = path, reason
+
+    def __str__(self) -> str:
+        return f"{self.path}{self.separator}{self.reason}"
+
+
 def is_busy(error: BaseException | None) -> bool:
     """Return whether an error only means that some program has the file open, so the disk is healthy."""
     return isinstance(error, OSError) and error.errno == errno.EBUSY

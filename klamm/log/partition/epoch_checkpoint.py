@@ -35,10 +35,10 @@ class LeaderEpochs:
         entries = []
         for words in checkpoint_lines(data, path):
             if len(words) != 2:
-                raise MalformedCheckpoint(f"{path} has the invalid entry {' '.join(words)[:80]!r}")
+                raise MalformedCheckpoint(path, f"has the invalid entry {' '.join(words)[:80]!r}")
             entry = number(words[0], INT32, path), number(words[1], INT64, path)
             if min(entry) < 0:
-                raise MalformedCheckpoint(f"{path} has the invalid epoch {entry[0]} at offset {entry[1]}")
+                raise MalformedCheckpoint(path, f"has the invalid epoch {entry[0]} at offset {entry[1]}")
             entries.append(entry)
         epochs = cls([])
         for epoch, start in entries:

@@ -184,7 +184,7 @@ class PartitionLog:
         if self.topic_id == topic_id:
             return
         if self.topic_id is not None:
-            raise InconsistentTopicId(f"{self.directory} belongs to a topic with another id")
+            raise InconsistentTopicId(self.directory, "belongs to a topic with another id")
         self.topic_id = topic_id
         disk, path = self.log_dir.disk, f"{self.directory}/{partition_metadata.FILE}"
         self.jobs.submit_until_done(lambda: partition_metadata.write_topic_id(disk, path, topic_id))

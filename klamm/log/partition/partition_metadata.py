@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.uuids import ZERO, uuid_bytes, uuid_text
+from klamm.log.disk.disk import InvalidFile
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
 FILE: Final = "partition.metadata"
 
 
-class InconsistentTopicId(Exception):
+class InconsistentTopicId(InvalidFile):
     """A `partition.metadata` file that is invalid or has another topic id."""
 
 
@@ -26,16 +27,16 @@ def read_topic_id(disk: Disk, path: str) -> bytes | None:
     except FileNotFoundError:
         return None
     except UnicodeDecodeError:
-        raise InconsistentTopicId(f"{path} is not a text file") from None
+        raise InconsistentTopicId(path, "is not a text file") from None
     try:
         fields = dict(line.split(": ", 1) for line in text.splitlines() if line)
         if fields["version"] != "0":
-            raise InconsistentTopicId(f"{path} has version {fields['version']}, only version 0 is supported")
+            raise InconsistentTopicId(path, f"has version {fields['version']}, only version 0 is supported")
         topic_id = uuid_bytes(fields["topic_id"].strip())
     except (KeyError, ValueError):
-        raise InconsistentTopicId(f"{path} has no version or topic id") from None
+        raise InconsistentTopicId(path, "has no version or topic id") from None
     if topic_id == ZERO:
-        raise InconsistentTopicId(f"{path} has the zero topic id")
+        raise InconsistentTopicId(path, "has the zero topic id")
     return topic_id
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 
 from klamm.kproto.uuids import ZERO, uuid_bytes, uuid_text
+from klamm.log.disk.disk import InvalidFile
 from klamm.tuples import NamedTuple
 
 FILE = "quorum-state"
@@ -23,8 +24,10 @@ class ElectionState(NamedTuple):
     voted_directory_id: bytes = ZERO
 
 
-class InvalidQuorumState(Exception):
+class InvalidQuorumState(InvalidFile):
     """The quorum-state file is invalid. The message is for the user who starts the node."""
+
+    separator = ": "
 
 
 def encode(state: ElectionState, kraft_version: int, voter_ids: tuple[int, ...] = ()) -> bytes:
@@ -58,8 +61,8 @@ def decode(data: bytes, path: str = FILE) -> ElectionState:
     try:
         row = json.loads(data)
         if row["data_version"] not in (0, 1):
-            raise InvalidQuorumState(f"{path}: unknown data_version {row['data_version']}; supported are 0 and 1")
+            raise InvalidQuorumState(path, f"unknown data_version {row['data_version']}; supported are 0 and 1")
         directory_id = uuid_bytes(row["votedDirectoryId"]) if "votedDirectoryId" in row else ZERO
         return ElectionState(int(row["leaderEpoch"]), int(row["leaderId"]), int(row["votedId"]), directory_id)
     except (ValueError, KeyError, TypeError) as error:
-        raise InvalidQuorumState(f"{path}: {error!r}") from None
+        raise InvalidQuorumState(path, repr(error)) from None

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.kproto.uuids import uuid_text
 from klamm.log.dirs import meta_properties
 from klamm.log.disk import checkpoint
+from klamm.log.disk.disk import InvalidFile
 from klamm.log.partition import partition_metadata
 from klamm.log.producers import producer_snapshot
 from klamm.log.tools.dump import data_files
@@ -25,8 +26,8 @@ def state_facts(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
         options.progress(disk.size(file.path))
     try:
         rows = _READERS[file.kind](disk, file)
-    except _REFUSALS as error:
-        yield damage(file.path, str(error).removeprefix(f"{file.path}: ").removeprefix(f"{file.path} "))
+    except (InvalidFile, producer_snapshot.CorruptSnapshot, ValueError) as error:
+        yield damage(file.path, error.reason if isinstance(error, InvalidFile) else str(error))
         return
     for row in rows:
         yield {"fact": row.pop("fact"), "file": file.path, **row}
@@ -106,10 +107,3 @@ _READERS: Final[dict[str, Callable[[Disk, DataFile], list[Fact]]]] = {
     data_files.QUORUM_STATE: _json_object("quorum_state"),
     data_files.CLEAN_SHUTDOWN: _json_object("clean_shutdown"),
 }
-_REFUSALS: Final = (
-    producer_snapshot.CorruptSnapshot,
-    checkpoint.MalformedCheckpoint,
-    partition_metadata.InconsistentTopicId,
-    meta_properties.InvalidMetaProperties,
-    ValueError,
-)

@@ -147,8 +147,7 @@ def _check_identity(disk: Disk, checked: DirectoryChecked, report: Report) -> No
     try:
         checked.properties = meta_properties.read(disk, path)
     except meta_properties.InvalidMetaProperties as error:
-        message = str(error).removeprefix(f"{path}: ")
-        report(Finding(ERROR, "malformed_meta_properties", path, message, "Kafka and klamm refuse to start"))
+        report(Finding(ERROR, "malformed_meta_properties", path, error.reason, "Kafka and klamm refuse to start"))
         return
     if checked.properties is None:
         message = "the directory is not formatted"
@@ -162,7 +161,7 @@ def _read_checkpoint(disk: Disk, checked: DirectoryChecked, name: str, report: R
     except checkpoint.MalformedCheckpoint as error:
         checked.malformed.append(name)
         recovery = "klamm ignores it; Kafka takes the log directory offline or ignores it, depending on the file"
-        report(Finding(ERROR, "malformed_checkpoint", path, str(error).removeprefix(f"{path} "), recovery))
+        report(Finding(ERROR, "malformed_checkpoint", path, error.reason, recovery))
 
 
 _TOO_HIGH: Final = {

@@ -215,7 +215,7 @@ class PartitionCheck:
                 self._wrong_epochs(path, WARNING, "missing_epochs", "the file is missing", "rebuilt from the batches")
             return
         except checkpoint.MalformedCheckpoint as error:
-            self._wrong_epochs(path, ERROR, "malformed_epochs", str(error), _EPOCHS_REBUILT)
+            self._wrong_epochs(path, ERROR, "malformed_epochs", error.reason, _EPOCHS_REBUILT)
             return
         entries = epochs.entries()
         if epochs.dirty:
@@ -248,7 +248,7 @@ class PartitionCheck:
     def _wrong_epochs(
         self, path: str, severity: str, code: str, message: str, recovery: str, offset: int | None = None
     ) -> None:
-        self._report(Finding(severity, code, path, message.removeprefix(f"{path} "), recovery, offset))
+        self._report(Finding(severity, code, path, message, recovery, offset))
         if path not in self._checked.wrong_files:
             self._checked.wrong_files.append(path)
 

@@ -107,7 +107,7 @@ class ProducerCheck:
     def _wrong(
         self, severity: str, code: str, path: str, message: str, recovery: str, offset: int | None = None
     ) -> None:
-        self._report(Finding(severity, code, path, message.removeprefix(f"{path}: "), recovery, offset))
+        self._report(Finding(severity, code, path, message, recovery, offset))
         if path not in self.wrong:
             self.wrong.append(path)
 
