@@ -279,11 +279,10 @@ def _validate(node_id: int, settings: Settings, options: HandOverOptions, target
     """
     checked = {name: text for name, text in settings.items() if not name.startswith("config.providers")}
     try:
-        BrokerConfig.load(overrides=checked)
+        BrokerConfig.load(overrides=checked, overrides_name="")
     except ConfigError as error:
         is_plugin = isinstance(error, UnsupportedSettingError) or (
             isinstance(error, UnknownConfigError) and error.name in options.old_settings
         )
         if not (is_plugin and options.engine == KAFKA):
-            cause = str(error).replace(" (command line)", "")
-            target.refuse(f"node {node_id} would not start: {cause}. --override changes a setting")
+            target.refuse(f"node {node_id} would not start: {error}. --override changes a setting")

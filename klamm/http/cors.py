@@ -38,9 +38,17 @@ class OriginPolicy:
     browsers are served under any host name.
     """
 
-    def __init__(self, origins: Iterable[str] = (), hosts: Iterable[str] = ()) -> None:
-        self._origins = frozenset(map(_parse_origin, origins))
-        self._hosts = frozenset(map(_parse_host, hosts))
+    def __init__(
+        self,
+        origins: Iterable[str] = (),
+        hosts: Iterable[str] = (),
+        *,
+        origin_option: str = "--http-origin",
+        host_option: str = "--http-host",
+    ) -> None:
+        """`origin_option` and `host_option` name the options in error messages."""
+        self._origins = frozenset(_parse_origin(text, origin_option) for text in origins)
+        self._hosts = frozenset(_parse_host(text, host_option) for text in hosts)
 
     def __call__(self, request: Request, following: Handler) -> Response | Reply[Response]:
         if not self._origins:
@@ -114,24 +122,24 @@ def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
         return None
 
 
-def _parse_origin(text: str) -> str:
+def _parse_origin(text: str, option: str) -> str:
     """Validate an --http-origin value and normalize it to the form that browsers send. Raises ValueError."""
     match = re.fullmatch(_ORIGIN, text.strip().lower())
     name = match and _in_ascii(match["name"])
     if not match or not name or not 0 < int(match["port"] or 1) <= _PORT_MAX:
         raise ValueError(
-            f"--http-origin: {text!r} is not valid; expected a scheme, a host and an optional port, such as "
+            f"{option}: {text!r} is not valid; expected a scheme, a host and an optional port, such as "
             "http://localhost:3000, without a path or a wildcard"
         )
     has_port = match["port"] and int(match["port"]) != _DEFAULT_PORTS.get(match["scheme"])
     return f"{match['scheme']}://{name}" + (f":{int(match['port'])}" if has_port else "")
 
 
-def _parse_host(text: str) -> str:
+def _parse_host(text: str, option: str) -> str:
     name = text.strip().lower()
     if not re.fullmatch(_NAME, name) or not (name := _in_ascii(name)):
         raise ValueError(
-            f"--http-host: {text!r} is not valid; expected a name such as kafka or kafka.example.com, without a "
+            f"{option}: {text!r} is not valid; expected a name such as kafka or kafka.example.com, without a "
             "scheme, a port or a wildcard"
         )
     return name_of(name)

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import json
-import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from klamm.server.config.sources.profiles import DEFAULT_HOST, PROFILES, TEST
@@ -19,6 +18,14 @@ SHARED: Final = "http"
 SERVICE_PORTS: Final = {"registry": 8081, "rest": 8082, "metrics": 9404, "console": 9021, SHARED: 8080}
 """The HTTP services with their default ports."""
 CONTROL_PORT: Final = 9080
+
+
+class UnknownOptionError(ValueError):
+    """The JSON of a spec has the key `name`, which is not a cluster option."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(f"unknown key {name!r}; the keys are {', '.join(ClusterSpec._fields)}")
+        self.name = name
 
 
 class ClusterSpec(NamedTuple):
@@ -87,7 +94,7 @@ class ClusterSpec(NamedTuple):
         if not isinstance(values, dict):
             raise ValueError('expected a JSON object, such as {"brokers": 3}')
         for name in values.keys() - cls._fields:
-            raise ValueError(f"unknown key {name!r}; the keys are {', '.join(cls._fields)}")
+            raise UnknownOptionError(name)
         spec = cls(**{name: value for name, value in values.items() if value is not None})
         _check_types(spec)
         return spec._replace(settings=setting_texts(spec.settings))
@@ -118,10 +125,11 @@ class ClusterSpec(NamedTuple):
         brokers = 1 if self.brokers is None else self.brokers
         return self._replace(brokers=None if brokers == 1 and not self.controllers else brokers, **ports)
 
-    def check(self) -> None:
+    def check(self, spell: Callable[[str], str] = str) -> None:
         """Raise ValueError if an option is invalid or contradicts another.
 
-        Kafka settings are checked during planning.
+        Kafka settings are checked during planning. `spell` returns how messages name a flag. A ConfigError always has
+        the flag itself as its `name`.
         """
         _check_types(self)
         if self.brokers is not None:
@@ -129,48 +137,51 @@ class ClusterSpec(NamedTuple):
 
             node_ids(self.brokers, self.controllers, self.first_node_id)
         elif self.controllers or self.restart:
-            raise ValueError(f"{'--controllers' if self.controllers else '--restart'} requires --brokers")
-        self._check_layout()
+            raise ValueError(
+                f"{spell('--controllers' if self.controllers else '--restart')} requires {spell('--brokers')}"
+            )
+        self._check_layout(spell)
         if self.profile not in PROFILES:
             raise ConfigError("--profile", self.profile, f"one of {', '.join(PROFILES)}")
         if self.memory and self.data_dir:
-            raise ValueError("--memory cannot be combined with --data-dir: remove one of them")
+            raise ValueError(f"{spell('--memory')} cannot be combined with {spell('--data-dir')}: remove one of them")
         if self.port is not None and not 0 <= self.port <= PORT_MAX:
             raise ConfigError("--port", self.port, f"a number from 0 to {PORT_MAX}")
         for name, port in self.services.items():
             check_ports(name, port, self.brokers or 1)
         if self.console_remote and self.console is False and self.http is False:
-            raise ValueError("--console-remote requires --console or --http")
+            raise ValueError(f"{spell('--console-remote')} requires {spell('--console')} or {spell('--http')}")
         if self.http_origins or self.http_hosts:
             from klamm.http.cors import OriginPolicy
 
-            OriginPolicy(self.http_origins, self.http_hosts)
+            origin_option, host_option = spell("--http-origin"), spell("--http-host")
+            OriginPolicy(self.http_origins, self.http_hosts, origin_option=origin_option, host_option=host_option)
             if not self.services and (self.http_origins or self.control is False):
-                raise ValueError(
-                    f"--http-{'origin' if self.http_origins else 'host'} requires --http or another HTTP service"
-                )
+                option = origin_option if self.http_origins else host_option
+                raise ValueError(f"{option} requires {spell('--http')} or another HTTP service")
         if self.secure is not None:
             from klamm.presets.preset import parse_kinds
 
             parse_kinds(self.secure)
-        self.feature_levels()
+        self.feature_levels(spell)
         _ = self.control_address
         if self.topics:
             from klamm.control.seed import parse_topic
 
             for text in self.topics:
                 if isinstance(text, str):
-                    parse_topic(text)
+                    parse_topic(text, spell("--topic"))
         if self.faults:
             from klamm.faults.rules import broker_rules
 
             broker_rules(self.faults)
 
-    def _check_layout(self) -> None:
+    def _check_layout(self, spell: Callable[[str], str]) -> None:
         if self.first_node_id < 0:
             raise ConfigError("first_node_id", self.first_node_id, "0 or more")
         if self.secure is not None and (self.listeners or self.first_node_id != 1):
-            raise ValueError(f"--secure cannot be combined with {'listeners' if self.listeners else 'first_node_id'}")
+            other = "listeners" if self.listeners else "first_node_id"
+            raise ValueError(f"{spell('--secure')} cannot be combined with {other}")
         if not self.listeners:
             return
         if len(self.listeners) != (self.brokers or 1):
@@ -178,18 +189,19 @@ class ClusterSpec(NamedTuple):
                 f"listeners needs one item for each broker: {self.brokers or 1}, not {len(self.listeners)}"
             )
         if self.host or self.port or "listeners" in self.settings:
-            other = "--host" if self.host else "--port" if self.port else "the setting of that name"
+            other = spell("--host") if self.host else spell("--port") if self.port else "the setting of that name"
             raise ValueError(f"listeners cannot be combined with {other}: remove one of them")
 
     def check_as_arguments(self) -> None:
         """Like `check`, but error messages name the fields (`data_dir`) instead of the flags (`--data-dir`)."""
         try:
-            self.check()
-        except ValueError as error:
-            text = re.sub("--http-(origin|host)", r"http_\1s", str(error))
-            raise ValueError(re.sub(r"--([a-z-]+)", lambda flag: flag[1].replace("-", "_"), text)) from None
+            self.check(_argument_name)
+        except ConfigError as error:
+            raise ValueError(str(ConfigError(_argument_name(error.name), error.value, error.expected))) from None
+        except ValueError as error:  # callers get a plain ValueError, not an internal subclass
+            raise ValueError(str(error)) from None
 
-    def feature_levels(self) -> dict[str, int]:
+    def feature_levels(self, spell: Callable[[str], str] = str) -> dict[str, int]:
         """Return the feature levels that the user has chosen, by feature name. Raises ValueError."""
         if self.release_version is None and not self.features:
             return {}
@@ -199,17 +211,22 @@ class ClusterSpec(NamedTuple):
         levels = dict(self.features)
         if self.release_version is not None:
             if METADATA_VERSION in levels:
-                raise ValueError(
-                    f"--release-version sets {METADATA_VERSION}, too: remove it, or remove --feature {METADATA_VERSION}"
-                )
+                way_out = f"remove it, or remove {spell('--feature')} {METADATA_VERSION}"
+                raise ValueError(f"{spell('--release-version')} sets {METADATA_VERSION}, too: {way_out}")
             levels[METADATA_VERSION] = metadata_version_of(self.release_version)
         try:
             bootstrap_records(levels)
         except StorageError as error:
             is_old = self.release_version is not None and levels[METADATA_VERSION] < METADATA_VERSION_WRITABLE_MIN
-            way_out = ". The oldest release is 4.0: to test clients with an older one, use --api-versions" * is_old
-            raise ValueError(f"{error}{way_out}") from None
+            way_out = f". The oldest release is 4.0: to test clients with an older one, use {spell('--api-versions')}"
+            raise ValueError(f"{error}{way_out * is_old}") from None
         return levels
+
+
+def _argument_name(flag: str) -> str:
+    """Return the argument name for a flag, such as `data_dir` for `--data-dir`."""
+    name = flag.removeprefix("--").replace("-", "_")
+    return f"{name}s" if name in ("http_origin", "http_host") else name
 
 
 def _exact_number(text: str) -> float:

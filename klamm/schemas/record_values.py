@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.schemas.exact_json import write_exact
 from klamm.schemas.lookup import Form, NoSchemaError, Schemas, naming_header
 from klamm.schemas.record_json import PARTS, DecodedRecord, as_base64, from_base64, from_object
+from klamm.schemas.values import MismatchError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -177,6 +178,7 @@ def _written(schemas: Schemas, form: Form, part: str, content: Any, original: st
                 return data
     try:
         return (yield from schemas.convert(lambda: form.write(content), len(text)))
+    except MismatchError as error:
+        raise ValueError(f"{part}{error.path}: {error.reason}") from None
     except ValueError as error:
-        reason = str(error)
-        raise ValueError(part + (reason[5:] if re.match(r"value[.\[:]", reason) else f": {reason}")) from None
+        raise ValueError(f"{part}: {error}") from None

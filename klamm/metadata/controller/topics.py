@@ -249,28 +249,27 @@ class TopicControl:
             raise KafkaError(errors.INVALID_PARTITIONS, message)
         count = self._defaults.num_partitions if topic.num_partitions == -1 else topic.num_partitions
         factor = self._defaults.replication_factor if topic.replication_factor == -1 else topic.replication_factor
-        try:
-            return (yield from self._place(count, factor))
-        except KafkaError as error:
-            prefix = f"Unable to replicate the partition {factor} time(s): "
-            message = error.message if error.message.startswith(prefix) else prefix + error.message
-            raise KafkaError(error.code, message) from None
+        return (yield from self._place(count, factor, is_new_topic=True))
 
-    def _place(self, count: int, replication_factor: int) -> Work[list[PartitionRegistration]]:
+    def _place(
+        self, count: int, replication_factor: int, *, is_new_topic: bool = False
+    ) -> Work[list[PartitionRegistration]]:
         brokers = [
             UsableBroker(b.broker_id, b.rack, b.fenced)
             for b in self._state().cluster.brokers.values()
             if b.takes_replicas
         ]
+        prefix = f"Unable to replicate the partition {replication_factor} time(s): "
+        try:
+            placements = place(count, replication_factor, brokers, self._entropy.randrange)
+        except KafkaError as error:  # Kafka adds the prefix in CreateTopics, but not in CreatePartitions
+            raise KafkaError(error.code, prefix * is_new_topic + error.message) from None
         partitions = []
-        for replicas in place(count, replication_factor, brokers, self._entropy.randrange):
+        for replicas in placements:
             partition = self._partition(replicas)
             if partition is None:
-                raise KafkaError(
-                    errors.INVALID_REPLICATION_FACTOR,
-                    f"Unable to replicate the partition {replication_factor} time(s): All brokers are currently "
-                    "fenced or in controlled shutdown.",
-                )
+                message = f"{prefix}All brokers are currently fenced or in controlled shutdown."
+                raise KafkaError(errors.INVALID_REPLICATION_FACTOR, message)
             partitions.append(partition)
             if not len(partitions) % _PARTITIONS_PER_STEP:
                 yield

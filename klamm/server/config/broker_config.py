@@ -91,7 +91,7 @@ class BrokerConfig:
             from klamm.server.config.version_limits import version_limits
 
             self.version_limits = version_limits(entries)
-        self.warnings = (*warnings, *broker_rules.check(self), *ignored_forms(self))
+        self.warnings = (*warnings, *broker_rules.check(self), *(warning for _, warning in ignored_forms(self)))
         """Warnings for the node to log once."""
 
     @classmethod
@@ -103,13 +103,14 @@ class BrokerConfig:
         properties_name: str = "server.properties",
         environ: Mapping[str, str] = MappingProxyType({}),
         overrides: Mapping[str, str] = MappingProxyType({}),
+        overrides_name: str = "command line",
         host: str | None = None,
         port: Integer | None = None,
         exists: Callable[[str], Boolean] | None = None,
     ) -> BrokerConfig:
         """Merge all layers of a node's configuration.
 
-        - `properties_name` is the name of the properties file in error messages.
+        - `properties_name` and `overrides_name` say in error messages where a setting was set.
         - `host` and `port` replace the host and port of the first client listener.
         - `exists` returns whether a path exists on the node's disk.
 
@@ -124,7 +125,7 @@ class BrokerConfig:
         for variable in environment.settings_from(environ):
             loading.add(variable.name, variable.value, Origin(ENVIRONMENT, variable.variable))
         for name, text in overrides.items():
-            loading.add(name, text, Origin(OVERRIDE, "command line"))
+            loading.add(name, text, Origin(OVERRIDE, overrides_name))
         scram_users = loading.add_image_variables(environ)
         refuse_unsupported(loading.settings)
         loading.complete(host, port)

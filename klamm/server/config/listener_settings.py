@@ -126,8 +126,8 @@ def security_key(name: str) -> str | None:
     return key.name if key is not None and key.name.startswith(_SECURITY) else None
 
 
-def ignored_forms(config: BrokerConfig) -> Iterator[str]:
-    """Yield a warning for each TLS or SASL setting that is written in a form that Kafka does not read."""
+def ignored_forms(config: BrokerConfig) -> Iterator[tuple[str, str]]:
+    """Yield the name of each TLS or SASL setting that is in a form that Kafka does not read, with a warning."""
     security_keys = {name: key for name in config.static if (key := security_key(name)) is not None}
     if not security_keys:
         return
@@ -140,15 +140,16 @@ def ignored_forms(config: BrokerConfig) -> Iterator[str]:
     if config.get(CLIENT_AUTH) != "none":
         for scope in scopes:
             if scope.protocol == "SASL_SSL" and not scope.mechanism and scope.name(CLIENT_AUTH) not in config.static:
-                yield f"{CLIENT_AUTH} does not apply to SASL_SSL, as in Kafka: set {scope.name(CLIENT_AUTH)} for that"
+                way_out = f"set {scope.name(CLIENT_AUTH)} for that"
+                yield CLIENT_AUTH, f"{CLIENT_AUTH} does not apply to SASL_SSL, as in Kafka: {way_out}"
     for name, key in sorted(security_keys.items()):
         if (name == key and key not in _OF_MECHANISM) or any(name in scope.forms(key) for scope in scopes):
             continue
         forms = dict.fromkeys(form for scope in scopes if scope.protocol != "PLAINTEXT" for form in scope.forms(key))
         if any(scope.name(key) == name for scope in scopes):
             correct_forms = " or ".join(form for form in forms if f".{OAUTHBEARER.lower()}." in form)
-            yield f"{name} applies here, but Kafka ignores it and accepts unsecured tokens: use {correct_forms}"
+            yield name, f"{name} applies here, but Kafka ignores it and accepts unsecured tokens: use {correct_forms}"
         elif forms:
-            yield f"{name} has no effect, as in Kafka: this node reads only {', '.join(forms)}"
+            yield name, f"{name} has no effect, as in Kafka: this node reads only {', '.join(forms)}"
         else:
-            yield f"{name} has no effect, as in Kafka: no listener of this node uses it"
+            yield name, f"{name} has no effect, as in Kafka: no listener of this node uses it"

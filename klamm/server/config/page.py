@@ -98,9 +98,9 @@ def _tables(names: list[str], keys: Mapping[str, ConfigKey], table: Mapping[str,
     for name in working:
         effect = table[name]
         sentence = effect.sentence
-        if effect.reason.startswith("as in Kafka"):
-            sentence += f" A{effect.reason[1:]}."
-        elif effect.reason:
+        if effect.remark:
+            sentence += f" {effect.remark}"
+        if effect.reason:
             sentence += f" In klamm, {effect.reason}."
         yield f"| `{name}` | {_default(keys[name])} | {_cell(sentence)} | {'yes' if effect.is_live else ''} |\n"
     reasons: dict[tuple[str, str], list[str]] = {}

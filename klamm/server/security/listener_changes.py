@@ -46,8 +46,8 @@ def check_listener_changes(broker: Broker, changed: BrokerConfig) -> None:
     """
     before, after = broker.setting_texts(), changed.static
     differing = [name for name, text in after.items() if text not in (before.get(name), broker.config.static.get(name))]
-    for warning in ignored_forms(changed):
-        if warning.partition(" ")[0] in differing:
+    for name, warning in ignored_forms(changed):
+        if name in differing:
             log.warning("%s", warning)
     opened = broker.listeners.guards
     for endpoint in changed.listeners.broker + changed.listeners.controller:

@@ -297,7 +297,7 @@ BROKER_ROWS: Final = table(
     at_start(but="only sticky is available", rows={
         "group.streams.assignors": "Assignors of streams groups; the first is the default.",
     }),
-    at_start(but="as in Kafka 4.4, the tags do not affect placement; members are told if they lack a tag", rows={
+    at_start(remark="As in Kafka 4.4, the tags do not affect placement; members are told if they lack a tag.", rows={
         "group.streams.rack.aware.assignment.tags": "Client tags used to spread the standby tasks of streams groups.",
     }),
     at_start(but="only RackAwareReplicaSelector is available; with another class consumers read from the leader", rows={

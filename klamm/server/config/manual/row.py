@@ -26,6 +26,8 @@ class Row(NamedTuple):
     state: Literal["effective", "refused", "no effect"]
     reason: str = ""
     is_live: bool = False
+    remark: str = ""
+    """A sentence for the settings page about a limit that Kafka has too."""
 
 
 Rows = dict[str, Row]
@@ -35,8 +37,8 @@ def live(rows: Mapping[str, str], but: str = "") -> Rows:
     return {name: Row(sentence, EFFECTIVE, but, is_live=True) for name, sentence in rows.items()}
 
 
-def at_start(rows: Mapping[str, str], but: str = "") -> Rows:
-    return {name: Row(sentence, EFFECTIVE, but) for name, sentence in rows.items()}
+def at_start(rows: Mapping[str, str], but: str = "", remark: str = "") -> Rows:
+    return {name: Row(sentence, EFFECTIVE, but, remark=remark) for name, sentence in rows.items()}
 
 
 def refused(reason: str, rows: Mapping[str, str]) -> Rows:

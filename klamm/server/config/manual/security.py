@@ -69,7 +69,7 @@ SECURITY_ROWS: Final = table(
         rows={
         "authorizer.class.name": "Class that authorizes requests; without one, every request is allowed.",
     }),
-    at_start(but="as in Kafka, it needs a listener.name.LISTENER.MECHANISM prefix", rows={
+    at_start(remark="As in Kafka, it needs a listener.name.LISTENER.MECHANISM prefix.", rows={
         "sasl.jaas.config": "JAAS entry with the credentials of a listener's SASL mechanism.",
     }),
     at_start(but="only Kafka's own classes for OAUTHBEARER are available, and JWT assertions are not supported", rows={
@@ -84,7 +84,8 @@ SECURITY_ROWS: Final = table(
         "sasl.server.callback.handler.class":
             "Class that verifies the credentials of SASL clients, for each listener and mechanism.",
     }),
-    at_start(but="as in Kafka, it only limits outgoing connections, and only if ssl.enabled.protocols is empty", rows={
+    at_start(remark="As in Kafka, it only limits outgoing connections, and only if "
+                    "ssl.enabled.protocols is empty.", rows={
         "ssl.protocol": "TLS version used to create TLS contexts.",
     }),
     refused("Java classes are not available", {
