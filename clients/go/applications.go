@@ -102,9 +102,12 @@ func (c *Cluster) newApplication(name string, begin func(*launch) (func() error,
 
 func (a *Application) start() error {
 	c, l := a.cluster, &launch{ended: make(chan struct{})}
-	if line, err := c.note(a.name+" starts", false); err == nil && a.current.Load() == nil {
-		a.name = strings.TrimSuffix(line, " starts") // the cluster recognizes more secrets than commandName
+	if a.current.Load() == nil {
+		if name, err := c.redact(a.name); err == nil { // the cluster recognizes more secrets than commandName
+			a.name = name
+		}
 	}
+	c.noteApplication(applicationNote{text: a.name + " starts"})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.isClosed {
@@ -121,14 +124,16 @@ func (a *Application) start() error {
 	go func() {
 		defer close(l.ended)
 		if err := await(); err != nil {
-			summary, rest, _ := strings.Cut(err.Error(), "\n")
-			if l.process != nil && rest != "" {
-				summary += "\n" + l.process.outputEnd() // the cluster chooses the line to quote
+			summary, _, _ := strings.Cut(err.Error(), "\n")
+			output := ""
+			if l.process != nil {
+				summary, output = l.process.exitSummary, l.process.outputEnd()
 			}
-			a.note(fmt.Sprintf("T%s has crashed: %s", a.name[1:], summary), true)
+			text := fmt.Sprintf("T%s has crashed: %s", a.name[1:], summary)
+			c.noteApplication(applicationNote{text: text, output: output, isCause: true})
 			a.crashWith(fmt.Errorf("klamm: %s has crashed: %w", a.name, err))
 		} else if !l.isStopping.Load() {
-			a.note(a.name+" has ended without an error", false)
+			c.noteApplication(applicationNote{text: a.name + " has ended without an error", hasEnded: true})
 		}
 	}()
 	return nil
@@ -161,17 +166,6 @@ func (a *Application) takeCrash() error {
 	return crash
 }
 
-func (a *Application) note(text string, isCause bool) {
-	_, _ = a.cluster.note(text, isCause) // the cluster may have stopped
-}
-
-// note adds a line to the timeline, and returns it with its secrets hidden.
-func (c *Cluster) note(text string, isCause bool) (string, error) {
-	args := Args{"text": strings.ToValidUTF8(text, "\uFFFD"), "is_cause": isCause}
-	entry, err := call[struct{ Text string }](context.Background(), c, "note", args)
-	return entry.Text, err
-}
-
 // IsRunning reports whether the application is running.
 func (a *Application) IsRunning() bool {
 	select {
@@ -188,7 +182,7 @@ func (a *Application) IsRunning() bool {
 func (a *Application) Stop(ctx context.Context) error {
 	l := a.current.Load()
 	if a.IsRunning() && l.isStopping.CompareAndSwap(false, true) {
-		a.note("the test stops "+a.name, false)
+		a.cluster.noteApplication(applicationNote{text: "the test stops " + a.name})
 		l.interrupt()
 	}
 	if err := l.await(ctx); err != nil {
@@ -211,7 +205,7 @@ func (a *Application) Kill() error {
 		l.isStopping.Store(true)
 		l.process.kill()
 		<-l.ended
-		a.note("the test has killed "+a.name, false)
+		a.cluster.noteApplication(applicationNote{text: "the test has killed " + a.name})
 	}
 	return nil
 }

@@ -53,7 +53,8 @@ type ready struct {
 	ClusterID        string            `json:"cluster_id"`
 	ClientConfig     map[string]string `json:"client_config"`
 	Nodes            []Node
-	Control, Error   string
+	Control          string
+	Error, Reason    string
 }
 
 // Services has the URLs of the services that are switched on: one for each broker, separated by commas.

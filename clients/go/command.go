@@ -124,6 +124,8 @@ type process struct {
 	tree     *processTree
 	isKilled atomic.Bool
 	copied   chan struct{} // closed when the output has ended
+	// exitSummary says how a failed command has exited, without its output. It is set by await.
+	exitSummary string
 
 	mu        sync.Mutex
 	output    []byte
@@ -212,15 +214,16 @@ func (p *process) await(l *launch, c *Cluster) error {
 	if outcome == clean {
 		return nil
 	}
-	ending := ", and has printed nothing"
+	how, output := when+", and has printed nothing", ""
 	if last := p.lastLines(c); last != "" {
-		ending = ". Its last output:\n" + last
+		how, output = when, ". Its last output:\n"+last
 	}
 	if outcome == doubtful {
-		warn("an application may have failed: the command has ended with %v%s%s", p.cmd.ProcessState, when, ending)
+		warn("an application may have failed: the command has ended with %v%s%s", p.cmd.ProcessState, how, output)
 		return nil
 	}
-	return fmt.Errorf("the command has ended with %w%s%s", err, when, ending)
+	p.exitSummary = fmt.Sprintf("the command has ended with %v%s", err, how)
+	return fmt.Errorf("the command has ended with %w%s%s", err, how, output)
 }
 
 // outputEnd returns the end of the output, with its secrets.

@@ -302,7 +302,20 @@ func (c *Cluster) NoteWith(ctx context.Context, text string, options NoteOptions
 	return c.Control(ctx, "note", Args{"text": text, "is_cause": options.IsCause, "topic": unless(options.Topic, "")}, nil)
 }
 
-// redact has the cluster hide the secrets in a command's output.
+// An applicationNote is a timeline line about an application. The cluster chooses the line of output to quote.
+type applicationNote struct {
+	text, output      string
+	isCause, hasEnded bool
+}
+
+// noteApplication ignores errors, because the cluster may have stopped.
+func (c *Cluster) noteApplication(n applicationNote) {
+	ctx := context.Background()
+	text, output := strings.ToValidUTF8(n.text, "\uFFFD"), strings.ToValidUTF8(n.output, "\uFFFD")
+	_ = c.Control(ctx, "note", Args{"text": text, "is_cause": n.isCause, "output": unless(output, ""), "has_ended": unless(n.hasEnded, false)}, nil)
+}
+
+// redact has the cluster hide the secrets in a command's name or output.
 func (c *Cluster) redact(output string) (string, error) {
 	ctx, text := context.Background(), strings.ToValidUTF8(output, "\uFFFD")
 	entry, err := call[struct{ Text string }](ctx, c, "note", Args{"text": text, "is_recorded": false})

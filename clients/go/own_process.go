@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"strings"
 	"time"
 )
 
@@ -67,14 +66,14 @@ func startInOwnProcess(ctx context.Context, program string, spec []byte) (ready,
 		if json.Unmarshal(line, &cluster) != nil || cluster.Control == "" {
 			_ = p.end(stopTimeout)
 			cause := fmt.Sprintf(`%s ended with %v before the cluster was ready; it needs the command "klamm embed"`, program, p.cmd.ProcessState)
-			return ready{}, nil, notStarted(cmp.Or(cluster.Error, cause))
+			return ready{}, nil, notStarted(cmp.Or(cluster.Reason, cluster.Error, cause))
 		}
 		return cluster, func() error { return p.end(stopTimeout) }, nil
 	}
 }
 
 func notStarted(cause string) error {
-	return fmt.Errorf("klamm did not start: %s", strings.TrimPrefix(cause, "the cluster did not start: "))
+	return fmt.Errorf("klamm did not start: %s", cause)
 }
 
 func notReadyInTime(ctx context.Context) error {

@@ -1,6 +1,7 @@
 package klamm
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -43,7 +44,8 @@ type request struct {
 type response struct {
 	ID              int
 	Ready           *ready
-	Version, Error  string
+	Version         string
+	Error, Reason   string
 	Warnings        []string
 	NeedsNewProcess bool `json:"needs_new_process"`
 }
@@ -110,7 +112,7 @@ func startInSharedProcess(ctx context.Context, program string, spec []byte) (rea
 		case err != nil:
 			return ready{}, nil, fmt.Errorf("klamm did not start: %w", err)
 		}
-		return ready{}, nil, notStarted(result.Error)
+		return ready{}, nil, notStarted(cmp.Or(result.Reason, result.Error))
 	}
 }
 

@@ -186,7 +186,7 @@ export interface Cluster extends AsyncDisposable {
    */
   report(options?: { since?: number } & Timeout): Promise<Report>;
   /** Adds a line to the report's timeline. `topic` names a topic whose records the test has waited for in vain. */
-  note(text: string, options?: { isCause?: boolean; topic?: string; isRecorded?: boolean } & Timeout): Promise<TimelineEntry>;
+  note(text: string, options?: { isCause?: boolean; topic?: string; isRecorded?: boolean; output?: string; hasEnded?: boolean } & Timeout): Promise<TimelineEntry>;
   /** Adds a fault rule. The test or `stop()` fails if it never applies and is not optional, or if its control fails. */
   fault(action: Action, keys?: RuleKeys & Timeout): Promise<Fault>;
   /** Removes a rule, or all, and releases what they hold. */

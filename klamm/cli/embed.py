@@ -60,17 +60,16 @@ def _serve_many(output: TextIO) -> int:
 
 
 def _serve_one(output: TextIO) -> int:
-    from klamm.testing.embedding.starting import START_ERRORS, parse_options
+    from klamm.testing.embedding.starting import START_ERRORS, describe_failure, parse_options
 
     with contextlib.ExitStack() as running:
         try:
             ready = _start(parse_options(sys.stdin.buffer.readline()), running)
         except START_ERRORS as error:
-            is_syntax = isinstance(error, json.JSONDecodeError | RecursionError)
-            cause = (
-                "the first line of the standard input must be a JSON object, such as {}" if is_syntax else str(error)
-            )
-            print(json.dumps({"error": cause}), file=output)
+            failure = describe_failure(error)
+            if isinstance(error, json.JSONDecodeError | RecursionError):
+                failure["error"] = "the first line of the standard input must be a JSON object, such as {}"
+            print(json.dumps(failure), file=output)
             return 1
         print(json.dumps(ready), file=output, flush=True)
         with contextlib.suppress(KeyboardInterrupt):

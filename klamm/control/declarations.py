@@ -552,6 +552,8 @@ class Controls(ABC, Generic[FaultHandle]):
         is_cause: bool = False,
         topic: str | None = None,
         is_recorded: bool = True,
+        output: str | None = None,
+        has_ended: bool = False,
         timeout: Duration | None = None,
     ) -> results.TimelineEntry:
         """Add a line to the report's timeline.
@@ -561,6 +563,8 @@ class Controls(ABC, Generic[FaultHandle]):
             is_cause: Also list the line among the likely causes of a failure.
             topic: A topic whose records the test has waited for in vain. The report then looks for the reason.
             is_recorded: If false, only return the text with its secrets hidden, as for a command's output.
+            output: A crashed command's output. The line quotes the last error in it, or else its last line.
+            has_ended: The application has ended by itself without an error. The report uses that to explain a failure.
 
         Example:
             ```python

@@ -94,7 +94,7 @@ async def _run(call: ControlCall, name: str, function: Callable[[ControlCall], A
     except TimeoutError:
         missing = call.missing
         reason = "the nodes did not respond" if missing is None else missing.reason
-        message = f"{name} timed out after {timeout_s:g} s: {reason}"
-        raise ControlTimeoutError(TIMED_OUT, message, missing and missing.saw) from None
+        message = f"timed out after {timeout_s:g} s: {reason}"
+        raise ControlTimeoutError(TIMED_OUT, message, missing and missing.saw, prefix=f"{name} ") from None
     except KafkaError as error:
-        raise ControlError(CONFLICT, f"{name} failed: {error}") from None
+        raise ControlError(CONFLICT, str(error), prefix=f"{name} failed: ") from None

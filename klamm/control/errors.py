@@ -39,6 +39,9 @@ class Warned(NamedTuple):
 class ClusterError(RuntimeError):
     """The cluster could not be started, or is not running."""
 
+    reason = ""
+    """The message without its opening words, which name the failed control or startup. It may be empty."""
+
 
 class ApplicationError(RuntimeError):
     """The application under test could not be started or stopped, or a command has exited with an error."""
@@ -47,9 +50,10 @@ class ApplicationError(RuntimeError):
 class ControlError(ClusterError):
     """A control has failed."""
 
-    def __init__(self, status: int, message: str, saw: Any = None) -> None:
-        super().__init__(status, message, saw)
-        self.message = message
+    def __init__(self, status: int, message: str, saw: Any = None, *, prefix: str = "") -> None:
+        """`prefix` is the beginning of the message that names the control. The timeline omits it."""
+        super().__init__(status, prefix + message, saw)
+        self.message, self.reason = prefix + message, message
         self.status = status
         """The HTTP status, for example 404 for an unknown topic and 408 for a timeout."""
         self.saw = saw

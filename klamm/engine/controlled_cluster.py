@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import quotas
 from klamm.control.call import ControlCall, ControlledCluster
+from klamm.control.declarations import CONTROLS
 from klamm.control.dispatch import run_control
 from klamm.control.errors import NOT_OFFERED, ControlError, NotYet
 from klamm.control.tracking.consumers import watch_consumers
@@ -74,7 +75,10 @@ class ControlledKafka(ControlledCluster):
         return reset if name == "reset" else function
 
     def require_klamm(self, feature: str, reason: str) -> None:
-        raise ControlError(NOT_OFFERED, f"{feature} is not offered with Kafka: {reason}")
+        message = f"is not offered with Kafka: {reason}"
+        if feature in CONTROLS:
+            raise ControlError(NOT_OFFERED, message, prefix=f"{feature} ")
+        raise ControlError(NOT_OFFERED, f"{feature} {message}")
 
     def new_call(self, timeout_s: float) -> ControlCall:
         return _KafkaCall(self, timeout_s)

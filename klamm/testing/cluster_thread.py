@@ -383,4 +383,7 @@ def _timed_out(what: str, timeout_s: float, state: str) -> ClusterError:
 
 def _not_started(what: str, error: BaseException) -> ClusterError:
     output = f"\n{error.output}" if isinstance(error, NodeExited) else ""
-    return ClusterError(f"{what} did not start: {error_text(error)}{output}")
+    reason = error_text(error) + output
+    failure = ClusterError(f"{what} did not start: {reason}")
+    failure.reason = reason
+    return failure

@@ -70,6 +70,16 @@ def test_a_refused_control_changes_nothing(cluster, name, arguments, status, mes
     assert cluster.topics() == ["t"]
 
 
+def test_the_timeline_names_a_failed_control_once(cluster):
+    with pytest.raises(ControlError, match=r"^move takes one of"):
+        cluster.control("move")
+    assert cluster.report(timeout=0)["timeline"][-1]["text"].startswith("move failed: takes one of")
+    with pytest.raises(ControlError) as raised:
+        cluster.control("node", id=1, do="start")
+    assert raised.value.saw == {"id": 1, "is_running": True}
+    assert cluster.report(timeout=0)["timeline"][-1]["text"].endswith("failed: node 1 is already running")
+
+
 def test_a_cluster_that_is_not_running():
     with pytest.raises(ClusterError, match="not running"):
         Cluster().reset()

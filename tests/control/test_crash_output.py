@@ -41,3 +41,25 @@ def test_the_error_is_found_above_the_lines_that_a_crash_shows():
         "...` has crashed: the command has exited with status 3. "
         "The last error in its output: a.Refused: token=<hidden>"
     )
+
+
+def test_a_note_quotes_its_output_argument():
+    with Cluster() as cluster:
+        entry = cluster.note("It has crashed", output="starting\npassword=LEAK\n")
+    assert entry["text"] == "It has crashed. Its last output: password=<hidden>"
+
+
+@pytest.mark.parametrize(
+    ("text", "has_ended", "is_reported"),
+    [
+        ("it is done", True, True),
+        ("it is done", False, False),
+        ("the application has ended without an error", False, True),
+    ],
+    ids=["argument", "other note", "released package"],
+)
+def test_a_note_says_that_the_application_has_ended(text, has_ended, is_reported):
+    with Cluster(topics=["t"]) as cluster:
+        cluster.note(text, has_ended=has_ended)
+        cluster.note("no record has arrived", topic="t")
+        assert ("before it has connected" in cluster.report()["text"]) == is_reported

@@ -51,16 +51,16 @@ class Supervisor {
     this.#applications.add(application);
   }
 
-  /** Adds a line to the timeline. Returns it with its secrets hidden, or undefined if the cluster has stopped. */
-  async note(text, isCause = false) {
-    return (await this.#cluster.note(wellFormed(text), { isCause }).catch(() => {}))?.text;
+  /** Adds a line to the timeline, unless the cluster has stopped. The options are those of the `note` control. */
+  async note(text, { output, ...options } = {}) {
+    await this.#cluster.note(wellFormed(text), { ...options, output: output ? wellFormed(output) : undefined }).catch(() => {});
   }
 
-  /** Has the cluster hide the secrets in a command's output. */
-  async redact(output) {
-    if (!output) return "";
-    const entry = await this.#cluster.note(wellFormed(output), { isRecorded: false }).catch(() => {});
-    return entry?.text ?? "(omitted: the cluster could not hide its secrets)";
+  /** Has the cluster hide the secrets in a command's name or output. Returns `fallback` if that fails. */
+  async redact(text, fallback = "(omitted: the cluster could not hide its secrets)") {
+    if (!text) return "";
+    const entry = await this.#cluster.note(wellFormed(text), { isRecorded: false }).catch(() => {});
+    return entry?.text ?? fallback;
   }
 
   /** Gives a crash to the running waits. It is kept if there are none, or if `stop` is about to throw it. */
@@ -228,8 +228,8 @@ class Application {
 
   async #start() {
     this.#supervisor.starting(this);
-    const line = await this.#supervisor.note(`${this.name} starts`);
-    this.name = line?.replace(/ starts$/, "") ?? this.name; // the cluster recognizes more secrets than `withoutSecrets`
+    this.name = await this.#supervisor.redact(this.name, this.name); // the cluster recognizes more secrets than `withoutSecrets`
+    await this.#supervisor.note(`${this.name} starts`);
     this.#launch = await this.#newLaunch();
     this.#isRunning = true;
     this.#ended = this.#follow(this.#launch);
@@ -238,13 +238,12 @@ class Application {
   async #follow(launch) {
     const { result, error } = await launch.outcome;
     if (error) {
-      const [first, ...others] = String(error.message).split("\n");
-      const output = others.length && launch instanceof CommandLaunch ? `\n${launch.outputEnd}` : ""; // the cluster quotes a line
-      const summary = error instanceof ApplicationError ? first + output : `${error.name}: ${first}`;
-      await this.#supervisor.note(`T${this.name.slice(1)} has crashed: ${summary}`, true);
+      const [first] = String(error.message).split("\n");
+      const summary = launch.exitSummary ?? (error instanceof ApplicationError ? first : `${error.name}: ${first}`);
+      await this.#supervisor.note(`T${this.name.slice(1)} has crashed: ${summary}`, { isCause: true, output: launch.outputEnd });
       this.#supervisor.crashed(this, error, launch.isStopping);
     } else if (!launch.isStopping) {
-      await this.#supervisor.note(`${this.name} has ended without an error`);
+      await this.#supervisor.note(`${this.name} has ended without an error`, { hasEnded: true });
     }
     this.#isRunning = false;
     return result;

@@ -51,7 +51,7 @@ async function inSharedProcess(start, key) {
     if (response.isLate) throw new Error(notReady(timeoutMs));
     if (!shared.version) return undefined;
     // An earlier test may have killed the process, or had other variables.
-    if (isNew || !isUnfit) throw notStarted(response.error ?? "its process has ended unexpectedly");
+    if (isNew || !isUnfit) throw notStarted(response);
   }
 }
 
@@ -105,7 +105,7 @@ async function inOwnProcess(start) {
   }
   if (ready.error) {
     await stop();
-    throw notStarted(ready.error);
+    throw notStarted(ready);
   }
   child.stdout.setTimeout(0);
   for (const handle of [child, child.stdin, child.stdout]) handle.unref();
@@ -140,11 +140,11 @@ function isBefore(one, other) {
   return padded(one) < padded(other);
 }
 
-/** Names the options as `start` takes them. */
-function notStarted(error) {
-  const cause = error.replace(/^the cluster did not start: /, "");
-  const isUnknownOption = /^unknown key '.*'; the keys are brokers,/.test(cause);
-  return new Error(`klamm did not start: ${isUnknownOption ? `${camelCaseText(cause)}, startTimeout, ownProcess` : cause}`);
+/** Returns the error for a failure response, with the options named as `start` takes them. */
+function notStarted({ error, reason, unknown_option: unknown, options }) {
+  const keys = options && [...options.map(camelCaseText), "startTimeout", "ownProcess"].join(", ");
+  const cause = keys ? `unknown key '${camelCaseText(unknown)}'; the keys are ${keys}` : (reason ?? error);
+  return new Error(`klamm did not start: ${cause ?? "its process has ended unexpectedly"}`);
 }
 
 function notReady(timeoutMs) {

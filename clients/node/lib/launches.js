@@ -56,6 +56,8 @@ class CommandLaunch {
   hint = "it has not exited after SIGTERM, and was killed";
   isStopping = false;
   isEnding = false;
+  /** How a failed command has exited, without its output. */
+  exitSummary;
   #child;
   #redact;
   #output = "";
@@ -135,9 +137,9 @@ class CommandLaunch {
     const shutdown = wasStopping ? shutdownOf(signal ?? status, lastWords) : "failed";
     if (shutdown === "clean") return { result: status };
     const lines = await this.lastLines();
-    const ending = lines ? `. Its last output:\n${lines}` : ", and has printed nothing";
     const how = `${signal ?? `status ${status}`}${wasStopping ? " after SIGTERM" : ""}`;
-    const text = `the command has exited with ${how}${ending}`;
+    this.exitSummary = `the command has exited with ${how}${lines ? "" : ", and has printed nothing"}`;
+    const text = lines ? `${this.exitSummary}. Its last output:\n${lines}` : this.exitSummary;
     if (shutdown === "doubtful") warn(`klamm: an application may have failed: ${text}`);
     return { result: status, error: shutdown === "failed" ? new ApplicationError(text) : undefined };
   }

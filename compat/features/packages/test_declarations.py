@@ -52,7 +52,7 @@ def typescript_members(interface):
 def java_controls():
     arguments = defaultdict(set, fault=set())
     source = (JAVA / "Controls.java").read_text() + (JAVA / "Fault.java").read_text()
-    for name, rest in re.findall(r'\b(?:call|rows)\("(\w+)"([^;]*?)\)(?:[;.)]|, ")', source):
+    for name, rest in re.findall(r'\b(?:call|rows|send)\("(\w+)"([^;]*?)\)(?:[;.)]|, ")', source):
         arguments[name] |= set(re.findall(r'"(\w+)",', rest))
     for name, builder in JAVA_BUILDERS.items():
         assert f'control("{name}", ' in source

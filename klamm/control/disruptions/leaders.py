@@ -31,7 +31,7 @@ async def move(
     to: int | None,
 ) -> Moved:
     if [topic, group, transactional_id].count(None) != 2 or (partition is not None and topic is None):
-        raise ControlError(BAD_ARGUMENT, "move takes one of: topic [partition], group, transactional_id")
+        raise ControlError(BAD_ARGUMENT, "takes one of: topic [partition], group, transactional_id", prefix="move ")
     await call.wait_for_metadata()
     await call.run_on_any_broker(_check_destination, to)
     moved = topic or "", partition or 0

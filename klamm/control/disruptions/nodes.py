@@ -23,7 +23,8 @@ _SLOW_START: Final = "log recovery or the expiry of its old session can delay st
 async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeState:
     chosen = call.node(id)
     if chosen.is_ready == (do == "start"):
-        raise ControlError(CONFLICT, f"node {id} is {'already running' if chosen.is_ready else 'not running'}")
+        saw = {"id": id, "is_running": chosen.is_ready}
+        raise ControlError(CONFLICT, f"node {id} is {'already running' if chosen.is_ready else 'not running'}", saw)
     if do != "start":
         await call.cluster.end_node(chosen, is_clean=do != "kill")
     if do in ("start", "restart"):

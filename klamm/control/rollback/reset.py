@@ -164,7 +164,9 @@ def _check_deletable(context: NodeContext) -> None:
     deletion, the reset fails later, when it deletes the topics.
     """
     if not context.broker.config.bool("delete.topic.enable") and (names := _topic_names(context)):
-        raise ControlError(CONFLICT, f"reset would delete the topic {names[0]}, but delete.topic.enable is false")
+        raise ControlError(
+            CONFLICT, f"would delete the topic {names[0]}, but delete.topic.enable is false", prefix="reset "
+        )
 
 
 def _topic_names(context: NodeContext) -> list[str]:

@@ -189,8 +189,8 @@ async def _nodes_in_memory(call: ControlCall, control: str) -> list[NodeInMemory
         disk = getattr(node, "disk", None)
         if not isinstance(disk, MemoryDisk):
             reason = "runs in a process of its own" if disk is None else "has its data on disk"
-            message = f"{control} needs all nodes in the memory of one process, but node {node_id} {reason}"
-            raise ControlError(CONFLICT, message)
+            message = f"needs all nodes in the memory of one process, but node {node_id} {reason}"
+            raise ControlError(CONFLICT, message, prefix=f"{control} ")
     if call.cluster.running_brokers:
         await call.require_all_brokers(includes_stopped=True)
     return [cast(NodeInMemory, node) for node in call.cluster.nodes.values()]

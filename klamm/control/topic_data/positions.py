@@ -35,7 +35,7 @@ async def seek(
     call: ControlCall, *, group: str, topic: str | None, partition: int | None, to: Position
 ) -> results.GroupOffsets:
     if topic is None and partition is not None:
-        raise ControlError(BAD_ARGUMENT, "seek needs a topic if it has a partition")
+        raise ControlError(BAD_ARGUMENT, "needs a topic if it has a partition", prefix="seek ")
 
     async def attempt() -> None:
         if topic is not None:

@@ -76,7 +76,7 @@ async def produce(
     sources = {"value": value, "values": values, "records": records}
     if len(given := [name for name, each in sources.items() if each is not None]) > 1:
         raise ControlError(
-            BAD_ARGUMENT, f"produce takes only one of value, values and records, not {' and '.join(given)}"
+            BAD_ARGUMENT, f"takes only one of value, values and records, not {' and '.join(given)}", prefix="produce "
         )
     if gap > _GAP_MAX:
         raise ControlError(BAD_ARGUMENT, f"gap must be at most {_GAP_MAX}, not {gap}")

@@ -101,7 +101,11 @@ def http_row(time_ms: int, node_id: int, service: str, request: Request, respons
     with contextlib.suppress(ValueError, AttributeError, RecursionError):
         body = json.loads(content)
         message = str(body.get("message") or body.get("error_description") or "")
-    message = _short(message or content.decode("utf-8", "replace")).removeprefix(f"{status} ")
+    if not message and response.problem:  # its body would repeat the status
+        from http import HTTPStatus
+
+        message = f"{HTTPStatus(status).phrase}: {response.problem}"
+    message = _short(message or content.decode("utf-8", "replace"))
     facts = HttpError(service, request.method[:10], request.path[:200], status, message, schema_checksum(request))
     text = f"{facts.method} {facts.path} to the {service} at node {node_id}: {status}, {message}"
     return _row(time_ms, node_id, "HTTP", None, text, facts)

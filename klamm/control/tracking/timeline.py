@@ -21,11 +21,6 @@ if TYPE_CHECKING:
     from klamm.control.call import ControlCall, ControlledCluster
     from klamm.control.errors import ControlError
 
-# These two phrases are part of the protocol of `note`: the packages for Java, Node and Go send them too.
-ENDED: Final = "has ended without an error"
-"""The end of the note about an application that has returned by itself."""
-_BEFORE_OUTPUT: Final = "Its last output:\n"
-"""In the note about a crashed command, this ends the first line, and the command's output follows."""
 _OUTPUT_MAX: Final = 100_000
 _KEPT: Final = 1000
 _TEXT_MAX: Final = 1000
@@ -172,7 +167,7 @@ def add_control(
     topic, group = (each if isinstance(each := arguments.get(key), str) else None for key in ("topic", "group"))
     entry = Entry(cluster.clock.time_ms(), "control", control=name, arguments=shown, topic=topic, group=group)
     if error is not None:  # the line has the control's name already
-        reason = redact(error.message[: 2 * _TEXT_MAX]).removeprefix(f"{name} ").removeprefix("failed: ")
+        reason = redact(error.reason[: 2 * _TEXT_MAX])
         entry = entry._replace(message=reason, status=error.status, began_ms=began_ms)
     cluster.singleton(Timeline).has_moved_on |= name not in _CLEANUPS
     entries = cluster.singleton(Timeline).entries
@@ -193,15 +188,18 @@ async def note(
     is_cause: bool,
     topic: str | None,
     is_recorded: bool = True,
+    output: str | None = None,
+    has_ended: bool = False,
     event: Event | None = None,
 ) -> results.TimelineEntry:
     if not is_recorded:
         return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": redact(text[-_OUTPUT_MAX:])}
-    summary, has_output, output = text.partition(_BEFORE_OUTPUT)
-    if is_cause and has_output:
+    # An adapter for version 0.2 of the Java, Node and Go packages, which send this phrase instead of `has_ended`.
+    has_ended |= text.endswith("has ended without an error")
+    if output:
         from klamm.control.tracking.crash_output import quote
 
-        text = summary + quote(redact(output[-_OUTPUT_MAX:]))
+        text = f"{text}. {quote(redact(output[-_OUTPUT_MAX:]))}"
     entry = Entry(
         call.cluster.clock.time_ms(),
         "note",
@@ -210,7 +208,7 @@ async def note(
         topic=topic,
         status=TIMED_OUT if topic else None,  # it stands for a wait in the test's own process
         is_cause=is_cause,
-        event=Event.ENDED if text.endswith(ENDED) else event,
+        event=Event.ENDED if has_ended else event,
     )
     call.cluster.singleton(Timeline).entries.append(entry)
     return {"time": entry.time, "kind": entry.kind, "text": entry.text}

@@ -55,7 +55,7 @@ async def wait(
     if group is not None and given <= {"group", "members", "topic"}:
         return await _wait_until_stable(call, group, members, topic)
     if partition is not None and topic is None:
-        raise ControlError(BAD_ARGUMENT, "wait needs a topic if it has a partition")
+        raise ControlError(BAD_ARGUMENT, "needs a topic if it has a partition", prefix="wait ")
     if group is not None and lag is not None and given <= {"group", "lag", "topic", "partition"}:
         return await _wait_for_lag(call, group, lag, topic, partition)
     if topic is not None and given <= {"topic", "partition", "records"}:
@@ -64,7 +64,9 @@ async def wait(
         from klamm.control.disruptions.faults import wait_for_hits
 
         return await wait_for_hits(call, fault, 1 if hits is None else hits)
-    raise ControlError(BAD_ARGUMENT, f"wait takes one of: {_KINDS}; not {' '.join(sorted(given)) or 'nothing'}")
+    raise ControlError(
+        BAD_ARGUMENT, f"takes one of: {_KINDS}; not {' '.join(sorted(given)) or 'nothing'}", prefix="wait "
+    )
 
 
 async def _existing(attempt: Awaitable[results.GroupLag]) -> results.GroupLag:

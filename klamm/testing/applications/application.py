@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 from klamm import testing
 from klamm.control.arguments import duration_ms
 from klamm.control.errors import ApplicationError
-from klamm.control.tracking.timeline import ENDED
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd
 from klamm.testing.doubts import warn
 from klamm.testing.threads import in_background
@@ -25,8 +24,8 @@ _TIMEOUT_S: Final = 10
 class Listener(Protocol):
     """The part of a cluster that follows its applications."""
 
-    def note(self, text: str, *, is_cause: bool = False) -> None:
-        """Add a line to the report's timeline."""
+    def note(self, text: str, *, is_cause: bool = False, output: str = "", has_ended: bool = False) -> None:
+        """Add a line to the report's timeline, like the `note` control."""
 
     def started(self, application: Application) -> None:
         """Watch an application that has been started or restarted."""
@@ -195,12 +194,13 @@ class Application:
 
     def _on_end(self, launch: Launch) -> None:
         if (error := launch.error) is not None:
-            summary, *others = (str(error) or " ").splitlines()
+            summary, output = (str(error) or " ").splitlines()[0], ""
             if not isinstance(error, ApplicationError):
                 summary = f"{type(error).__name__}: {summary}"
-            elif others and isinstance(launch, CommandLaunch):  # the cluster chooses the line to quote
-                summary += f"\n{launch.output_end}"
-            self._listener.note(f"{self._name[:1].upper()}{self._name[1:]} has crashed: {summary}", is_cause=True)
+            elif isinstance(launch, CommandLaunch):
+                summary, output = launch.exit_summary, launch.output_end.strip()
+            text = f"{self._name[:1].upper()}{self._name[1:]} has crashed: {summary}"
+            self._listener.note(text, is_cause=True, output=output)
             if not launch.is_stopping and any(watcher.restarts(launch) for watcher in testing.hook.watchers):
                 self._start()
                 return
@@ -210,7 +210,7 @@ class Application:
             self._crash = error
             self._listener.crashed(self)
         elif not launch.is_stopping:
-            self._listener.note(f"{self._name} {ENDED}")
+            self._listener.note(f"{self._name} has ended without an error", has_ended=True)
 
     def _command(self, feature: str) -> CommandLaunch:
         if not isinstance(self._launch, CommandLaunch):

@@ -223,6 +223,9 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
 class CommandLaunch(Launch):
     """Runs a command, and copies its output to this process's standard output. The constructor raises OSError."""
 
+    exit_summary = ""
+    """How a failed command has exited, without its output."""
+
     hint = "it has not exited after SIGTERM, and was killed"
 
     def __init__(
@@ -296,5 +299,6 @@ class CommandLaunch(Launch):
 
     def _exit_text(self, was_stopping: bool) -> str:
         lines = self.last_lines()
-        ending = "\n".join([". Its last output:", *lines]) if lines else ", and has printed nothing"
-        return f"the command has exited with {status_text(self.result)}{' while it was stopped' * was_stopping}{ending}"
+        how = status_text(self.result) + " while it was stopped" * was_stopping
+        self.exit_summary = f"the command has exited with {how}{'' if lines else ', and has printed nothing'}"
+        return "\n".join([f"{self.exit_summary}. Its last output:", *lines]) if lines else self.exit_summary

@@ -105,9 +105,10 @@ class Supervisor:
             others = [each for each in self._applications if each is not application and not each._is_finished]
             self._applications = [*others, application]
 
-    def note(self, text: str, *, is_cause: bool = False) -> None:
+    def note(self, text: str, *, is_cause: bool = False, output: str = "", has_ended: bool = False) -> None:
+        text = text.encode(errors="replace").decode()
         with contextlib.suppress(ClusterError):  # the cluster has stopped
-            self._control("note", text=text.encode(errors="replace").decode(), is_cause=is_cause)
+            self._control("note", text=text, is_cause=is_cause, output=output or None, has_ended=has_ended)
 
     def crashed(self, application: Application) -> None:
         for wait in list(self._waits):

@@ -29,7 +29,7 @@ from klamm.server.config import log_levels
 from klamm.system.collector import PERIOD_MIN_S, collect_fully, collector_paused
 from klamm.system.stand_in import StandIn, allow_waiting
 from klamm.testing.cluster_thread import STOP_S, ClusterThread
-from klamm.testing.embedding.starting import START_ERRORS, open_to_program, parse_options
+from klamm.testing.embedding.starting import START_ERRORS, describe_failure, open_to_program, parse_options
 from klamm.testing.embedding.surroundings import NeedsNewProcess, Surroundings
 
 _EXIT_S: Final = STOP_S + 5
@@ -215,7 +215,7 @@ class _Clusters:
             try:
                 ready = cluster.start(parse_options(write_exact(options)), environ)
             except START_ERRORS as error:
-                last = {"error": str(error), "warnings": self._take_warnings(cluster)}
+                last = {**describe_failure(error), "warnings": self._take_warnings(cluster)}
             else:
                 self.send({"id": number, "ready": ready, "warnings": self._take_warnings(cluster)})
                 cluster.serve()

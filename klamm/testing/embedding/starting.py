@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import ClusterError
-from klamm.launch.spec import ClusterSpec
+from klamm.launch.spec import ClusterSpec, UnknownOptionError
 
 if TYPE_CHECKING:
     from klamm.testing.cluster_thread import ClusterThread
@@ -24,6 +24,15 @@ def parse_options(text: str | bytes) -> ClusterSpec:
     spec = spec.for_tests()
     spec.check_as_arguments()
     return spec
+
+
+def describe_failure(error: Exception) -> dict[str, Any]:
+    """Return the response for one of `START_ERRORS`. The keys besides `error` let a program word its own message."""
+    if isinstance(error, UnknownOptionError):
+        return {"error": str(error), "unknown_option": error.name, "options": ClusterSpec._fields}
+    if isinstance(error, ClusterError) and error.reason:
+        return {"error": str(error), "reason": error.reason}
+    return {"error": str(error)}
 
 
 def open_to_program(host: ClusterThread) -> dict[str, Any]:

@@ -77,7 +77,7 @@ public final class Application implements AutoCloseable {
         if (!command.ended.isDone()) {
             command.kill();
             command.ended.join();
-            supervisor.note("the test has killed " + name, false);
+            supervisor.note("the test has killed " + name);
         }
     }
 
@@ -91,7 +91,8 @@ public final class Application implements AutoCloseable {
         stop(timeout);
         supervisor.starting(this);
         // The cluster recognizes more secrets than Command does.
-        supervisor.note(name + " starts", false).ifPresent(line -> name = line.replaceFirst(" starts$", ""));
+        name = supervisor.redact(name).orElse(name);
+        supervisor.note(name + " starts");
         Launch started = newLaunch.get();
         launch = started;
         thread = Supervisor.newThread(() -> follow(started));
@@ -153,7 +154,7 @@ public final class Application implements AutoCloseable {
     private synchronized Launch requestStop() {
         if (launch != null && !launch.isStopping && launch.needsStop()) {
             launch.isStopping = true;
-            supervisor.note("the test stops " + name, false);
+            supervisor.note("the test stops " + name);
             launch.interrupt(thread);
         }
         return launch;
@@ -165,13 +166,15 @@ public final class Application implements AutoCloseable {
             if (error != null) {
                 boolean isExit = followed instanceof CommandLaunch;
                 String message = name + " has crashed: " + (isExit ? error.getMessage() : error);
-                String[] lines = message.split("\n");
-                // The cluster chooses the line to quote.
-                String output = isExit && lines.length > 1 ? "\n" + ((CommandLaunch) followed).outputEnd() : "";
-                supervisor.note("T" + lines[0].substring(1) + output, true);
+                String subject = "T" + name.substring(1) + " has crashed: ";
+                if (followed instanceof CommandLaunch command) {
+                    supervisor.noteCrash(subject + command.exitSummary, command.outputEnd());
+                } else {
+                    supervisor.noteCrash(subject + error.toString().split("\n", 2)[0], "");
+                }
                 supervisor.crashed(this, new ApplicationException(message, isExit ? null : error), followed.isStopping);
             } else if (!followed.isStopping) {
-                supervisor.note(name + " has ended without an error", false);
+                supervisor.noteEnd(name + " has ended without an error");
             }
         } finally {
             followed.ended.complete(null);

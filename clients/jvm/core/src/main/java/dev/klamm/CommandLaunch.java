@@ -21,6 +21,8 @@ final class CommandLaunch extends Launch {
     private static final int OUTPUT_MS = 1000;
 
     final ProcessTree processes;
+    /** How a failed command has exited, without its output. It is set by {@link #run}. */
+    String exitSummary;
     private final Supervisor supervisor;
     private final StringBuffer output = new StringBuffer();
     private final CompletableFuture<Boolean> copied = new CompletableFuture<>();
@@ -43,8 +45,8 @@ final class CommandLaunch extends Launch {
     }
 
     String lastLines() {
-        String end = outputEnd();
-        List<String> lines = (end.isEmpty() ? end : supervisor.redact(end)).lines().toList();
+        String end = supervisor.redact(outputEnd()).orElse("(omitted: the cluster could not hide its secrets)");
+        List<String> lines = end.lines().toList();
         return String.join("\n", lines.subList(Math.max(lines.size() - SHOWN_LINES, 0), lines.size()));
     }
 
@@ -97,8 +99,9 @@ final class CommandLaunch extends Launch {
             return null;
         }
         String lines = lastLines();
-        String text = "the command has exited with status " + status + (wasStopping ? " after SIGTERM" : "")
-                + (lines.isEmpty() ? ", and has printed nothing" : ". Its last output:\n" + lines);
+        exitSummary = "the command has exited with status " + status + (wasStopping ? " after SIGTERM" : "")
+                + (lines.isEmpty() ? ", and has printed nothing" : "");
+        String text = lines.isEmpty() ? exitSummary : exitSummary + ". Its last output:\n" + lines;
         if (shutdown == Shutdown.DOUBTFUL) {
             Controls.warn("an application may have failed: " + text);
         }

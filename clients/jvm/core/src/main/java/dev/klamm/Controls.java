@@ -298,6 +298,13 @@ public abstract class Controls {
         call("note", "text", text, "is_cause", isCause, "topic", topic);
     }
 
+    /** Adds a line about an application. The cluster chooses the line of output to quote. */
+    void noteApplication(String text, boolean isCause, String output, boolean hasEnded) {
+        String line = Json.wellFormed(text);
+        String printed = output.isEmpty() ? null : Json.wellFormed(output);
+        call("note", "text", line, "is_cause", isCause, "output", printed, "has_ended", hasEnded ? true : null);
+    }
+
     String redact(String output) {
         String text = Json.wellFormed(output);
         return Json.string(call("note", "text", text, "is_recorded", false), "text");

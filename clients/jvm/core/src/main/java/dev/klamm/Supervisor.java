@@ -44,22 +44,32 @@ final class Supervisor {
         applications.remove(application);
     }
 
-    /** Adds a line to the timeline. Returns it with its secrets hidden, or nothing if the cluster has stopped. */
-    Optional<String> note(String text, boolean isCause) {
+    void note(String text) {
+        note(text, false, "", false);
+    }
+
+    void noteCrash(String text, String output) {
+        note(text, true, output, false);
+    }
+
+    void noteEnd(String text) {
+        note(text, false, "", true);
+    }
+
+    private void note(String text, boolean isCause, String output, boolean hasEnded) {
         try {
-            Object entry = controls.control("note", Map.of("text", Json.wellFormed(text), "is_cause", isCause));
-            return Optional.of((String) ((Map<?, ?>) entry).get("text"));
-        } catch (KlammException | IllegalStateException stopped) {
-            return Optional.empty();
+            controls.noteApplication(text, isCause, output, hasEnded);
+        } catch (KlammException | IllegalStateException ignored) {
+            // The cluster has stopped.
         }
     }
 
-    /** Has the cluster hide the secrets in a command's output. */
-    String redact(String output) {
+    /** Has the cluster hide the secrets in a command's name or output. Returns nothing if the cluster has stopped. */
+    Optional<String> redact(String text) {
         try {
-            return output.isEmpty() ? "" : controls.redact(output);
+            return Optional.of(text.isEmpty() ? "" : controls.redact(text));
         } catch (KlammException | IllegalStateException stopped) {
-            return "(omitted: the cluster could not hide its secrets)";
+            return Optional.empty();
         }
     }
 

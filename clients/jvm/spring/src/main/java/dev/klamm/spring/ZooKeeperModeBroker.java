@@ -98,7 +98,7 @@ public class ZooKeeperModeBroker extends KlammBroker {
         try {
             of(this).node(brokers(of(this)).get(index).id(), action);
         } catch (ControlException error) {
-            if (!error.getMessage().matches(".*node \\d+ is (already|not) running")) {
+            if (!error.saw().containsKey("is_running")) { // with that key, the node has the wanted state already
                 throw error;
             }
         }
