@@ -231,7 +231,7 @@ def test_a_broker_starts_without_what_it_may_never_need() -> None:
 def test_python_functions_and_their_c_twins_name_each_other() -> None:
     c_sources = {path.name: path.read_text(encoding="utf-8") for path in (ROOT / "klamm/native").glob("*.c")}
     python = "".join(path.read_text(encoding="utf-8") for path in SOURCES)
-    marked = re.findall(r"# C twin: (.*)\n *def (\w+)", python)
+    marked = re.findall(r"# C twin: (.*)\n *(?:def|class) (\w+)", python)
     twins = [twin for comment, _ in marked for twin in re.findall(r"`(\w+)`(?=.*? in native/(\w+\.c))", comment)]
     assert len(marked) == python.count("# C twin") > 0
     assert [name for name, file in twins if not re.search(rf"^\w.*\b{name}\(", c_sources[file], re.MULTILINE)] == []

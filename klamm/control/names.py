@@ -47,7 +47,7 @@ def misspelling_of(name: str, known: Collection[str]) -> str | None:
     return None if re.sub(label, "?", name) == re.sub(label, "?", similar) else similar
 
 
-def is_slip(name: str, meant: str) -> bool:
+def is_clear_typo(name: str, meant: str) -> bool:
     """Return whether two names differ only in case, separators, one missing letter or two swapped neighbours.
 
     A replaced letter does not count, because that often gives another word: "shipping" and "shopping".

@@ -13,6 +13,9 @@ if TYPE_CHECKING:
 
 _FORM: Final = "NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]], such as orders:6"
 
+UNUSED_TOPIC: Final = "klamm.validated-only"
+"""The name in a request that only asks what a new topic would get. No topic is created with it."""
+
 
 class NewTopic(NamedTuple):
     """A topic to create. If `partitions` or `replication_factor` is -1, the broker's default applies."""

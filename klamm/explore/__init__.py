@@ -10,4 +10,6 @@ timeline and requests. The words that all clean runs have in common identify the
 
 False alarms would make the search useless, so a verdict rests on facts and not on timing where it can (`verdicts.py`).
 Each finding is repeated before it is reported.
+
+`under_pytest/` makes the same search with a user's tests.
 """

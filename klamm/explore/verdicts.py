@@ -1,7 +1,8 @@
 """Lets a run with a fault come to rest, and gives the verdict.
 
 False alarms would make the search useless, so `lost` does not depend on timing: the application must have passed all
-its input, and must have been stopped and restarted without writing the missing records.
+its input, and must have been stopped without writing the missing records. It is also restarted once, unless it has
+finished by itself and has no unread input.
 """
 
 from __future__ import annotations

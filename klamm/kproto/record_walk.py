@@ -42,6 +42,7 @@ The values after the verdict depend on the verdict:
 """
 
 
+# C twin: `walk_records` in native/record_walk.c.
 def walk_in_python(
     data: RecordBytes,
     position: int,

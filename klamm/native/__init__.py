@@ -1,7 +1,7 @@
 """klamm's optional C extension, which `hatch_build.py` compiles if a compiler is available.
 
 Everything in it has a Python equivalent, and tests compare the two. Each C file names its Python counterpart, and a
-comment "C twin" marks each Python function that the C code repeats: change both together. Begin with `record_walk.c`.
+comment "C twin" marks the Python functions that the C code mirrors: change both together. Begin with `record_walk.c`.
 Set KLAMM_PURE_PYTHON=1 to disable the extension.
 
 | File | What it does | Called by |

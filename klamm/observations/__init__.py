@@ -7,6 +7,6 @@ and `extraction.py` follows the connections to produce the `Facts` of `facts.py`
 A rule reports only what the facts prove. If a correct application could have sent the same requests, it reports
 nothing.
 
-This package lies below the console, so that both can use it. The rules are a client operation that reads records only
-to confirm a suspicion.
+This package lies below the console, so that the report and the console can both use it. The rules are a client
+operation that reads records only to confirm a suspicion.
 """

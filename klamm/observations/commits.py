@@ -128,18 +128,16 @@ def commits_too_low(facts: Facts, groups: dict[str, GroupCommits], now_s: float)
         if any(each.is_caught_up and each.sent.member in members for own in partitions.values() for each in own):
             continue  # a member that has once committed past all its records does add 1
         if any(map(commits_each_record, partitions.values())):  # strong evidence, so a short wait is enough
-            has_stopped_short = now_s - max(
-                commit.sent.time_s for commit in last
-            ) >= _COMMIT_AGE_MIN_S or _have_stopped(facts, last)
+            age_s = now_s - max(commit.sent.time_s for commit in last)
+            has_stopped_short = age_s >= _COMMIT_AGE_MIN_S or _have_stopped(facts, last)
         elif any(_counts_up(commits, 1, 2) for commits in partitions.values()):
             continue  # it has committed 1 and 2 for the records 0 and 1, which is correct
         else:
             # A correct consumer also commits its position in partitions from which it has not taken a record yet.
-            # It processes one record at a time, so it can be just before the last record in only one of the others.
+            # Among those from which it has, only one can be just before its last record: the one in progress.
             advanced = sum(any(not each.is_at_start for each in commits) for commits in partitions.values())
-            has_stopped_short = (advanced > 1 or any(map(_is_repeatedly_low, partitions.values()))) and _have_stopped(
-                facts, last
-            )
+            is_suspicious = advanced > 1 or any(map(_is_repeatedly_low, partitions.values()))
+            has_stopped_short = is_suspicious and _have_stopped(facts, last)
         if has_stopped_short and (yield from _are_last_records(group, last)):
             observations.append(_observation(last))
     return observations

@@ -1,7 +1,7 @@
 """Reads what a logged request and its response say, as typed facts.
 
 This is the only module that knows where each API and version keeps these facts. The observations, the report's likely
-causes and `klamm explore` all use it.
+causes, the waits and `klamm explore` all use it.
 """
 
 from __future__ import annotations
@@ -86,6 +86,8 @@ class Content:
     group_id = transactional_id = ""
     member_ids: Sequence[str] = ()
     is_joining = is_leaving = False
+    commits_as_member = False
+    """Whether an OffsetCommit request comes from a group's member, and not from a consumer that uses `assign`."""
     leave_reasons: Sequence[str] = ()
     expects_response = True
     is_read_committed = False
@@ -161,6 +163,7 @@ class Reader:
 
     def _commit(self, content: Content, request: Any, response: Any) -> Iterator[None]:
         content.offsets = offsets = []
+        content.commits_as_member = getattr(request, "generation_id_or_member_epoch", -1) >= 0
         results = {} if response is None else dict(self._rows(response.topics))
         for partition, row in self._rows(request.topics):
             error_code = results[partition].error_code if partition in results else 0

@@ -559,10 +559,12 @@ class Cluster(Controls["testing.Fault"]):
 
         if (topic is None) == (name is None):
             raise TypeError("create_topic() needs the topic's name, either as `topic` or as `name`")
+        if not isinstance(given := name if topic is None else topic, str):
+            raise TypeError(f"create_topic() needs a string as the topic's name, not {given!r}")
         new = NewTopic(
-            str.__str__(topic or name or ""),  # the control takes only plain data, not an enum or a NumPy number
-            index(_number(partitions)),
-            -1 if replication_factor is None else index(_number(replication_factor)),
+            str.__str__(given),  # the control takes only plain data, not an enum or a NumPy number
+            _integer("partitions", partitions),
+            -1 if replication_factor is None else _integer("replication_factor", replication_factor),
             setting_texts(config or {}),
         )
         timeout_s = None if timeout is None else duration_ms("timeout", timeout) / 1000
@@ -579,8 +581,11 @@ class Cluster(Controls["testing.Fault"]):
 
     def _create_topic(self, new: NewTopic, timeout_s: float | None) -> results.CreatedTopic:
         """Run the control. Unlike the control, this takes -1 for the broker's defaults, and works in a forked child."""
+        from klamm.control.seed import UNUSED_TOPIC
+
         name, count, factor, config = new
-        count = self._validate_topic(new, timeout_s) if count == -1 else count
+        if count == -1:  # ask with another name, because the control may take over an existing topic
+            count = self._validate_topic(new._replace(name=UNUSED_TOPIC), timeout_s)
         arguments = {
             "topic": name,
             "partitions": count,
@@ -792,7 +797,7 @@ _RUNNING: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", int]()
 
 
 def _before_fork() -> None:
-    """Prepare the clusters of this process, so that a forked child can call `reset()` on them.
+    """Prepare the clusters of this process, so that a forked child can call `reset()` and `create_topic()`.
 
     This hook must run before the fork hook of `concurrent.futures.thread`, which takes a lock that a cluster's event
     loop may need. That order is guaranteed, because that module is imported first, and before-fork hooks run in reverse
@@ -827,6 +832,13 @@ def _is_wait(name: str, arguments: Mapping[str, Any]) -> bool:
 def _number(value: Any) -> Any:
     """Convert a string of digits to an int. Other values are returned unchanged, for the spec to check."""
     return int(value) if isinstance(value, str) and value.isascii() and value.strip().isdigit() else value
+
+
+def _integer(name: str, value: Any) -> int:
+    try:
+        return index(_number(value))
+    except TypeError:
+        raise TypeError(f"{name} must be a whole number, not {value!r}") from None
 
 
 def _start_timeout_s(given: Duration | None) -> float | None:

@@ -12,7 +12,9 @@ from kafka import KafkaConsumer, KafkaProducer
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.testing import Cluster, ClusterError
+from klamm.testing.wire import WireClient
 
 
 def round_trip(servers: str, topic: str) -> None:
@@ -171,3 +173,20 @@ def test_a_subclass_can_have_attributes_of_its_own():
         cluster.registry_url, cluster.nodes[1].bootstrap_servers = "mock://registry", "proxy:1"
         cluster.create_topic("t")
         assert (cluster.engine, cluster.registry_url, cluster.topics()) == ("sqlite://", "mock://registry", ["t"])
+
+
+def test_create_topic_with_the_default_count_takes_over_an_automatic_topic():
+    with Cluster(config={"num.partitions": 2}) as cluster:
+        cluster.create_topic("t")
+        cluster.reset()
+        with WireClient(cluster.bootstrap_servers) as wire:
+            asking = MetadataRequest(
+                topics=[MetadataRequest.MetadataRequestTopic(name="t")], allow_auto_topic_creation=True
+            )
+            wire.ask(asking, 9, MetadataResponse)
+        assert cluster.topics() == ["t"]
+        assert cluster.create_topic("t", -1, details=True) == {"topic": "t", "partitions": 2}
+        with pytest.raises(TypeError, match="a string as the topic's name, not b'u'"):
+            cluster.create_topic(b"u")
+        with pytest.raises(TypeError, match="partitions must be a whole number"):
+            cluster.create_topic("u", 2.0)

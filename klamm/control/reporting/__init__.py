@@ -4,5 +4,5 @@ Begin with `report.py`, which collects the parts and formats them. `overview.py`
 groups, and `causes.py` draws conclusions from them, from the clients' errors and from the request log. `observing.py`
 adds the observations. The recording happens elsewhere, in `control/tracking/`.
 
-The causes begin with the clients' errors. The report never gives a reason for a request that was not sent.
+The causes begin with the clients' errors. The report does not guess why a request was not sent.
 """

@@ -15,7 +15,7 @@ from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import suggestion
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.seed import NewTopic
+from klamm.control.seed import UNUSED_TOPIC, NewTopic
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -183,7 +183,7 @@ def _replace(context: NodeContext, new: NewTopic) -> Work[bool]:
     ends = yield from context.run(offsets.list_offsets([(new.name, row.index) for row in known], offsets.LATEST))
     if any(end.offset for end in ends.values()):
         return False
-    count, factor = yield from _create(context, new._replace(name="klamm.validated-only"), validate_only=True)
+    count, factor = yield from _create(context, new._replace(name=UNUSED_TOPIC), validate_only=True)
     if count < len(known) or factor != len(known[0].replicas):
         yield from context.run(topics.delete_topics([new.name], if_exists=True))
         raise NotYet(f"clients keep creating the topic {new.name}")

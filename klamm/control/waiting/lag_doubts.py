@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.names import partition_names
-from klamm.control.requests.listing import requests
+from klamm.control.requests.listing import request_facts
 from klamm.control.tracking.consumers import former_topics
 
 if TYPE_CHECKING:
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
     from klamm.control import results
     from klamm.control.call import ControlCall
+    from klamm.control.requests.decoding import Request
     from klamm.kproto.request import TopicPartition
 
 
@@ -57,30 +58,21 @@ async def _without_unfetched(call: ControlCall, state: results.GroupLag, allowed
 
 async def _fetched_without_membership(call: ControlCall, group_id: str) -> set[TopicPartition]:
     """Return the partitions that were fetched by the clients that commit for a group without being its members."""
-    commits = await _logged(call, "OffsetCommit", group_id)
-    if any(each["request"].get("generation_id_or_member_epoch", -1) >= 0 for each in commits):
+    commits = [each for each in await _logged(call, "OffsetCommit") if each.content.group_id == group_id]
+    if any(each.content.commits_as_member for each in commits):
         return set()
-    clients = {each["client_id"] for each in commits}
-    fetches = [each["request"] for each in await _logged(call, "Fetch") if each["client_id"] in clients]
-    topics = [topic for fetch in fetches for topic in fetch.get("topics", ())]
-    return {(topic.get("topic", ""), row["partition"]) for topic in topics for row in topic["partitions"]}
+    clients = {each.client_id for each in commits}
+    return {key for each in await _logged(call, "Fetch") if each.client_id in clients for key in each.fetch_offsets}
 
 
 async def warn_if_skipped(call: ControlCall, state: results.GroupLag) -> None:
     """Warn if the group has caught up by starting at `latest`, which Java and kafka-python commit without reading."""
     committed = {(row["topic"], row["partition"]): row["offset"] for row in state["partitions"] if row["offset"]}
     with contextlib.suppress(ControlError):  # the request log is incomplete or not offered
-        ends = {
-            ((topic["name"], row["partition_index"]), row.get("offset"))
-            for each in await _logged(call, "ListOffsets")
-            for topic in (each["response"] or {}).get("topics", ())
-            for row in topic["partitions"]
-        }
+        lookups = await _logged(call, "ListOffsets")
+        ends = {((row.topic, row.partition), row.offset) for each in lookups for row in each.content.offsets}
         if committed.items() <= ends and not any(
-            row.get("records") and (topic.get("topic"), row["partition_index"]) in committed
-            for each in await _logged(call, "Fetch")
-            for topic in (each["response"] or {}).get("responses", ())
-            for row in topic["partitions"]
+            committed.keys() & each.delivered for each in await _logged(call, "Fetch")
         ):
             call.warnings.append(
                 f"wait: group {state['group']} has caught up, but no client has fetched a record of "
@@ -88,5 +80,5 @@ async def warn_if_skipped(call: ControlCall, state: results.GroupLag) -> None:
             )
 
 
-async def _logged(call: ControlCall, api: str, group: str | None = None) -> results.RequestLog:
-    return await requests(call, api=api, topic=None, group=group, client_id=None, node=None, since=0, complete=True)
+async def _logged(call: ControlCall, api: str) -> list[Request]:
+    return (await request_facts(call, api=api, since=0, complete=True))[0]

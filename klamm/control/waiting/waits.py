@@ -21,7 +21,7 @@ from klamm.control.disruptions.groups import check_stable, epoch_of, group_of, o
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ClusterError, ControlError, NotYet
-from klamm.control.names import is_slip, misspelling_of, partition_names
+from klamm.control.names import is_clear_typo, misspelling_of, partition_names
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.consumers import former_topics, has_looked_up_end
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
@@ -171,7 +171,7 @@ async def _check_missing_group(call: ControlCall, group_id: str) -> None:
         return
     meant = misspelling_of(group_id, await call.run_on_any_broker(_groups_with_members))
     question = f"; did you mean {meant}, which has members?" if meant else ""
-    if meant and is_slip(group_id, meant):
+    if meant and is_clear_typo(group_id, meant):
         raise ControlError(NOT_FOUND, f"group {group_id} does not exist{question}")
     call.warnings.append(f"wait: group {group_id} has no members only because it does not exist{question}")
 

@@ -73,6 +73,7 @@ def end_waiting_fetches(broker: Broker) -> None:
             watcher.session.waiting.finish()
 
 
+# C twin: `native_fetch_small` in native/fetch.c.
 class _FollowerFetch:
     """One Fetch request of a follower. It implements `WaitingFollowerFetch`, so that its session can wake it up."""
 

@@ -110,6 +110,7 @@ def _refuse(request: FetchRequest, by_id: bool, code: int) -> FetchResponse:
     )
 
 
+# C twin: `native_fetch_small` in native/fetch.c.
 class _ConsumerFetch:
     """A consumer's Fetch request in progress. It reads, and if there is too little data, waits and reads again."""
 

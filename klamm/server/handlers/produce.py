@@ -292,6 +292,7 @@ def _read_old(frame: memoryview, body_at: int) -> Small | None:
     return resources, topic, response_start, acks, timeout_ms, batches, transactional_id
 
 
+# C twin: `serve_request` in native/produce.c.
 def handle_small(broker: Broker, context: RequestContext, small: Small) -> ProduceResponse | bytes | Reply[Any] | None:
     """Serve a request that `read_small` has parsed.
 
