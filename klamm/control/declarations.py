@@ -174,9 +174,9 @@ class Controls(ABC, Generic[FaultHandle]):
 
     @control("rollback.reset", is_exclusive=True, is_cancellable=False, deletes=True)
     def reset(self, *, keep: Keep | None = None, timeout: Duration | None = 30) -> results.Deletion:
-        """Delete all topics, groups and schemas, including those that a data directory had at startup.
+        """Delete all topics, groups and schemas, and create the declared topics and records again.
 
-        The topics and records that the cluster was started with are created again. Clients can stay connected.
+        This also deletes what a data directory had at startup. Clients can stay connected.
 
         Args:
             keep: What to leave as it is: any of "users", "acls", "quotas" and "settings", or "all". The default is

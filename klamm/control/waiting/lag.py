@@ -106,14 +106,14 @@ def explanations(lags: Mapping[TopicPartition, Lag]) -> list[str]:
     """Return the reasons, other than a slow consumer, why these lags may never reach zero."""
     behind = {partition: lag for partition, lag in lags.items() if lag.total}
     reasons = {
-        "there is no committed offset in {}, so all records there count. A consumer that "
-        "starts at latest commits only after it has read a record in that partition": [
+        "an open transaction holds back records in {}": [partition for partition, lag in behind.items() if lag.blocked],
+        "there is no committed offset in {}, so all records there count. If the consumer "
+        "starts at latest, it commits only after it has read a record in that partition": [
             partition for partition, lag in behind.items() if lag.offset is None
         ],
         "the committed offset is beyond the end of {}, so all records there count": [
             partition for partition, lag in behind.items() if lag.offset is not None and lag.offset > lag.log_end
         ],
-        "an open transaction holds back records in {}": [partition for partition, lag in behind.items() if lag.blocked],
         "the followers of {} have not replicated all records": [
             partition for partition, lag in behind.items() if lag.unreplicated
         ],
