@@ -312,7 +312,10 @@ type applicationNote struct {
 func (c *Cluster) noteApplication(n applicationNote) {
 	ctx := context.Background()
 	text, output := strings.ToValidUTF8(n.text, "\uFFFD"), strings.ToValidUTF8(n.output, "\uFFFD")
-	_ = c.Control(ctx, "note", Args{"text": text, "is_cause": n.isCause, "output": unless(output, ""), "has_ended": unless(n.hasEnded, false)}, nil)
+	err := c.Control(ctx, "note", Args{"text": text, "is_cause": n.isCause, "output": unless(output, ""), "has_ended": unless(n.hasEnded, false)}, nil)
+	if failure := (*ControlError)(nil); errors.As(err, &failure) && failure.Status == http.StatusBadRequest {
+		_ = c.NoteWith(ctx, text, NoteOptions{IsCause: n.isCause}) // klamm 0.2 lacks the other arguments
+	}
 }
 
 // redact has the cluster hide the secrets in a command's name or output.

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strings"
 	"time"
 )
 
@@ -73,7 +74,8 @@ func startInOwnProcess(ctx context.Context, program string, spec []byte) (ready,
 }
 
 func notStarted(cause string) error {
-	return fmt.Errorf("klamm did not start: %s", cause)
+	// klamm 0.2 sends no reason, but only the error with this prefix.
+	return fmt.Errorf("klamm did not start: %s", strings.TrimPrefix(cause, "the cluster did not start: "))
 }
 
 func notReadyInTime(ctx context.Context) error {

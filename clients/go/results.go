@@ -11,7 +11,7 @@ type ControlError struct {
 	// and 409 if the cluster cannot do it.
 	Status  int
 	Message string `json:"error"`
-	// Saw is the state that a wait saw last.
+	// Saw is the state that the control saw last.
 	Saw json.RawMessage
 }
 

@@ -473,7 +473,7 @@ export interface Report {
 export class ControlError extends Error {
   /** 400 for a wrong argument, 404 for an unknown name, 408 after the timeout, 409 if the cluster cannot do it. */
   readonly status: number;
-  /** The state that a wait saw last, with the keys of the control port. */
+  /** The state that the control saw last, with the keys of the control port. */
   readonly saw: unknown;
 }
 

@@ -15,7 +15,6 @@ const { camelCase, isObject, toArguments, toRecord, toSpec } = require("./lib/wi
 const START_MS = 120_000;
 /** The default timeouts in seconds of the controls that have more than 10. */
 const LONG_TIMEOUTS = { reset: 30, end_outage: 120, restore: 120 };
-const AWAIT_HINT = "Is an await missing?";
 
 async function start(options = {}) {
   if (!isObject(options)) throw new TypeError("the options must be an object");
@@ -53,7 +52,7 @@ class Cluster {
   }
 
   async control(name, args = {}) {
-    if (this.#isStopped) throw new Error(`${name} failed: the cluster has been stopped. ${AWAIT_HINT}`);
+    if (this.#isStopped) throw new Error(`${name} failed: the cluster has been stopped`);
     const [url, body] = [this.#url, toArguments({ ...optionsOf(args) })];
     body.timeout ??= LONG_TIMEOUTS[name];
     if (name === "reset" || name === "restore") await watcherOf().resetting(this);
@@ -61,7 +60,7 @@ class Cluster {
     if (name === "records") warnOfUndefined(args.where, "where");
     const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send()).catch((error) => {
       if (!this.#isStopped) throw error;
-      const message = `${name} failed: the cluster was stopped meanwhile. ${AWAIT_HINT}`;
+      const message = `${error.message}. The cluster was stopped meanwhile: is an await missing?`;
       throw error instanceof ControlError ? new ControlError(message, error.status, error.saw) : new Error(message, { cause: error });
     });
     for (const text of warnings) warn(`klamm: ${text}`);

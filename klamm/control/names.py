@@ -50,10 +50,11 @@ def misspelling_of(name: str, known: Collection[str]) -> str | None:
 def is_clear_typo(name: str, meant: str) -> bool:
     """Return whether two names differ only in case, separators, one missing letter or two swapped neighbours.
 
-    A replaced letter does not count, because that often gives another word: "shipping" and "shopping".
+    A replaced letter does not count, because that often gives another word: "shipping" and "shopping". Nor does an
+    added digit, as in "billing2".
     """
     short, long = sorted((_letters(name), _letters(meant)), key=len)
-    shortened = (long[:at] + long[at + 1 :] for at in range(len(long)))
+    shortened = (long[:at] + long[at + 1 :] for at in range(len(long)) if not long[at].isdigit())
     swapped = (long[:at] + long[at + 1] + long[at] + long[at + 2 :] for at in range(len(long) - 1))
     return short in (long, *shortened, *swapped)
 

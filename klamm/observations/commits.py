@@ -134,7 +134,7 @@ def commits_too_low(facts: Facts, groups: dict[str, GroupCommits], now_s: float)
             continue  # it has committed 1 and 2 for the records 0 and 1, which is correct
         else:
             # A correct consumer also commits its position in partitions from which it has not taken a record yet.
-            # Among those from which it has, only one can be just before its last record: the one in progress.
+            # Of the partitions that it has read, only the one in progress can be just before its last record.
             advanced = sum(any(not each.is_at_start for each in commits) for commits in partitions.values())
             is_suspicious = advanced > 1 or any(map(_is_repeatedly_low, partitions.values()))
             has_stopped_short = is_suspicious and _have_stopped(facts, last)

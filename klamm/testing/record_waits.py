@@ -17,7 +17,7 @@ from klamm.testing.threads import on_cancel
 _POLL_S: Final = 0.02
 
 
-def _verdict(result: object) -> bool:
+def _verdict(result: object, record: Any) -> bool:
     """Return whether a predicate accepts a record. Raises TypeError for a result that is true for every record."""
     __tracebackhide__ = True
     if inspect.iscoroutine(result):
@@ -27,7 +27,8 @@ def _verdict(result: object) -> bool:
         raise TypeError("where has returned several conditions, which is always true: combine them with all(...)")
     if inspect.isroutine(result):
         problem = f"where has returned the function {result.__name__}, which is always true"
-        if isinstance(getattr(result, "__self__", None), bytes | str | dict | list):  # such as `record.value.isdigit`
+        owner = getattr(result, "__self__", None)
+        if owner is not None and any(owner is field for field in record):  # such as `record.value.isdigit`
             raise TypeError(f"{problem}: call it")
         warn(f"{problem}: call it, or return a boolean")  # a correct predicate can look up a handler
     return bool(result)
@@ -53,7 +54,7 @@ def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], 
             missing = error.message
         for record in records:
             if record[1:4] not in verdicts:
-                verdicts[record[1:4]] = _verdict(predicate(record))
+                verdicts[record[1:4]] = _verdict(predicate(record), record)
         if len(matching := [record for record in records if verdicts[record[1:4]]]) >= wanted:
             return matching
         if (now := real_time.monotonic()) >= deadline:

@@ -140,6 +140,7 @@ def test_each_field_of_a_filter_counts(cluster, change):
     [
         ("wait", {"group": "biling", "members": 0}, ControlError, "did you mean billing, which has members"),
         ("wait", {"group": "billign", "members": 0}, ControlError, "did you mean billing, which has members"),
+        ("wait", {"group": "billing2", "members": 0}, KlammWarning, "only because it does not exist"),
         ("wait", {"group": "filling", "members": 0}, KlammWarning, "did you mean billing, which has members"),
         ("wait", {"group": "other", "members": 0}, KlammWarning, "only because it does not exist"),
         ("wait", {"group": "audit", "lag": 0, "partition": 0}, ControlError, "needs a topic"),
@@ -153,7 +154,7 @@ def test_each_field_of_a_filter_counts(cluster, change):
         ("records", {"where": lambda record: (record.key == b"", record.offset == 9)}, TypeError, "all"),
         ("records", {"where": lambda record: (each == 9 for each in record)}, TypeError, "all"),
         ("records", {"where": lambda record: record.value.isdigit}, TypeError, "function isdigit"),
-        ("records", {"where": lambda record: {0: print}.get(record.offset)}, KlammWarning, "function print"),
+        ("records", {"where": lambda record: {0: [].append}.get(record.offset)}, KlammWarning, "function append"),
         ("requests", {"api": "Heartbeat", "topic": "orders"}, ControlError, "no Heartbeat request names a topic"),
         ("requests", {"since": time.time()}, ControlError, "rather than seconds"),
     ],

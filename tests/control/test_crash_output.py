@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from klamm.control.tracking.crash_output import quote
-from klamm.testing import ApplicationError, Cluster
+from klamm.testing import ApplicationError, Cluster, ControlError
 
 TRACEBACK = 'Traceback (most recent call last):\n  File "app.py", line 5, in <module>\n    main()\n'
 OUTPUTS = {
@@ -46,6 +46,9 @@ def test_the_error_is_found_above_the_lines_that_a_crash_shows():
 def test_a_note_quotes_its_output_argument():
     with Cluster() as cluster:
         entry = cluster.note("It has crashed", output="starting\npassword=LEAK\n")
+        assert cluster.note("It has crashed", output="\n")["text"] == "It has crashed"
+        with pytest.raises(ControlError, match="output has no effect"):
+            cluster.note("It has crashed", output="boom", is_recorded=False)
     assert entry["text"] == "It has crashed. Its last output: password=<hidden>"
 
 

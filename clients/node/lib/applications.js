@@ -53,7 +53,10 @@ class Supervisor {
 
   /** Adds a line to the timeline, unless the cluster has stopped. The options are those of the `note` control. */
   async note(text, { output, ...options } = {}) {
-    await this.#cluster.note(wellFormed(text), { ...options, output: output ? wellFormed(output) : undefined }).catch(() => {});
+    const send = (keys) => this.#cluster.note(wellFormed(text), { ...options, ...keys });
+    await send({ output: output ? wellFormed(output) : undefined })
+      .catch((error) => error.status === 400 && send({ hasEnded: undefined })) // klamm 0.2 lacks those two arguments
+      .catch(() => {});
   }
 
   /** Has the cluster hide the secrets in a command's name or output. Returns `fallback` if that fails. */

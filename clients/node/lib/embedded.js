@@ -143,7 +143,8 @@ function isBefore(one, other) {
 /** Returns the error for a failure response, with the options named as `start` takes them. */
 function notStarted({ error, reason, unknown_option: unknown, options }) {
   const keys = options && [...options.map(camelCaseText), "startTimeout", "ownProcess"].join(", ");
-  const cause = keys ? `unknown key '${camelCaseText(unknown)}'; the keys are ${keys}` : (reason ?? error);
+  const plain = reason ?? error?.replace(/^the cluster did not start: /, ""); // klamm 0.2 sends no reason
+  const cause = keys ? `unknown key '${camelCaseText(unknown)}'; the keys are ${keys}` : plain;
   return new Error(`klamm did not start: ${cause ?? "its process has ended unexpectedly"}`);
 }
 

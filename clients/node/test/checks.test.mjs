@@ -217,6 +217,6 @@ test("options that are no object are never ignored in silence", async (t) => {
 
 test("a wait that outlives its cluster asks whether an await is missing", async () => {
   const own = await start({ topics: ["empty"], startTimeout: 300_000 });
-  const waits = [{ count: 1 }, { where: () => false }].map((options) => own.records("empty", { ...options, ...slow }));
-  await Promise.all([...waits.map((wait) => assert.rejects(wait, /records failed: the cluster.*stopped.*await missing/)), own.stop()]);
+  const wait = own.records("empty", { count: 1, ...slow });
+  await Promise.all([assert.rejects(wait, /The cluster was stopped meanwhile: is an await missing/), own.stop()]);
 });

@@ -12,14 +12,13 @@ from enum import Enum, auto
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-from klamm.control.errors import TIMED_OUT
+from klamm.control.errors import BAD_ARGUMENT, TIMED_OUT, ControlError
 from klamm.proxy.secrets import HIDDEN, is_secret_setting, redact
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control import results
     from klamm.control.call import ControlCall, ControlledCluster
-    from klamm.control.errors import ControlError
 
 _OUTPUT_MAX: Final = 100_000
 _KEPT: Final = 1000
@@ -193,10 +192,12 @@ async def note(
     event: Event | None = None,
 ) -> results.TimelineEntry:
     if not is_recorded:
+        if output is not None:
+            raise ControlError(BAD_ARGUMENT, "output has no effect with is_recorded=false: pass it as the text")
         return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": redact(text[-_OUTPUT_MAX:])}
     # An adapter for version 0.2 of the Java, Node and Go packages, which send this phrase instead of `has_ended`.
     has_ended |= text.endswith("has ended without an error")
-    if output:
+    if output and output.strip():
         from klamm.control.tracking.crash_output import quote
 
         text = f"{text}. {quote(redact(output[-_OUTPUT_MAX:]))}"

@@ -20,7 +20,7 @@ public final class ControlException extends KlammException {
         return status;
     }
 
-    /** The last state that a wait saw. */
+    /** The last state that the control saw. */
     public Map<String, Object> saw() {
         return saw;
     }

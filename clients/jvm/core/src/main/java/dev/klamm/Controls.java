@@ -302,7 +302,11 @@ public abstract class Controls {
     void noteApplication(String text, boolean isCause, String output, boolean hasEnded) {
         String line = Json.wellFormed(text);
         String printed = output.isEmpty() ? null : Json.wellFormed(output);
-        call("note", "text", line, "is_cause", isCause, "output", printed, "has_ended", hasEnded ? true : null);
+        try {
+            call("note", "text", line, "is_cause", isCause, "output", printed, "has_ended", hasEnded ? true : null);
+        } catch (ControlException refused) { // klamm 0.2 lacks the last two arguments
+            call("note", "text", line, "is_cause", isCause);
+        }
     }
 
     String redact(String output) {
@@ -431,7 +435,7 @@ public abstract class Controls {
         return result;
     }
 
-    /** Unlike {@link #control}, this does not count as a look at the hits of the rules, which its callers omit. */
+    /** Its callers do not return the rules' hits, so unlike {@link #control}, this does not mark them as seen. */
     Map<String, Object> reportSince(Instant since) {
         return Json.object(send("report", Map.of("since", since.toEpochMilli())));
     }

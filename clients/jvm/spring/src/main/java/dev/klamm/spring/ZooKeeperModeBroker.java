@@ -98,7 +98,9 @@ public class ZooKeeperModeBroker extends KlammBroker {
         try {
             of(this).node(brokers(of(this)).get(index).id(), action);
         } catch (ControlException error) {
-            if (!error.saw().containsKey("is_running")) { // with that key, the node has the wanted state already
+            // With that key, the node has the wanted state already. klamm 0.2 says so only in its message.
+            if (!error.saw().containsKey("is_running")
+                    && !error.getMessage().matches(".*node \\d+ is (already|not) running")) {
                 throw error;
             }
         }
