@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from compat.features.programs.pages import blocks
-from compat.kit.pages import KLAMM, anchor
+from compat.kit.pages import DEFAULT, KLAMM, anchor
 from compat.kit.text import share
 from klamm import testing
 from klamm.cli.main import COMMANDS, parser
@@ -75,6 +75,7 @@ def test_the_readme_has_the_measured_figures():
     readme, report = " ".join(text(ROOT / "README.md").split()), json.loads(text(KLAMM))
     assert f"**{share(report)} of {report['answers']:,} responses are equal**" in readme
     assert report["unexplained"] == 0
+    assert f"(docs/reference/test-profile.md), {share(json.loads(text(DEFAULT)))} are equal" in readme
 
 
 def test_architecture_names_each_file_with_its_folder():

@@ -1,7 +1,7 @@
 """`python -m compat.kit.pages` generates the pages in docs/ that compare klamm with Kafka.
 
-Their sources are results of `klamm compat run` in results/: klamm.json, and kafka-itself.json (real Kafka compared
-with itself).
+Their sources are results of `klamm compat run` in results/: klamm.json, klamm-default.json (with the default profile),
+and kafka-itself.json (real Kafka compared with itself).
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from klamm.kproto.release import KAFKA_VERSION
 
 RESULTS: Final = Path(__file__).resolve().parent / "results"
 KLAMM: Final = RESULTS / "klamm.json"
+DEFAULT: Final = RESULTS / "klamm-default.json"
 ITSELF: Final = RESULTS / "kafka-itself.json"
 SCENARIOS = ("groups", "producers", "upkeep", "live_configs", "offsets", "scenarios")
 """Modules of cases whose steps depend on earlier ones."""
@@ -43,19 +44,16 @@ _SECTIONS: Final = {
 Report = Mapping[str, Any]
 
 
-def compatibility(report: Report, itself: Report) -> str:
-    """The text of docs/internals/compatibility.md. `itself` is the result of Kafka compared with itself."""
-    return "\n".join(_compatibility(report, itself)) + "\n"
+def compatibility(report: Report, default: Report, itself: Report) -> str:
+    """Return the text of docs/internals/compatibility.md, from the three results."""
+    return "\n".join(_compatibility(report, default, itself)) + "\n"
 
 
-def _compatibility(report: Report, itself: Report) -> Iterator[str]:
-    yield "# Compatibility"
-    yield ""
-    yield _NOTICE.format("compat/kit/results/")
-    yield ""
+def _scores(report: Report, default: Report, itself: Report) -> Iterator[str]:
     yield from _WRAPPER.wrap(
         f"The [compatibility kit](../guides/compatibility-kit.md) ran the same {report['cases']} test cases against "
-        f"klamm and Apache Kafka {KAFKA_VERSION}. Of {report['answers']:,} responses, **{share(report)} are equal**. "
+        f"Apache Kafka {KAFKA_VERSION} and against klamm with `--profile kafka`. "
+        f"Of {report['answers']:,} responses, **{share(report)} are equal**. "
         f"{report['explained']} differ for a [known reason](../reference/differences.md), and {report['unexplained']} "
         "for an unknown reason. The [full report](compatibility-cases.html) lists every case.",
     )
@@ -63,12 +61,30 @@ def _compatibility(report: Report, itself: Report) -> Iterator[str]:
     yield "```bash\nklamm compat run --json compat/kit/results/klamm.json\n```"
     yield ""
     yield from _WRAPPER.wrap(
-        f"As a control, the kit also compared Kafka with itself. **{share(itself)}** of those {itself['answers']:,} "
+        f"With the default profile, **{share(default)}** of {default['answers']:,} responses are equal. That profile "
+        "[removes Kafka's delays](../reference/test-profile.md), so settings and heartbeat intervals differ too, for "
+        f"example. Another {default['not_counted']} responses were not counted, because they follow from an earlier "
+        "difference in their case. The rest of this page is about `--profile kafka`.",
+    )
+    yield ""
+    yield "```bash\nklamm compat run --target klamm-default --no-suites \\"
+    yield "  --json compat/kit/results/klamm-default.json\n```"
+    yield ""
+    yield from _WRAPPER.wrap(
+        f"As a control, the kit also compared Kafka with itself. **{share(itself)}** of {itself['answers']:,} "
         "responses are equal, so the differences above are not due to chance.",
     )
     yield ""
     yield "```bash\nklamm compat run --target kafka --no-suites --json compat/kit/results/kafka-itself.json\n```"
     yield ""
+
+
+def _compatibility(report: Report, default: Report, itself: Report) -> Iterator[str]:
+    yield "# Compatibility"
+    yield ""
+    yield _NOTICE.format("compat/kit/results/")
+    yield ""
+    yield from _scores(report, default, itself)
     yield from _suites(report["suites"])
     yield from _texts(report["texts"])
     yield "## APIs"
@@ -249,9 +265,9 @@ def _cases(entry: Known, report: Report) -> str:
 
 def generated() -> dict[Path, str]:
     """Path -> text of every page, from the committed results."""
-    klamm, itself = (json.loads(path.read_text()) for path in (KLAMM, ITSELF))
+    klamm, default, itself = (json.loads(path.read_text()) for path in (KLAMM, DEFAULT, ITSELF))
     return {
-        COMPATIBILITY: compatibility(klamm, itself),
+        COMPATIBILITY: compatibility(klamm, default, itself),
         AS_HTML: html.page(klamm),
         DIFFERENCES: differences(klamm),
     }
