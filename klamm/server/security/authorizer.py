@@ -8,9 +8,9 @@ from functools import cache
 from types import GeneratorType
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.kproto import apis, errors
+from klamm.kproto import errors
 from klamm.kproto.codec import decode_in_steps, encode_in_steps
-from klamm.kproto.errors import CodeOnlyError, KafkaError, ProtocolError
+from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.uuids import ZERO
 from klamm.metadata.image.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from klamm.runtime.steps import Work, in_parts
@@ -174,8 +174,6 @@ class Authorization:
             raise self._refusal(_ERRORS[resource.type])
 
     def _refusal(self, code: int) -> KafkaError:
-        if code == errors.UNKNOWN_TOPIC_ID:
-            return KafkaError(code) if self._context.api_key == apis.DELETE_TOPICS else CodeOnlyError(code)
         return refusal(self._context.api_key, self._context.api_version, code)
 
     # -- the request

@@ -5,6 +5,7 @@ import json
 import time
 from base64 import urlsafe_b64encode
 from copy import copy
+from functools import partial
 
 import pytest
 
@@ -12,10 +13,13 @@ from klamm.client.sasl_login import SaslLogin
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.request import RequestContext
+from klamm.runtime.steps import run_to_completion
 from klamm.server.handlers import fetch
 from klamm.server.network.api_table import ROWS, find_row
 from klamm.server.network.routes import find_route
+from klamm.server.security.authorizer import Authorization
 from klamm.server.security.permissions import Operation
 from tests.served_node import served_node
 from tests.server.network.test_every_version import sample
@@ -102,6 +106,55 @@ async def test_an_id_that_the_authorizer_does_not_know_is_not_served(key, monkey
         (topic,) = response.responses
         rows = getattr(topic, "partitions", None) or topic.partition_responses
         assert [row.error_code for row in rows] == [errors.UNKNOWN_TOPIC_ID]
+
+
+@pytest.mark.parametrize("is_by_id", [True, False])
+async def test_a_known_topic_needs_no_permission_to_create_it(is_by_id):
+    async with broker(**RULES) as node:
+        admin, alice = (Client(node, SaslLogin("PLAIN", *who)) for who in (("admin", "secret"), ("alice", "pw")))
+        request = _with_id(apis.METADATA, await topic_for_alice(admin))
+        request.allow_auto_topic_creation = True
+        if not is_by_id:
+            request.topics[0].name, request.topics[0].topic_id = "t", bytes(16)
+        assert [(topic.name, topic.error_code) for topic in (await alice.ask(request)).topics] == [("t", errors.NONE)]
+
+
+async def test_an_id_is_unauthorized_once_its_topic_is_gone_even_if_all_topics_are_allowed(monkeypatch):
+    async with protected() as node:
+        await grant(node, Operation.READ, TOPIC._replace(name="*"))
+        served = node.node.broker
+        topics = served.metadata.image.topics
+        topic_id = topics.by_name["t"].topic_id
+
+        def authorization(key):
+            context = RequestContext(key, 13, "", "127.0.0.1", "SASL_PLAINTEXT", 1, "User:alice")
+            return Authorization(served.policies.authorizer, served, find_route(key, apis.BROKER), context)
+
+        def listed():
+            listing = MetadataResponse(topics=[MetadataResponse.MetadataResponseTopic(name="t", topic_id=topic_id)])
+            request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
+            response = run_to_completion(authorization(apis.METADATA).handle(request, lambda _: listing))
+            return [topic.name for topic in response.topics]
+
+        assert (authorization(apis.FETCH).allows_topic(topic_id), listed()) == (True, ["t"])
+        assert authorization(apis.FETCH).allows_topic("t")
+        with monkeypatch.context() as patch:
+            patch.delitem(topics.by_id, topic_id)
+            assert (authorization(apis.FETCH).allows_topic(topic_id), listed()) == (False, [])
+
+
+async def test_an_allowed_fetch_of_several_topics_gets_a_session():
+    async with protected() as node:
+        await node.create("other")
+        await grant(node, Operation.READ, TOPIC._replace(name="*"))
+        served = node.node.broker
+        request, other = (
+            _with_id(apis.FETCH, served.metadata.image.topics.by_name[name].topic_id) for name in ("t", "other")
+        )
+        request.topics, request.session_epoch = request.topics + other.topics, 0
+        context = RequestContext(apis.FETCH, 13, "", "127.0.0.1", "SASL_PLAINTEXT", 1, "User:alice")
+        authorization = Authorization(served.policies.authorizer, served, find_route(apis.FETCH, apis.BROKER), context)
+        assert run_to_completion(authorization.handle(request, partial(fetch.handle, served, context))).session_id
 
 
 async def test_no_session_is_opened_for_an_unknown_id():
