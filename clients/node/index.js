@@ -58,17 +58,21 @@ class Cluster {
     if (name === "reset" || name === "restore") await watcherOf().resetting(this);
     const send = (signal, timeout) => post(url, name, timeout ? { ...body, ...toArguments({ timeout }) } : body, signal);
     if (name === "records") warnOfUndefined(args.where, "where");
-    const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send()).catch((error) => {
-      if (!this.#isStopped) throw error;
-      const message = `${error.message}. The cluster was stopped meanwhile: is an await missing?`;
-      throw error instanceof ControlError ? new ControlError(message, error.status, error.saw) : new Error(message, { cause: error });
-    });
+    const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send()).catch(this.#rethrow);
     for (const text of warnings) warn(`klamm: ${text}`);
     if (name === "fault") watcherOf().rules.add({ cluster: this, id: result.id, isOfTest: watcherOf().isInTest, isByName: true });
     if (name === "wait" || name === "clear") for (const { id } of result.rules ?? [result]) watcherOf().rules.inspected(this, id);
     if (name === "report" && !args?.[IS_INTERNAL]) for (const { id } of result.faults) watcherOf().rules.inspected(this, id);
     return camelCase(result);
   }
+
+  /** Throws a control's error. If the cluster was stopped during the control, the error says so first, once. */
+  #rethrow = (error) => {
+    if (!this.#isStopped || error?.isAfterStop) throw error;
+    const message = `the cluster was stopped during a control: is an await missing? (${error?.message})`;
+    const explained = error instanceof ControlError ? new ControlError(message, error.status, error.saw) : new Error(message);
+    throw Object.assign(explained, { cause: error, isAfterStop: true });
+  };
 
   run(application, options) {
     return this.#supervisor.run(application, options, watcherOf().isInTest);
@@ -124,7 +128,8 @@ class Cluster {
 
   async records(topic, options) {
     if (typeof options?.where === "function") {
-      return this.#supervisor.guard((signal, timeout = options.timeout) => matchingRecords(this, topic, { ...options, timeout }, signal));
+      const wait = (signal, timeout = options.timeout) => matchingRecords(this, topic, { ...options, timeout }, signal);
+      return this.#supervisor.guard(wait).catch(this.#rethrow);
     }
     return (await this.control("records", { topic, ...optionsOf(options) })).map((record) => toRecord(record, options?.decode));
   }

@@ -61,9 +61,11 @@ def _scores(report: Report, default: Report, itself: Report) -> Iterator[str]:
     yield "```bash\nklamm compat run --json compat/kit/results/klamm.json\n```"
     yield ""
     yield from _WRAPPER.wrap(
-        f"With the default profile, **{share(default)}** of {default['answers']:,} responses are equal. That profile "
-        "[removes Kafka's delays](../reference/test-profile.md), so settings and heartbeat intervals differ too, for "
-        f"example. Another {default['not_counted']} responses were not counted, because they follow from an earlier "
+        f"With the default profile, **{share(default)}** of {default['answers']:,} responses are equal. A further "
+        f"{default['unexplained']} differ, which the kit reports as unexplained. That profile "
+        "[removes delays and is more lenient](../reference/test-profile.md): for example, heartbeat intervals are "
+        "shorter, and a fetch ends with a whole batch. "
+        f"Another {default['not_counted']} responses were not counted, because they follow from an earlier "
         "difference in their case. The rest of this page is about `--profile kafka`.",
     )
     yield ""

@@ -28,7 +28,8 @@ def _verdict(result: object, record: Any) -> bool:
     if inspect.isroutine(result):
         problem = f"where has returned the function {result.__name__}, which is always true"
         owner = getattr(result, "__self__", None)
-        if owner is not None and any(owner is field for field in record):  # such as `record.value.isdigit`
+        is_field = owner is not None and any(owner is field for field in record)
+        if is_field or isinstance(owner, bytes | str):  # such as `record.value["name"].isdigit`
             raise TypeError(f"{problem}: call it")
         warn(f"{problem}: call it, or return a boolean")  # a correct predicate can look up a handler
     return bool(result)

@@ -154,6 +154,7 @@ def test_each_field_of_a_filter_counts(cluster, change):
         ("records", {"where": lambda record: (record.key == b"", record.offset == 9)}, TypeError, "all"),
         ("records", {"where": lambda record: (each == 9 for each in record)}, TypeError, "all"),
         ("records", {"where": lambda record: record.value.isdigit}, TypeError, "function isdigit"),
+        ("records", {"where": lambda record: record.value.decode().isupper}, TypeError, "function isupper"),
         ("records", {"where": lambda record: {0: [].append}.get(record.offset)}, KlammWarning, "function append"),
         ("requests", {"api": "Heartbeat", "topic": "orders"}, ControlError, "no Heartbeat request names a topic"),
         ("requests", {"since": time.time()}, ControlError, "rather than seconds"),

@@ -55,7 +55,7 @@ class Supervisor {
   async note(text, { output, ...options } = {}) {
     const send = (keys) => this.#cluster.note(wellFormed(text), { ...options, ...keys });
     await send({ output: output ? wellFormed(output) : undefined })
-      .catch((error) => error.status === 400 && send({ hasEnded: undefined })) // klamm 0.2 lacks those two arguments
+      .catch((error) => error.status === 400 && send({ hasEnded: undefined })) // klamm 0.2 lacks output and hasEnded
       .catch(() => {});
   }
 

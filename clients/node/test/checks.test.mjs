@@ -6,6 +6,7 @@ import net from "node:net";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { start } from "klamm";
+import { Supervisor } from "../lib/applications.js";
 import { watcherOf } from "../lib/watcher.js";
 
 const slow = { timeout: 60_000 };
@@ -217,6 +218,17 @@ test("options that are no object are never ignored in silence", async (t) => {
 
 test("a wait that outlives its cluster asks whether an await is missing", async () => {
   const own = await start({ topics: ["empty"], startTimeout: 300_000 });
-  const wait = own.records("empty", { count: 1, ...slow });
-  await Promise.all([assert.rejects(wait, /The cluster was stopped meanwhile: is an await missing/), own.stop()]);
+  const waits = [{ count: 1 }, { where: () => false }].map((options) => own.records("empty", { ...options, ...slow }));
+  await Promise.all([...waits.map((wait) => assert.rejects(wait, /stopped during a control: is an await missing/)), own.stop()]);
+});
+
+test("a note is sent again without the arguments that klamm 0.2 refuses", async () => {
+  const notes = [];
+  const note = async (text, { output, hasEnded, isCause }) => {
+    if (output !== undefined || hasEnded !== undefined) throw Object.assign(new Error("no such argument"), { status: 400 });
+    notes.push([text, isCause]);
+  };
+  await new Supervisor({ note }).note("crashed", { isCause: true, output: "boom" });
+  await new Supervisor({ note }).note("ended", { hasEnded: true });
+  assert.deepEqual(notes, [["crashed", true], ["ended", undefined]]);
 });

@@ -102,7 +102,7 @@ class Applications:
             self._sent[application.name] += values
 
     def end_test(self, number, control):
-        """Each must have read what it has sent, and nothing more while the control ran."""
+        """Each must have read what it has sent, and nothing more, apart from the repeats that `may_repeat` allows."""
         began = time.monotonic()
         control()
         self.seconds.append(time.monotonic() - began)

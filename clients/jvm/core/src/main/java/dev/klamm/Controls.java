@@ -304,8 +304,11 @@ public abstract class Controls {
         String printed = output.isEmpty() ? null : Json.wellFormed(output);
         try {
             call("note", "text", line, "is_cause", isCause, "output", printed, "has_ended", hasEnded ? true : null);
-        } catch (ControlException refused) { // klamm 0.2 lacks the last two arguments
-            call("note", "text", line, "is_cause", isCause);
+        } catch (ControlException refused) {
+            if (refused.status() != 400) {
+                throw refused;
+            }
+            call("note", "text", line, "is_cause", isCause); // klamm 0.2 lacks output and has_ended
         }
     }
 
@@ -435,7 +438,7 @@ public abstract class Controls {
         return result;
     }
 
-    /** Its callers do not return the rules' hits, so unlike {@link #control}, this does not mark them as seen. */
+    /** Returns the report without marking the rules' hits as seen, because its callers omit them. */
     Map<String, Object> reportSince(Instant since) {
         return Json.object(send("report", Map.of("since", since.toEpochMilli())));
     }
