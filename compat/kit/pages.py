@@ -61,8 +61,9 @@ def _scores(report: Report, default: Report, itself: Report) -> Iterator[str]:
     yield "```bash\nklamm compat run --json compat/kit/results/klamm.json\n```"
     yield ""
     yield from _WRAPPER.wrap(
-        f"With the default profile, **{share(default)}** of {default['answers']:,} responses are equal. A further "
-        f"{default['unexplained']} differ, which the kit reports as unexplained. That profile "
+        f"With the default profile, **{share(default)}** of {default['answers']:,} responses are equal. Of the others, "
+        f"{default['explained']} differ for a known reason, and the kit reports {default['unexplained']} as "
+        "unexplained. That profile "
         "[removes delays and is more lenient](../reference/test-profile.md): for example, heartbeat intervals are "
         "shorter, and a fetch ends with a whole batch. "
         f"Another {default['not_counted']} responses were not counted, because they follow from an earlier "

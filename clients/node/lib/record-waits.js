@@ -42,11 +42,11 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
   }
 }
 
-/** A method of the key or value is a missing call. Another function can be the result of a lookup, such as a handler. */
+/** A method of the record's data is a missing call. Another function can be the result of a lookup, such as a handler. */
 function verdict(result, { key, value }) {
   if (typeof result === "function") {
     const problem = `where has returned the function ${result.name}, which is always true`;
-    if ([key, value].some((data) => data?.[result.name] === result)) throw new TypeError(`${problem}: call it`);
+    if ([key, value, String.prototype, Buffer.prototype].some((data) => data?.[result.name] === result)) throw new TypeError(`${problem}: call it`);
     warn(`klamm: ${problem}: call it, or return a boolean`);
   }
   return Boolean(result);

@@ -67,6 +67,7 @@ test("each condition can fail", async () => {
     await assert.rejects(condition(1, 100), { status: 408 }, name);
   }
   await assert.rejects(cluster.records("orders", { where: (record) => record.value.includes, ...slow }), /always true/);
+  await assert.rejects(cluster.records("orders", { where: (record) => String(record.value).trim, ...slow }), /always true/);
   await fault.clear();
 });
 
