@@ -27,12 +27,24 @@ def _verdict(result: object, record: Any) -> bool:
         raise TypeError("where has returned several conditions, which is always true: combine them with all(...)")
     if inspect.isroutine(result):
         problem = f"where has returned the function {result.__name__}, which is always true"
-        owner = getattr(result, "__self__", None)
-        is_field = owner is not None and any(owner is field for field in record)
-        if is_field or isinstance(owner, bytes | str):  # such as `record.value["name"].isdigit`
+        if _is_data_of(record, getattr(result, "__self__", None)):  # such as `record.value["name"].isdigit`
             raise TypeError(f"{problem}: call it")
         warn(f"{problem}: call it, or return a boolean")  # a correct predicate can look up a handler
     return bool(result)
+
+
+def _is_data_of(record: Any, candidate: object) -> bool:
+    """Return whether an object can only have come from a record's key, value or headers, at any depth."""
+    if candidate is None or isinstance(candidate, int) or (isinstance(candidate, bytes | str) and len(candidate) < 2):
+        return False  # Python shares these objects: the owner of `",".join` is also every "," in a record
+    pending, seen = [record.key, record.value, *(value for _, value in record.headers)], set()
+    while pending:
+        if (each := pending.pop()) is candidate:
+            return True
+        if isinstance(each, dict | list | tuple) and id(each) not in seen:
+            seen.add(id(each))
+            pending += each.values() if isinstance(each, dict) else each
+    return False
 
 
 def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], default_timeout_s: float) -> list[Any]:

@@ -154,7 +154,10 @@ def test_each_field_of_a_filter_counts(cluster, change):
         ("records", {"where": lambda record: (record.key == b"", record.offset == 9)}, TypeError, "all"),
         ("records", {"where": lambda record: (each == 9 for each in record)}, TypeError, "all"),
         ("records", {"where": lambda record: record.value.isdigit}, TypeError, "function isdigit"),
-        ("records", {"where": lambda record: record.value.decode().isupper}, TypeError, "function isupper"),
+        ("records", {"where": lambda record: record.value.decode().isupper}, KlammWarning, "function isupper"),
+        ("records", {"where": lambda record: record.headers[0][1].isdigit}, TypeError, "function isdigit"),
+        ("records", {"where": lambda record: record.value.keys, "decode": "json"}, TypeError, "function keys"),
+        ("records", {"where": lambda record: {b"alice": "{}".format}.get(record.key)}, KlammWarning, "function format"),
         ("records", {"where": lambda record: {0: [].append}.get(record.offset)}, KlammWarning, "function append"),
         ("requests", {"api": "Heartbeat", "topic": "orders"}, ControlError, "no Heartbeat request names a topic"),
         ("requests", {"since": time.time()}, ControlError, "rather than seconds"),
@@ -163,6 +166,18 @@ def test_each_field_of_a_filter_counts(cluster, change):
 def test_a_condition_that_is_always_or_never_true_is_reported(cluster, name, arguments, kind, message):
     with pytest.raises(kind, match=message):
         cluster.control(name, **{"topic": "orders"} | arguments if name == "records" else arguments, timeout=0)
+
+
+def test_only_a_method_of_the_records_own_data_is_refused(klamm_cluster):
+    def matching(where):
+        return klamm_cluster.records("t", where=where, decode="json")
+
+    klamm_cluster.create_topic("t")
+    klamm_cluster.produce("t", {"items": [{"name": "tea"}], "separator": ","})
+    with pytest.raises(TypeError, match="function isupper"):
+        matching(lambda record: record.value["items"][0]["name"].isupper)
+    with pytest.warns(KlammWarning, match="function join"):  # Python has only one object for each character
+        assert len(matching(lambda record: {",": ",".join}.get(record.value["separator"]))) == 1
 
 
 def test_an_async_predicate_is_refused(cluster):

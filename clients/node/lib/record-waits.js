@@ -26,7 +26,7 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
     const matching = [];
     for (const record of records) {
       const id = `${record.partition} ${record.offset} ${record.timestamp}`;
-      if (!verdicts.has(id)) verdicts.set(id, verdict(await where(record), record));
+      if (!verdicts.has(id)) verdicts.set(id, verdict(await where(record)));
       if (verdicts.get(id)) matching.push(record);
     }
     if (matching.length >= wanted) return matching;
@@ -42,12 +42,10 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
   }
 }
 
-/** A method of the record's data is a missing call. Another function can be the result of a lookup, such as a handler. */
-function verdict(result, { key, value }) {
+/** A function gets only a warning. It has no owner, so a missing call looks the same as the lookup of a handler. */
+function verdict(result) {
   if (typeof result === "function") {
-    const problem = `where has returned the function ${result.name}, which is always true`;
-    if ([key, value, String.prototype, Buffer.prototype].some((data) => data?.[result.name] === result)) throw new TypeError(`${problem}: call it`);
-    warn(`klamm: ${problem}: call it, or return a boolean`);
+    warn(`klamm: where has returned the function ${result.name}, which is always true: call it, or return a boolean`);
   }
   return Boolean(result);
 }

@@ -66,8 +66,6 @@ test("each condition can fail", async () => {
     await condition(0, slow.timeout);
     await assert.rejects(condition(1, 100), { status: 408 }, name);
   }
-  await assert.rejects(cluster.records("orders", { where: (record) => record.value.includes, ...slow }), /always true/);
-  await assert.rejects(cluster.records("orders", { where: (record) => String(record.value).trim, ...slow }), /always true/);
   await fault.clear();
 });
 
@@ -97,7 +95,10 @@ test("an incomplete request log is not silent", async (t) => {
 
 test("a predicate that looks up a function gets only a warning", async (t) => {
   await cluster.produce("orders", "tea");
-  assert.match(await warningsOf(t, () => cluster.records("orders", { where: () => ping, ...slow })), /returned the function ping/);
+  for (const handler of [ping, String.prototype.trim, Buffer.prototype.toString]) {
+    const where = (record) => ({ tea: handler })[record.value];
+    assert.match(await warningsOf(t, () => cluster.records("orders", { where, ...slow })), /returned the function \w+, which is always true/);
+  }
 });
 
 test("a filter warns of a field that is undefined", async (t) => {
