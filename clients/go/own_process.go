@@ -23,6 +23,7 @@ type child struct {
 
 func startChild(program string, args ...string) (*child, error) {
 	cmd := exec.Command(program, args...)
+	cmd.Env = append(os.Environ(), "KLAMM_ERROR_DETAILS=1")
 	cmd.Stderr = os.Stderr
 	input, inputErr := cmd.StdinPipe()
 	output, outputErr := cmd.StdoutPipe()

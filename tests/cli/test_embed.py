@@ -69,13 +69,13 @@ def test_warnings_of_the_start_are_printed():
 )
 def test_an_error_is_the_line(line, cause):
     with embedded(line) as (process, ready):
-        assert "control" not in ready and cause in ready["error"]
+        assert list(ready) == ["error"] and cause in ready["error"]
         assert process.wait() == 1 and process.stderr.read() == b""
 
 
-def test_an_error_has_keys_for_programs():
-    with embedded('{"broker": 3}') as (_, failure):
+def test_an_error_has_details_on_request():
+    with embedded('{"broker": 3}', KLAMM_ERROR_DETAILS="1") as (_, failure):
         assert failure["unknown_option"] == "broker" and failure["options"][:2] == ["brokers", "controllers"]
-    with embedded('{"settings": {"no.such": 1}}') as (_, failure):
+    with embedded('{"settings": {"no.such": 1}}', KLAMM_ERROR_DETAILS="1") as (_, failure):
         assert failure["reason"].startswith("no.such: unknown")
         assert failure["error"] == f"the cluster did not start: {failure['reason']}"

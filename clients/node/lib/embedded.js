@@ -113,7 +113,7 @@ async function inOwnProcess(start) {
 }
 
 function spawnEmbed({ words: [program, ...first], directory, env }, ...flags) {
-  const options = { stdio: ["pipe", "pipe", "inherit"], cwd: directory, env, windowsHide: true };
+  const options = { stdio: ["pipe", "pipe", "inherit"], cwd: directory, env: { ...env, KLAMM_ERROR_DETAILS: "1" }, windowsHide: true };
   return /\.(cmd|bat)$/i.test(program)
     ? spawn([`"${program}"`, "embed", ...flags].join(" "), { ...options, shell: true })
     : spawn(program, [...first, "embed", ...flags], options);

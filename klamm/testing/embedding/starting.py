@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import ClusterError
@@ -27,7 +28,12 @@ def parse_options(text: str | bytes) -> ClusterSpec:
 
 
 def describe_failure(error: Exception) -> dict[str, Any]:
-    """Return the response for one of `START_ERRORS`. The keys besides `error` let a program word its own message."""
+    """Return the response for one of `START_ERRORS`.
+
+    Further keys let a program word its own message. It must ask for them, because others compare the whole response.
+    """
+    if os.environ.get("KLAMM_ERROR_DETAILS") != "1":
+        return {"error": str(error)}
     if isinstance(error, UnknownOptionError):
         return {"error": str(error), "unknown_option": error.name, "options": ClusterSpec._fields}
     if isinstance(error, ClusterError) and error.reason:
