@@ -21,7 +21,7 @@ from klamm.control.errors import NOT_OFFERED, TIMED_OUT, Warned
 from klamm.control.errors import ClusterError as ClusterError
 from klamm.control.errors import ControlError as ControlError
 from klamm.control.errors import ControlTimeoutError as ControlTimeoutError
-from klamm.kproto.errors import REQUEST_TIMED_OUT, KafkaError
+from klamm.kproto.errors import REQUEST_TIMED_OUT, TOPIC_ALREADY_EXISTS, KafkaError
 from klamm.launch.spec import ClusterSpec, setting_texts, topic_list
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.server.config.sources.profiles import TEST
@@ -581,11 +581,9 @@ class Cluster(Controls["testing.Fault"]):
 
     def _create_topic(self, new: NewTopic, timeout_s: float | None) -> results.CreatedTopic:
         """Run the control. Unlike the control, this takes -1 for the broker's defaults, and works in a forked child."""
-        from klamm.control.seed import UNUSED_TOPIC
-
         name, count, factor, config = new
-        if count == -1:  # ask with another name, because the control may take over an existing topic
-            count = self._validate_topic(new._replace(name=UNUSED_TOPIC), timeout_s)
+        if count == -1:
+            count = self._default_partitions(new, timeout_s)
         arguments = {
             "topic": name,
             "partitions": count,
@@ -596,6 +594,18 @@ class Cluster(Controls["testing.Fault"]):
         run = self.control if os.getpid() == self._owner else self._control_in_fork
         result: results.CreatedTopic = run("create_topic", **arguments)
         return result
+
+    def _default_partitions(self, new: NewTopic, timeout_s: float | None) -> int:
+        """Return the partition count that the broker would give to a topic. Raises KafkaError."""
+        from klamm.control.seed import UNUSED_TOPIC
+
+        try:
+            return self._validate_topic(new, timeout_s)
+        except KafkaError as error:
+            if error.code == TOPIC_ALREADY_EXISTS:  # the control may take it over, so ask with another name
+                with contextlib.suppress(KafkaError):
+                    return self._validate_topic(new._replace(name=UNUSED_TOPIC), timeout_s)
+            raise
 
     def _validate_topic(self, new: NewTopic, timeout_s: float | None) -> int:
         """Return the partition count that a topic would get, or raise the KafkaError with which it would be refused."""

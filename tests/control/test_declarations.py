@@ -95,6 +95,13 @@ def test_create_topic_raises_kafkas_error(cluster, arguments, code):
     assert raised.value.code == code and "new" not in cluster.topics()
 
 
+def test_the_default_partition_count_needs_no_other_topic_name(klamm_cluster):
+    klamm_cluster.create_topic("klamm_validated-only")  # the broker now refuses the name with a dot
+    assert klamm_cluster.create_topic("new", -1, details=True) == {"topic": "new", "partitions": 1}
+    with pytest.raises(errors.KafkaError, match="'new' already exists"):
+        klamm_cluster.create_topic("new", -1)
+
+
 @pytest.mark.posix("it has no fork")
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_child_creates_a_topic_with_the_control(klamm_cluster):
