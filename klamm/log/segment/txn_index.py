@@ -36,6 +36,14 @@ def encode(entries: list[AbortedTxn]) -> bytes:
     return b"".join(_ENTRY.pack(0, *aborted) for aborted in entries)
 
 
+class CorruptTxnIndex(CorruptIndex):
+    """A transaction index cannot be parsed. `problem` is the message without the path."""
+
+    def __init__(self, path: str, problem: str) -> None:
+        super().__init__(f"{path} {problem}")
+        self.problem = f"the transaction index {problem}"
+
+
 class TxnIndex:
     """The aborted transactions of one segment, oldest marker first.
 
@@ -69,10 +77,10 @@ class TxnIndex:
         except FileNotFoundError:
             data = b""
         if len(data) % _ENTRY.size:
-            raise CorruptIndex(f"{self._path} has {len(data)} bytes, which is not a multiple of {_ENTRY.size}")
+            raise CorruptTxnIndex(self._path, f"has {len(data)} bytes, which is not a multiple of {_ENTRY.size}")
         rows = list(_ENTRY.iter_unpack(data))
         if any(row[0] != 0 for row in rows):
-            raise CorruptIndex(f"{self._path} has an entry with an unknown version")
+            raise CorruptTxnIndex(self._path, "has an entry with an unknown version")
         return [AbortedTxn(*row[1:]) for row in rows]
 
     def append(self, aborted: AbortedTxn) -> None:

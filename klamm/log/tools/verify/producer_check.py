@@ -13,9 +13,8 @@ from klamm.log.producers import producer_snapshot
 from klamm.log.producers.producer_entry import ProducerStateEntry
 from klamm.log.producers.producer_replay import aborted_of, take_batch
 from klamm.log.producers.producer_state import ProducerState
-from klamm.log.segment.indexes import CorruptIndex
 from klamm.log.segment.segment_file import SNAPSHOT_SUFFIX, TXN_INDEX_SUFFIX, file_stem
-from klamm.log.segment.txn_index import AbortedTxn, TxnIndex
+from klamm.log.segment.txn_index import AbortedTxn, CorruptTxnIndex, TxnIndex
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Finding, Report
 
 if TYPE_CHECKING:
@@ -73,8 +72,8 @@ class ProducerCheck:
         markers, self._markers = self._markers, set()
         try:
             entries = TxnIndex(self._disk, path).entries
-        except CorruptIndex as error:
-            self._wrong(ERROR, "corrupt_txn_index", path, str(error), "rebuilt from the batches (Kafka: offline)")
+        except CorruptTxnIndex as error:
+            self._wrong(ERROR, "corrupt_txn_index", path, error.problem, "rebuilt from the batches (Kafka: offline)")
             return
         for entry in entries:
             if (entry.producer_id, entry.last_offset) not in markers:

@@ -166,7 +166,7 @@ def test_aborted_transactions(data: Path) -> None:
     path.write_bytes(sound[:-34])
     assert {f.code for f in bad(data)} == {"txn_index_mismatch"}
     path.write_bytes(sound[:-1])
-    assert {f.code for f in bad(data)} == {"corrupt_txn_index"}
+    assert {(f.code, path.name in f.message) for f in bad(data)} == {("corrupt_txn_index", False)}
 
 
 def test_producer_snapshots(data: Path) -> None:
