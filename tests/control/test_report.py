@@ -113,6 +113,39 @@ def test_the_rules_of_a_restore_are_not_listed():
     assert (report["faults"], [row for row in report["timeline"] if row["kind"] == "fault"]) == ([], [])
 
 
+@pytest.mark.parametrize("wait", [{}, {"group": "g", "lag": 0}])
+def test_a_missing_topic_is_the_cause_in_a_test_without_clients(wait):
+    with Cluster(topics=["t"]) as cluster:
+        cluster.seek("g", "t", to=0)
+        with pytest.raises(TimeoutError):
+            cluster.wait(topic="invoices", **wait, timeout=0.05)
+        (cause,) = cluster.report()["causes"]
+    assert cause.startswith("The test has asked for topic invoices, which does not exist.")
+
+
+@pytest.mark.parametrize("has_client", [False, True])
+def test_a_lag_timeout_says_that_the_group_has_no_members(has_client):
+    with Cluster(topics=["t"]) as cluster:
+        cluster.produce("t", "tea")
+        cluster.seek("g", "t", to=0)
+        if has_client:
+            with WireClient(cluster.bootstrap_servers) as client:
+                ask(client, MetadataRequest(topics=None), 12)
+        with pytest.raises(TimeoutError, match="with no members, group g has a lag of 1, in t-0"):
+            cluster.wait(group="g", lag=0, timeout=0.05)
+        (cause,) = cluster.report()["causes"]
+        assert cause.count("Group g has no members") == 1
+
+
+def test_a_lag_timeout_does_not_miss_the_members():
+    with Cluster(topics=["t", "other"]) as cluster, member(cluster):
+        cluster.wait(group="g")
+        cluster.produce("other", "tea")
+        with pytest.raises(TimeoutError, match="has a lag of 1") as raised:
+            cluster.wait(group="g", topic="other", lag=0, timeout=0.05)
+        assert "no members" not in f"{raised.value} {cluster.report()['causes']}"
+
+
 def test_a_wait_of_an_earlier_test_is_not_blamed_on_the_next():
     with Cluster(topics=["t"]) as cluster:
         with pytest.raises(TimeoutError):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client import groups
 from klamm.control.reporting.traffic import NAMES_MAX, listed
-from klamm.control.tracking.timeline import Event
+from klamm.control.tracking.timeline import WAITS, Event
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -23,13 +23,31 @@ if TYPE_CHECKING:
 _REBALANCING: Final = ("PreparingRebalance", "CompletingRebalance")
 
 
-def no_client(entries: Sequence[Entry], *, has_http: bool) -> str:
+def no_client(overview: Overview, entries: Sequence[Entry], group_ids: Sequence[str], *, has_http: bool) -> str:
+    """Describe a failed wait before the first Kafka request. A missing topic comes first: a test may need no client."""
     seen = "No client has sent a request to this cluster."
     if has_http:
         seen = "Clients have used this cluster's HTTP services, but none has sent a Kafka request."
+    advice = "klamm cannot see why: check the application's output, and the address that it uses."
+    if missing := _missing_topics(overview, entries):
+        seen = f"The test has asked for topic {listed(missing)}, which does not exist. {seen}"
+        advice = "Create the topic. If the application should do that, check its output, and the address that it uses."
     if any(each.event is Event.ENDED for each in entries):
-        return f"{seen} The application has ended without an error before it has connected."
-    return f"{seen} klamm cannot see why: check the application's output, and the address that it uses."
+        advice = "The application has ended without an error before it has connected."
+    return " ".join(filter(None, [seen, advice, *(_no_members(overview, each) for each in group_ids[:NAMES_MAX])]))
+
+
+def _missing_topics(overview: Overview, entries: Sequence[Entry]) -> list[str]:
+    if overview.topic_names is None:
+        return []
+    asked = {each.topic for each in entries if each.has_failed and each.topic and each.control in WAITS}
+    return sorted(name for name in asked.difference(overview.topic_names) if not name.startswith("_"))  # not internal
+
+
+def _no_members(overview: Overview, group_id: str) -> str:
+    if (facts := overview.groups.get(group_id)) is None or facts.group.members:
+        return ""
+    return f"Group {group_id} has no members{', and its committed offsets are behind' * bool(facts.offsets['lag'])}."
 
 
 class MissingSteps:
@@ -47,7 +65,8 @@ class MissingSteps:
         step = "" if self._traffic.has_dropped else next(filter(None, steps), "")
         # Any group may be the one that feeds an awaited topic.
         departures = [*filter(None, map(self._departure, self._overview.groups if topics else group_ids))]
-        return " ".join(filter(None, [step, *departures[:NAMES_MAX]]))
+        empty = [_no_members(self._overview, each) for each in group_ids if not self._departure(each)]
+        return " ".join(filter(None, dict.fromkeys([step, *departures[:NAMES_MAX], *empty[:NAMES_MAX]])))
 
     def _departure(self, group_id: str) -> str:
         """Say how a group has lost its last member, if it has left records unprocessed."""
@@ -129,7 +148,7 @@ class MissingSteps:
         if not facts.offsets["lag"]:
             return ""
         if not facts.group.members:
-            return f"Group {group_id} has no members, and its committed offsets are behind."
+            return _no_members(self._overview, group_id)
         commits = await self._traffic.of("OffsetCommit", "TxnOffsetCommit")
         if any(group_id in each.groups for each in commits) or facts.group.type == groups.SHARE:
             return ""

@@ -27,6 +27,8 @@ _ARGUMENTS_MAX: Final = 50
 """More than any control takes. The limit is for a `fault` with unknown keys, which is listed before it fails."""
 _READS: Final = frozenset({"records", "offsets", "requests", "events"})
 """The controls that are listed only if they fail."""
+WAITS: Final = frozenset({"wait", "records", "offsets", "note"})
+"""The controls whose failure the report explains. A note can stand for a wait in the test's own process."""
 _NEVER_LISTED: Final = frozenset({"report", "note"})
 _CLEANUPS: Final = frozenset({"clear", "reset", "restore"})
 
@@ -130,7 +132,7 @@ class FailedWaits(NamedTuple):
 
 
 def failed_waits(entries: Iterable[Entry]) -> FailedWaits:
-    failed = [each for each in entries if each.has_failed and each.control in ("wait", "records", "offsets", "note")]
+    failed = [each for each in entries if each.has_failed and each.control in WAITS]
     topics = {each.topic for each in failed if each.topic and not each.group}
     return FailedWaits(bool(failed), sorted(topics), sorted({each.group for each in failed if each.group}))
 

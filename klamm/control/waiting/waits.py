@@ -445,6 +445,9 @@ def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[Topi
         committing = {name for (name, _), lag in lags.items() if lag.offset is not None}
         if committing and not any(lag.total for (name, _), lag in lags.items() if name in committing):
             reasons.append("the group has caught up wherever it commits, so pass `topic` to ignore the other topics")
+        kind = yield from _group_type(context, group_id)
+        if not (yield from context.run(groups.describe_group(group_id, [kind]))).members:
+            reasons[0] = f"with no members, {reasons[0]}"
         raise NotYet("; ".join(reasons), state)
     return state
 
