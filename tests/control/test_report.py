@@ -96,6 +96,15 @@ def test_a_report_changes_nothing_and_does_not_wait_for_an_offline_partition():
             assert [topic.name for topic in ask(client, MetadataRequest(topics=None), 12).topics] == ["t"]
 
 
+def test_the_text_needs_no_knowledge_of_python():
+    with Cluster(topics=["t"]) as cluster, member(cluster):
+        cluster.wait(group="g")
+        cluster.produce("t", records=[{"value": {"paid": True, "sent": False, "note": None}}])
+        text = cluster.report()["text"]
+    assert "{'note': null, 'paid': true, 'sent': false}" in text and "None" not in text and "not provided" not in text
+    assert "the only member has joined" in text and "topics now, counting only committed records:" in text
+
+
 def test_the_timeline_hides_secrets():
     with Cluster() as cluster:
         with pytest.raises(ControlError):

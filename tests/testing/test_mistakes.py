@@ -160,7 +160,7 @@ def application_that_crashes(cluster):
 MISTAKES = {
     producer_with_a_mistyped_topic: "Topic order was created automatically, and has 1 record. The similar topic orders",
     consumer_with_a_mistyped_topic: "Client rdkafka has asked for topic ordrs, which does not exist. It may be a typo",
-    mistyped_group: "The test has asked for group biling, which does not exist. Consumers use the id billing.",
+    mistyped_group: 'does not exist. Consumers use the id billing. Either "biling" or "billing" may be a typo.',
     consumer_at_latest: "Consumer rdkafka has started at the end of orders-0",
     transaction_without_commit: "The transaction of checkout is still open in orders-0",
     blocking_wait_in_an_async_test: "The blocking call cluster.wait(...) in an async test",

@@ -137,7 +137,10 @@ class Diagnosis:
         known = self._overview.group_ids or ()
         for group_id in self._awaited_groups:
             if group_id not in known and (similar := similar_name(group_id, known)):
-                yield f"The test has asked for group {group_id}, which does not exist. Consumers use the id {similar}."
+                yield (
+                    f"The test has asked for group {group_id}, which does not exist. Consumers use the id {similar}. "
+                    f'Either "{group_id}" or "{similar}" may be a typo.'
+                )
 
     async def _unknown_topics(self) -> list[str]:
         if (names := self._overview.topic_names) is None:
@@ -207,7 +210,7 @@ class Diagnosis:
                     skipped.setdefault(client_id, {})[key] = offset
         return [
             f"Consumer {client_id} has started at the end of {partition_names(offsets)}, so it has missed the records "
-            "that were already there. Set auto.offset.reset to earliest, or call wait(group=...) before producing."
+            "that were already there. Set auto.offset.reset to earliest, or wait for the group before producing."
             for client_id, offsets in skipped.items()
         ]
 

@@ -205,7 +205,7 @@ def _lines(result: results.Report, errors: Sequence[results.ReportEntry], warnin
             [*map(_line, timeline[-_TIMELINE_SHOWN:])],
             len(timeline),
         ),
-        ("topics now", [*map(_topic_line, result["topics"])], 0),
+        ("topics now, counting only committed records", [*map(_topic_line, result["topics"])], 0),
         ("groups now", [*map(_group_line, result["groups"])], 0),
         ("requests with errors", [*map(_line, errors[-_SHOWN:])], len(errors)),
         ("warnings", [*map(_line, result["warnings"])], warning_count),

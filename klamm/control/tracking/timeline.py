@@ -37,6 +37,8 @@ class _ShortRepr(reprlib.Repr):
     """Abbreviates an argument, and hides secrets at any depth, by their key or by their form."""
 
     def repr1(self, x: Any, level: int) -> str:
+        if x is None or isinstance(x, bool):  # as in JSON, because the reader may use any language
+            return "null" if x is None else str(x).lower()
         if isinstance(x, Mapping):
             is_named = any(_is_secret_name(x.get(key)) for key in ("key", "name"))  # {"key": "password", "value": ...}
             x = {

@@ -147,7 +147,7 @@ class ClassicJoin:
         if group.state is PREPARING_REBALANCE:
             self._rebalance.maybe_complete_join(changes, group)
         else:
-            reason = f"member {member_id} joins during {group.state.value}; reason: {_reason(request)}"
+            reason = f"member {member_id} joins during {group.state.value}{_reason(request)}"
             self._rebalance.prepare(changes, group, reason)
         return joining
 
@@ -179,10 +179,11 @@ class ClassicJoin:
         # The client cannot send heartbeats before it knows its member id, and may time out and join as another member.
         # Limit how long this member can stay.
         self._rebalance.expect(changes, group.group_id, member_id, self._settings.new_member_join_timeout_ms)
+        instance = f", instance {request.group_instance_id}" if request.group_instance_id else ""
         self._rebalance.prepare_or_complete(
             changes,
             group,
-            f"new member {member_id}, instance {request.group_instance_id}; reason: {_reason(request)}",
+            f"new member {member_id}{instance}{_reason(request)}",
             _KAFKA_PYTHON_DELAY_MS if context.long_poll is not None and context.long_poll.is_kafka_python else 0,
         )
         return joining
@@ -221,7 +222,7 @@ class ClassicJoin:
         member = group.replace_static(instance_id, member_id)
         self._rebalance.keep_alive(changes, group, member)
         joining = self._update(request, group, member, protocols)
-        reason = f"static member {instance_id} rejoined as {member_id}; reason: {_reason(request)}"
+        reason = f"static member {instance_id} rejoined as {member_id}{_reason(request)}"
         if group.state is COMPLETING_REBALANCE:
             # The leader may already have computed an assignment for the old member id.
             self._rebalance.prepare(changes, group, reason)
@@ -275,4 +276,5 @@ def _rebalance_timeout_ms(request: JoinGroupRequest) -> int:
 
 
 def _reason(request: JoinGroupRequest) -> str:
-    return request.reason or "not provided"
+    """Return the client's reason for joining as the end of a sentence, or "" if it has given none."""
+    return f"; reason: {request.reason}" if request.reason else ""

@@ -136,9 +136,8 @@ class ClassicRebalance:
             changes.records.append(group_record(group, {}))
             return
         log.info("group %s: generation %d with %d members", group.group_id, group.generation_id, len(group.members))
-        self.events.add(
-            group.group_id, "generation", f"all {len(group.members)} members have joined", epoch=group.generation_id
-        )
+        who = "the only member has" if len(group.members) == 1 else f"all {len(group.members)} members have"
+        self.events.add(group.group_id, "generation", f"{who} joined", epoch=group.generation_id)
         for member_id, member in group.members.items():
             group.respond_to_join(member, joined(group, member_id))
             member.is_new = False
