@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.client.operation import Denied
 from klamm.kproto.errors import KafkaError
 from klamm.system.calls import SYSTEM
 
@@ -64,7 +65,8 @@ def produce_lines(
         results = client.run(producer.produce(list(records.values()), time.time_ns() // 1_000_000))
         for line_number, result in zip(records, results, strict=True):
             if isinstance(result, KafkaError):
-                raise KafkaError(result.code, f"line {line_number}: {result.message}")
+                message = result.named_message if isinstance(result, Denied) else result.message
+                raise KafkaError(result.code, f"line {line_number}: {message}")
             yield result
         if invalid is not None:
             raise invalid

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.tuples import NamedTuple
 
@@ -97,6 +98,24 @@ class Offload(NamedTuple):
     function: Callable[[], Any]
 
 
+_RESOURCE_KINDS: Final = {errors.TOPIC_AUTHORIZATION_FAILED: "topic", errors.GROUP_AUTHORIZATION_FAILED: "group"}
+
+
+class Denied(KafkaError):
+    """The user lacks a permission on the topic or group `name`. Its text has that name, and `message` stays Kafka's."""
+
+    def __init__(self, code: int, message: str, name: str) -> None:
+        super().__init__(code, message)
+        self.name, self.named_message = name, f"{_RESOURCE_KINDS[code]} {name}: {message}"
+        self.args = (f"{errors.name_of(code)}: {self.named_message}",)
+
+
+def naming(error: KafkaError, *, topic: str | None = None, group: str | None = None) -> KafkaError:
+    """Return a `Denied` if the error denies access to this topic or group, and otherwise the error itself."""
+    name = {"topic": topic, "group": group}.get(_RESOURCE_KINDS.get(error.code, ""))
+    return Denied(error.code, error.message, name) if name else error
+
+
 def check(*parts: Any) -> None:
     """Raise KafkaError for the first response, or part of one, that has an error code."""
     for part in parts:
@@ -106,4 +125,6 @@ def check(*parts: Any) -> None:
 
 def error_of(part: Any) -> KafkaError:
     """Build the KafkaError for a response or a part of one, using the broker's error message if there is one."""
-    return KafkaError(part.error_code, getattr(part, "error_message", None) or None)
+    error = KafkaError(part.error_code, getattr(part, "error_message", None) or None)
+    name = getattr(part, "resource_name", None) or getattr(part, "name", None)
+    return naming(error, topic=name, group=name)

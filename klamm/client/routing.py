@@ -16,6 +16,7 @@ from klamm.client.operation import (
     TopicLeaders,
     check,
     error_of,
+    naming,
 )
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -125,7 +126,7 @@ def send_once(partitions: Collection[TopicPartition], plan: LeaderRequest) -> Op
             results |= dict.fromkeys(sent, response)
         else:
             for number, (partition, row) in enumerate(plan.results(response), 1):
-                results[partition] = error_of(row) if row.error_code else row
+                results[partition] = naming(error_of(row), topic=partition[0]) if row.error_code else row
                 if not number % _PARTITIONS_PER_STEP:
                     yield
     return results
@@ -194,13 +195,24 @@ def send_to_coordinator(
     """Send a request to the group's coordinator, with retries. Raises the first error in `parts(response)`."""
     backoff = Backoff()
     while True:
+        response = None
         try:
             response = yield Send((yield FindCoordinator(group_id, is_creating)), request, newest)
             check(*parts(response))
             return response
         except KafkaError as error:
             if error.code not in COORDINATOR_MOVED | NO_RESPONSE or not (yield backoff):
-                raise
+                if (denied := naming(error, topic=_denied_topic(response), group=group_id)) is error:
+                    raise
+                raise denied from None
+
+
+def _denied_topic(response: Any) -> str | None:
+    """Return the first topic whose offsets a coordinator's response denies."""
+    for topic in getattr(response, "topics", None) or getattr(response, "responses", ()):
+        if any(row.error_code == errors.TOPIC_AUTHORIZATION_FAILED for row in getattr(topic, "partitions", ())):
+            return getattr(topic, "name", None) or getattr(topic, "topic_name", None)
+    return None
 
 
 def send_to_controller(

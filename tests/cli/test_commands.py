@@ -270,6 +270,35 @@ def test_bad_input_gets_one_line_with_the_cause(cluster, line, stdin, status, ca
     assert cause in done.err
 
 
+def test_a_denial_names_its_resource_once(tmp_path):
+    with Cluster(secure="scram,acl", topics=["seen", "read"]) as cluster:
+
+        def as_user(name, line):
+            (tmp_path / name).write_text(cluster.client_properties.replace("admin", name))
+            options = "--bootstrap-server", cluster.bootstrap_servers, "--command-config", str(tmp_path / name)
+            return klamm(*line.split(), *options, stdin="tea\n")
+
+        for grant in ("Describe --topic seen --group known", "Read --topic read --group mine"):
+            assert as_user("admin", f"kafka-acls --add --allow-principal User:alice --operation {grant}").status == 0
+        cluster.produce("seen", "tea")
+        for line, name in {
+            "consume seen -e": "seen",
+            "consume read -e -g other": "other",
+            "consume read -e -g known": "known",
+            "produce seen": "seen",
+            "topics describe seen": "seen",
+            "topics create new": "new",
+            "topics delete seen": "seen",
+            "groups describe other": "other",
+            "groups delete known": "known",
+            "groups seek mine --topic seen --to earliest": "seen",
+        }.items():
+            refused = as_user("alice", line)
+            assert (refused.status, "AUTHORIZATION_FAILED" in refused.err, refused.err.count(name)) == (1, True, 1), (
+                line
+            )
+
+
 def test_a_new_user_gets_permissions_on_a_secured_broker(tmp_path, monkeypatch):
     with Cluster(secure="tls,scram,acl") as cluster:
         settings = cluster.client_properties

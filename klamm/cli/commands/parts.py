@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.cli.connecting import add_server_argument, plain, report, run_connected, seconds
 from klamm.client.blocking import Client, ConnectionFailed
 from klamm.client.offsets import Position
+from klamm.client.operation import Denied
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
@@ -83,7 +84,8 @@ def for_each(names: Iterable[str], action: Callable[[str], Row]) -> tuple[list[R
         except ConnectionFailed:
             raise
         except KafkaError as error:
-            status = report(f"{name}: {error}")
+            is_named = isinstance(error, Denied) and error.name == name
+            status = report(f"{name}: {KafkaError(error.code, error.message) if is_named else error}")
     return rows, status
 
 
