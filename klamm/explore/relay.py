@@ -184,7 +184,6 @@ class Relay:
         self._refuse()
         # Connections that have just been accepted are reset when their tasks run.
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
-        await asyncio.sleep(0)  # transports close their sockets in the next iteration
 
     def _refuse(self) -> None:
         self._is_refusing = True
