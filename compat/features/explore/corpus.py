@@ -13,7 +13,9 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from compat.apps.frameworks.environment import python_of
 from compat.apps.spring.suite import JARS as SPRING_JARS
+from compat.apps.streams.suite import JARS as STREAMS_JARS
 from compat.clients.drive.build import go_program, node_package
 from compat.clients.java.jvm import compiled
 from compat.features.frameworks.environment import environment
@@ -31,9 +33,11 @@ class Bug:
     name: str
     verdicts: tuple[str, ...]
     fault_kinds: tuple[str, ...]
+    """Kinds of faults, such as "refused-write", or kinds with their target, such as "refused-write:invoices"."""
 
     def is_shown_by(self, verdict: str, fault: str) -> bool:
-        return verdict in self.verdicts and fault.partition(":")[0] in self.fault_kinds
+        name = fault.partition("@")[0]  # without its moment, as in "kill-after-commit@last"
+        return verdict in self.verdicts and (name in self.fault_kinds or name.partition(":")[0] in self.fault_kinds)
 
 
 @dataclass(frozen=True)
@@ -42,15 +46,25 @@ class Application:
     source: str
     build: Callable[[Path], list[str]]
     """Compiles or installs what the source needs, and returns the command that runs it."""
-    seed: str
+    seed: str | None
     bugs: tuple[Bug, ...]
     options: tuple[str, ...] = ()
     needs: tuple[str, ...] = ()
+    flags: tuple[str, ...] = ()
+    """The application's own arguments."""
+    other_sources: tuple[str, ...] = ()
+    """Further services, which run beside the first one and have no planted bugs."""
 
     def arguments(self, *, fixed: bool) -> list[str]:
         """Return the arguments of `klamm explore`, building the application on first use."""
-        command = self.build(APPS / self.source) + (["--fixed"] if fixed else [])
-        return ["--seed", str(SEEDS / self.seed), *self.options, "--", *command]
+        command = [*self.build(APPS / self.source), *self.flags, *(["--fixed"] if fixed else [])]
+        options = [*(["--seed", str(SEEDS / self.seed)] if self.seed else []), *self.options]
+        if not self.other_sources:
+            return [*options, "--", *command]
+        services = {self.source: command} | {source: self.build(APPS / source) for source in self.other_sources}
+        for source, words in services.items():
+            options += ["--service", f"{Path(source).stem}={shlex.join(words)}"]
+        return options
 
 
 def _python(source: Path) -> list[str]:
@@ -59,6 +73,10 @@ def _python(source: Path) -> list[str]:
 
 def _framework(guide: str, source: Path) -> list[str]:
     return [str(environment(guide) / "bin/python"), str(source)]
+
+
+def _service(source: Path) -> list[str]:
+    return [str(python_of("services", APPS.parent)), str(source)]
 
 
 def _java(jar_set: str, source: Path) -> list[str]:
@@ -75,9 +93,21 @@ def _node(source: Path) -> list[str]:
     return ["env", f"NODE_PATH={modules}", program("node"), str(source)]
 
 
+def _post(path: str, field: str) -> tuple[str, str]:
+    return "--input", f"curl -fsS --noproxy '*' -m 15 -d {field}=$KLAMM_ITEM http://127.0.0.1:$KLAMM_PORT/{path}"
+
+
+_PSQL = "psql --no-psqlrc --quiet --set ON_ERROR_STOP=1"
+_WITH_POSTGRES = (
+    "--dependency", "postgres=ADDRESS",  # `exploration.explore` starts a server, and puts in its address
+    "--env", "DATABASE_URL=postgresql://{postgres}/postgres",
+    "--before", f"{_PSQL} --file {shlex.quote(str(APPS / 'schema.sql'))}",
+)  # fmt: skip
+
 _KILLS = ("kill-before-write", "kill-after-write", "kill-before-commit", "kill-after-commit")
 _REBALANCES = ("rebalance-at-write", "rebalance-at-commit", "second-member")
 _BAD_RECORDS = ("garbage", "tombstone")
+_OUTAGES = ("broker-down", "broker-restart", "leader-change")
 _READ_UNCOMMITTED = Bug("read-uncommitted", ("read_aborted",), ("aborted-record",))
 _IGNORED_SEND_RESULT = Bug("ignored-send-result", ("lost",), ("refused-write",))
 _SEND_ERROR_ONLY_LOGGED = Bug("send-error-only-logged", ("lost",), ("refused-write",))
@@ -85,6 +115,7 @@ _FATAL_COMMIT_ERROR = Bug("fatal-commit-error", ("crashed",), _REBALANCES)
 _CRASH_AT_TOMBSTONE = Bug("crash-at-tombstone", ("stuck",), ("tombstone",))
 # A kill before the first commit also skips records, because the group has no offset yet.
 _RESET_TO_LATEST = Bug("reset-to-latest", ("lost",), ("offset-out-of-range", "kill-before-commit"))
+_STORE_WITHOUT_CHANGELOG = Bug("store-without-changelog", ("lost",), ("empty-disk",))
 
 APPLICATIONS = (
     Application(
@@ -176,5 +207,59 @@ APPLICATIONS = (
         "kafkajs-router", "router.js", _node, "orders.toml",
         needs=("node", "npm"),
         bugs=(Bug("error-at-tombstone", ("stuck",), ("tombstone",)), _SEND_ERROR_ONLY_LOGGED, _RESET_TO_LATEST),
+    ),
+    Application(
+        "http-signups", "signups.py", _service, None,
+        options=_post("signups", "user"),
+        needs=("curl",),
+        bugs=(Bug("responds-before-acknowledgement", ("lost",), ("refused-write", *_KILLS, *_OUTAGES)),),
+    ),
+    Application(
+        "postgres-sink", "sink.py", _service, "orders.toml",
+        options=(*_WITH_POSTGRES, "--output", f"{_PSQL} -Atc 'SELECT * FROM orders ORDER BY id'"),
+        bugs=(
+            Bug("swallowed-database-error", ("lost",), ("dependency-down", "dependency-stall", "cut-request")),
+            Bug("commit-before-insert", ("lost",), ("kill-after-commit", "kill-before-request")),
+        ),
+    ),
+    Application(
+        "postgres-outbox", "outbox.py", _service, None,
+        options=(*_WITH_POSTGRES, *_post("bookings", "booking")),
+        needs=("curl",),
+        bugs=(
+            Bug(
+                "marked-before-sent", ("lost",),
+                ("refused-write", "kill-after-request", "cut-response", *_KILLS, *_OUTAGES),
+            ),
+        ),
+    ),
+    Application(
+        "chain-invoices", "pricing.py", _python, "orders-chain.toml",
+        other_sources=("invoicing.py",),
+        bugs=(Bug("ignored-send-result", ("lost",), ("refused-write:priced-orders",)),),
+    ),
+    Application(
+        "retry-payments", "payments.py", _python, "payments.toml",
+        bugs=(
+            Bug("ignored-retry-result", ("lost",), ("refused-write:payments-retry",)),
+            Bug("ignored-dead-letter-result", ("lost",), ("refused-write:payments-dead",)),
+        ),
+    ),
+    Application(
+        "streams-sales", "Sales.java", partial(_java, STREAMS_JARS), "sales.toml",
+        options=("--exactly-once",),
+        needs=("java", "mvn"),
+        bugs=(_STORE_WITHOUT_CHANGELOG,),
+    ),
+    Application(
+        "streams-sales-at-least-once", "Sales.java", partial(_java, STREAMS_JARS), "sales.toml",
+        flags=("--at-least-once",),
+        needs=("java", "mvn"),
+        bugs=(_STORE_WITHOUT_CHANGELOG,),
+    ),
+    Application(
+        "sqlite-loyalty", "loyalty.py", _python, "orders.toml",
+        options=("--exactly-once",),
+        bugs=(Bug("no-rebuild-on-empty-disk", ("lost",), ("empty-disk",)),),
     ),
 )  # fmt: skip

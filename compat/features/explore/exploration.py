@@ -10,12 +10,14 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 from compat.features.explore.corpus import Application
 from compat.harness.kafka_jars import ROOT
+from compat.harness.postgres import postgres
 
 TIMEOUT_S = 900
 
@@ -23,17 +25,38 @@ Result = dict[str, Any]
 """One call of `klamm explore`: its `status`, `output`, `seconds`, `load` and JSON `report`, and what was concluded."""
 
 
+@contextmanager
+def _with_database(arguments: Sequence[str]) -> Iterator[tuple[list[str], dict[str, str] | None]]:
+    """Start PostgreSQL if the arguments have `--dependency postgres=ADDRESS`, and yield arguments and environment.
+
+    The new server's address replaces ADDRESS, which in a replay command is that of a server that has stopped.
+    """
+    words = list(arguments)
+    dependencies = [index + 1 for index, word in enumerate(words) if word == "--dependency"]
+    index = next((index for index in dependencies if words[index].startswith("postgres=")), None)
+    if index is None:
+        yield words, None
+        return
+    with postgres() as server:
+        words[index] = f"postgres={server.address}"
+        yield words, server.environment
+
+
 def explore(arguments: Sequence[str]) -> Result:
     """Run `klamm explore`. The result has an `error` if the command gave no verdicts."""
-    started = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="explore-corpus-") as folder:
+    with (
+        _with_database(arguments) as (words, environment),
+        tempfile.TemporaryDirectory(prefix="explore-corpus-") as folder,
+    ):
+        started = time.monotonic()
         report_file, output_file = Path(folder) / "report.json", Path(folder) / "output"
-        command = [sys.executable, "-m", "klamm", "explore", "--json", str(report_file), *arguments]
+        command = [sys.executable, "-m", "klamm", "explore", "--json", str(report_file), *words]
         with output_file.open("wb") as output:
             try:
                 status = subprocess.call(
-                    command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=output, timeout=TIMEOUT_S
-                )
+                    command, cwd=ROOT, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
+                    timeout=TIMEOUT_S,
+                )  # fmt: skip
             except subprocess.TimeoutExpired:
                 status = None
         report = json.loads(report_file.read_bytes()) if report_file.exists() else {"findings": [], "runs": []}

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from compat.features.explore.__main__ import main
-from compat.features.explore.corpus import APPLICATIONS, APPS
+from compat.features.explore.corpus import APPLICATIONS, APPS, Bug
 from compat.features.explore.exploration import TIMEOUT_S, explore
 
 
@@ -17,6 +17,12 @@ def test_each_bug_is_marked_in_the_source_and_has_its_own_findings(application):
     assert sorted(marked) == sorted(bug.name for bug in application.bugs)
     findings = [(verdict, kind) for bug in application.bugs for verdict in bug.verdicts for kind in bug.fault_kinds]
     assert len(findings) == len(set(findings)), "one finding would count for two bugs"
+
+
+def test_a_bug_is_shown_at_any_moment_but_only_at_its_own_target():
+    bug = Bug("example", ("lost",), ("kill-after-commit", "refused-write:retry"))
+    faults = ["kill-after-commit@last", "kill-after-commit:group", "refused-write:retry@3", "refused-write:dead"]
+    assert [bug.is_shown_by("lost", fault) for fault in faults] == [True, True, True, False]
 
 
 @pytest.mark.soak
