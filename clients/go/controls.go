@@ -313,9 +313,15 @@ func (c *Cluster) noteApplication(n applicationNote) {
 	ctx := context.Background()
 	text, output := strings.ToValidUTF8(n.text, "\uFFFD"), strings.ToValidUTF8(n.output, "\uFFFD")
 	err := c.Control(ctx, "note", Args{"text": text, "is_cause": n.isCause, "output": unless(output, ""), "has_ended": unless(n.hasEnded, false)}, nil)
-	if failure := (*ControlError)(nil); errors.As(err, &failure) && failure.Status == http.StatusBadRequest {
+	if isUnknownToKlamm(err) {
 		_ = c.NoteWith(ctx, text, NoteOptions{IsCause: n.isCause}) // klamm 0.2 lacks the other arguments
 	}
+}
+
+// isUnknownToKlamm reports whether a valid call was refused, because an older klamm lacks the control or an argument.
+func isUnknownToKlamm(err error) bool {
+	var failure *ControlError
+	return errors.As(err, &failure) && (failure.Status == http.StatusBadRequest || failure.Status == http.StatusNotFound)
 }
 
 // redact has the cluster hide the secrets in a command's name or output.

@@ -59,11 +59,15 @@ class Supervisor {
       .catch(() => {});
   }
 
-  /** Has the cluster hide the secrets in a command's name or output. Returns `fallback` if that fails. */
-  async redact(text, fallback = "(omitted: the cluster could not hide its secrets)") {
+  /** Has the cluster hide the secrets in a command's name or output. If that fails, returns `fallback` or the reason. */
+  async redact(text, fallback) {
     if (!text) return "";
-    const entry = await this.#cluster.note(wellFormed(text), { isRecorded: false }).catch(() => {});
-    return entry?.text ?? fallback;
+    try {
+      return (await this.#cluster.note(wellFormed(text), { isRecorded: false })).text;
+    } catch (error) {
+      if (error.status !== 400 && error.status !== 404) return fallback ?? "(omitted: the cluster could not hide its secrets)";
+      return fallback ?? "(omitted: klamm is older than this package, and cannot hide secrets: upgrade it)";
+    }
   }
 
   /** Gives a crash to the running waits. It is kept if there are none, or if `stop` is about to throw it. */

@@ -234,3 +234,10 @@ test("a note is sent again without the arguments that klamm 0.2 refuses", async 
   await new Supervisor({ note }).note("ended", { hasEnded: true });
   assert.deepEqual(notes, [["crashed", true], ["ended", undefined]]);
 });
+
+test("output that klamm 0.2 cannot redact is omitted with the reason", async () => {
+  const refusing = (status) => new Supervisor({ note: () => Promise.reject(Object.assign(new Error(), { status })) });
+  assert.match(await refusing(400).redact("boom"), /older than this package.*upgrade/);
+  assert.equal(await refusing(400).redact("boom", "a name"), "a name");
+  assert.doesNotMatch(await refusing(undefined).redact("boom"), /older|boom/);
+});

@@ -91,7 +91,7 @@ public final class Application implements AutoCloseable {
         stop(timeout);
         supervisor.starting(this);
         // The cluster recognizes more secrets than Command does.
-        name = supervisor.redact(name).orElse(name);
+        name = supervisor.redact(name, reason -> name);
         supervisor.note(name + " starts");
         Launch started = newLaunch.get();
         launch = started;

@@ -45,7 +45,7 @@ final class CommandLaunch extends Launch {
     }
 
     String lastLines() {
-        String end = supervisor.redact(outputEnd()).orElse("(omitted: the cluster could not hide its secrets)");
+        String end = supervisor.redact(outputEnd(), reason -> "(omitted: " + reason + ")");
         List<String> lines = end.lines().toList();
         return String.join("\n", lines.subList(Math.max(lines.size() - SHOWN_LINES, 0), lines.size()));
     }

@@ -6,12 +6,12 @@ import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.function.Supplier;
+import java.util.function.UnaryOperator;
 import java.util.stream.Collectors;
 
 /** Keeps a cluster's applications, and ends the test's waits when one of them crashes. */
@@ -64,12 +64,15 @@ final class Supervisor {
         }
     }
 
-    /** Has the cluster hide the secrets in a command's name or output. Returns nothing if the cluster has stopped. */
-    Optional<String> redact(String text) {
+    /** Has the cluster hide the secrets in a command's name or output. If it cannot, `fallback` gets the reason. */
+    String redact(String text, UnaryOperator<String> fallback) {
         try {
-            return Optional.of(text.isEmpty() ? "" : controls.redact(text));
-        } catch (KlammException | IllegalStateException stopped) {
-            return Optional.empty();
+            return text.isEmpty() ? "" : controls.redact(text);
+        } catch (KlammException | IllegalStateException error) {
+            boolean isOlder = error instanceof ControlException refused && List.of(400, 404).contains(refused.status());
+            return fallback.apply(isOlder
+                    ? "klamm is older than this package, and cannot hide secrets: upgrade it"
+                    : "the cluster could not hide its secrets");
         }
     }
 

@@ -98,12 +98,15 @@ public class ZooKeeperModeBroker extends KlammBroker {
         try {
             of(this).node(brokers(of(this)).get(index).id(), action);
         } catch (ControlException error) {
-            // With that key, the node has the wanted state already. klamm 0.2 says so only in its message.
-            if (!error.saw().containsKey("is_running")
-                    && !error.getMessage().matches(".*node \\d+ is (already|not) running")) {
+            if (!hasWantedState(error.saw(), error.getMessage())) {
                 throw error;
             }
         }
+    }
+
+    /** Returns whether `node` has failed only because it had nothing to do. klamm 0.2 says so only in its message. */
+    static boolean hasWantedState(Map<String, Object> saw, String message) {
+        return saw.containsKey("is_running") || message.matches(".*node \\d+ is (already|not) running");
     }
 
     public int getZkPort() {

@@ -93,6 +93,21 @@ class KlammBrokerTest {
     }
 
     @Test
+    void aBrokerThatHasTheWantedStateIsNoError() throws Exception {
+        var broker = new EmbeddedKafkaZKBroker(1);
+        broker.afterPropertiesSet();
+        try {
+            broker.restart(0);
+        } finally {
+            broker.destroy();
+        }
+        // The errors of klamm 0.2 have only a message.
+        assertTrue(ZooKeeperModeBroker.hasWantedState(Map.of(), "node 0 is already running"));
+        assertTrue(ZooKeeperModeBroker.hasWantedState(Map.of(), "node 12 is not running"));
+        assertFalse(ZooKeeperModeBroker.hasWantedState(Map.of(), "node timed out after 10 s"));
+    }
+
+    @Test
     void listenersFixThePort() {
         int port = freePorts();
         String address = "localhost:" + port;
