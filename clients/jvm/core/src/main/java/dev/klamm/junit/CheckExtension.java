@@ -3,6 +3,7 @@ package dev.klamm.junit;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.AfterTestExecutionCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
+import org.junit.jupiter.api.extension.BeforeTestExecutionCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
 import org.opentest4j.TestAbortedException;
 
@@ -11,10 +12,18 @@ import org.opentest4j.TestAbortedException;
  * that of Spring or Quarkus. {@link CheckListener} registers this extension for all tests. If it cannot, it prints a
  * warning for such a test, and you add {@code @ExtendWith(CheckExtension.class)}.
  */
-public final class CheckExtension implements BeforeEachCallback, AfterTestExecutionCallback, AfterEachCallback {
+public final class CheckExtension
+        implements BeforeEachCallback, BeforeTestExecutionCallback, AfterTestExecutionCallback, AfterEachCallback {
     @Override
     public void beforeEach(ExtensionContext context) {
         RunningTests.ALL.begin(context.getUniqueId());
+        RunningTests.ALL.find(context.getUniqueId())
+                .ifPresent(test -> test.isSettingUp = () -> context.getExecutionException().isEmpty());
+    }
+
+    @Override
+    public void beforeTestExecution(ExtensionContext context) {
+        RunningTests.ALL.find(context.getUniqueId()).ifPresent(test -> test.isSettingUp = () -> false);
     }
 
     @Override

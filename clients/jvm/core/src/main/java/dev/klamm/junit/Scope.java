@@ -6,6 +6,7 @@ import java.util.Deque;
 import java.util.List;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.BooleanSupplier;
 
 /** A running test or class, with the rules and applications that were added in it, and the failures of those. */
 class Scope {
@@ -17,6 +18,8 @@ class Scope {
     final List<Throwable> failures = new CopyOnWriteArrayList<>();
     /** Whether the test's method is over, so that only its after-each methods remain. */
     volatile boolean isOver;
+    /** Whether the test's before-each methods are running, and none has failed. */
+    volatile BooleanSupplier isSettingUp = () -> false;
 
     Scope(String id) {
         this.id = id;

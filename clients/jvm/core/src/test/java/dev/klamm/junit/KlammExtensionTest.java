@@ -20,6 +20,7 @@ import java.util.Set;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -225,5 +226,30 @@ class KlammExtensionTest {
         String output = run(WithoutExtension.class).output;
         assertTrue(output.contains("during failing():\ntimeline"), output);
         assertTrue(output.contains("deleted: 1 record in 1 partition"), output);
+    }
+
+    @ExtendWith(CheckExtension.class)
+    static class ResetAround extends WithoutExtension {
+        @BeforeEach
+        void setUp() {
+            Klamm.running().get(0).produce("earlier", "tea");
+            reset();
+        }
+    }
+
+    static class ResetOnlyBefore extends ResetAround {
+        @Override
+        void reset() { // no longer an after-each method
+            super.reset();
+        }
+    }
+
+    @Test
+    void aResetOutsideTheTestAddsNoSecondReport() {
+        for (Class<?> tests : List.of(ResetAround.class, ResetOnlyBefore.class)) {
+            String output = run(tests).output;
+            assertEquals(2, output.split("klamm at ").length, output);
+            assertTrue(output.contains("deleted: 1 record") && !output.contains("earlier: 1 record"), output);
+        }
     }
 }
