@@ -28,7 +28,9 @@ const Version = "0.3.0"
 
 const (
 	startTimeout = 2 * time.Minute
-	stopTimeout  = 35 * time.Second // klamm itself kills the nodes after 30 s
+	stopTimeout  = 30 * time.Second // klamm then kills the nodes, unless StartTimeout is longer
+	killTimeout  = 5 * time.Second
+	stopVariable = "KLAMM_STOP_TIMEOUT_MS"
 )
 
 // A Cluster is a running klamm. Its methods can be called from any goroutine.
@@ -109,7 +111,7 @@ func Launch(ctx context.Context, options Options) (*Cluster, error) {
 	ctx, cancel := withDefaultTimeout(ctx, startTimeout)
 	defer cancel()
 	c := newCluster()
-	if c.ready, c.end, err = startCluster(ctx, program, spec, options.OwnProcess); err != nil {
+	if c.ready, c.end, err = startCluster(ctx, program, spec, max(stopTimeout, options.StartTimeout), options.OwnProcess); err != nil {
 		return nil, err
 	}
 	for i := range len(options.Faults) + len(options.Rules) {

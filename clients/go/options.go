@@ -55,6 +55,7 @@ type Options struct {
 	Control string `json:"control,omitempty"`
 
 	// StartTimeout limits the start. The default is the deadline of the context of [Launch], or else two minutes.
+	// If it is set, a clean stop may take as long, instead of 30 s.
 	StartTimeout time.Duration `json:"-"`
 	// OwnProcess gives the cluster a new process, for a test that needs another core or measures the process.
 	OwnProcess bool `json:"-"`

@@ -21,9 +21,9 @@ type child struct {
 	output *bufio.Reader
 }
 
-func startChild(program string, args ...string) (*child, error) {
+func startChild(program string, stopLimit time.Duration, args ...string) (*child, error) {
 	cmd := exec.Command(program, args...)
-	cmd.Env = append(os.Environ(), "KLAMM_ERROR_DETAILS=1")
+	cmd.Env = append(os.Environ(), "KLAMM_ERROR_DETAILS=1", fmt.Sprint(stopVariable, "=", stopLimit.Milliseconds()))
 	cmd.Stderr = os.Stderr
 	input, inputErr := cmd.StdinPipe()
 	output, outputErr := cmd.StdoutPipe()
@@ -48,8 +48,8 @@ func (p *child) end(patience time.Duration) error {
 }
 
 // startInOwnProcess starts a cluster in a new process, and returns it with the function that stops it.
-func startInOwnProcess(ctx context.Context, program string, spec []byte) (ready, func() error, error) {
-	p, err := startChild(program, "embed")
+func startInOwnProcess(ctx context.Context, program string, spec []byte, stopLimit time.Duration) (ready, func() error, error) {
+	p, err := startChild(program, stopLimit, "embed")
 	if err != nil {
 		return ready{}, nil, err
 	}
@@ -66,12 +66,17 @@ func startInOwnProcess(ctx context.Context, program string, spec []byte) (ready,
 	case line := <-lines:
 		var cluster ready
 		if json.Unmarshal(line, &cluster) != nil || cluster.Control == "" {
-			_ = p.end(stopTimeout)
+			_ = p.end(withKill(stopLimit))
 			cause := fmt.Sprintf(`%s ended with %v before the cluster was ready; it needs the command "klamm embed"`, program, p.cmd.ProcessState)
 			return ready{}, nil, notStarted(cmp.Or(cluster.Reason, cluster.Error, cause))
 		}
-		return cluster, func() error { return p.end(stopTimeout) }, nil
+		return cluster, func() error { return p.end(withKill(stopLimit)) }, nil
 	}
+}
+
+// withKill returns how long to wait for a stop, including the kill after a clean stop has reached its limit.
+func withKill(stopLimit time.Duration) time.Duration {
+	return max(stopLimit, stopLimit+killTimeout) // the sum can overflow
 }
 
 func notStarted(cause string) error {

@@ -133,6 +133,19 @@ func TestAnOlderProgramWorksWithAWarning(t *testing.T) {
 	})
 }
 
+func TestALongerStartTimeoutAllowsALongerStop(t *testing.T) {
+	useScript(t, `[ $2 ] && echo '{"version": "9"}'
+read line
+limit=$(echo "$line" | grep -o 'KLAMM_STOP_TIMEOUT_MS":"[0-9]*' | tr -dc 0-9)
+echo "{\"id\": 1, \"error\": \"${limit:-$KLAMM_STOP_TIMEOUT_MS} ms\"}"`)
+	for _, isOwn := range []bool{false, true} {
+		_, err := klamm.Launch(context.Background(), klamm.Options{StartTimeout: 90 * time.Second, OwnProcess: isOwn})
+		contains(t, err, "start: 90000 ms")
+	}
+	_, err := klamm.Launch(context.Background(), klamm.Options{OwnProcess: true})
+	contains(t, err, "start: 30000 ms")
+}
+
 func TestAttach(t *testing.T) {
 	ctx := context.Background()
 	if os.Getenv("IS_ATTACHED") != "" {

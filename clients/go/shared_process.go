@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // A sharedProcess is a running "klamm embed --shared", which serves many clusters.
@@ -56,18 +57,18 @@ var (
 )
 
 // startCluster starts a cluster in the shared process if possible, and returns it with the function that stops it.
-func startCluster(ctx context.Context, program string, spec []byte, ownProcess bool) (ready, func() error, error) {
+func startCluster(ctx context.Context, program string, spec []byte, stopLimit time.Duration, ownProcess bool) (ready, func() error, error) {
 	shared.Lock()
 	isOlder := slices.Contains(shared.older, program)
 	shared.Unlock()
 	if ownProcess || isOlder || os.Getenv("KLAMM_OWN_PROCESS") == "1" || isInSynctestBubble() {
-		return startInOwnProcess(ctx, program, spec)
+		return startInOwnProcess(ctx, program, spec, stopLimit)
 	}
-	cluster, stop, err := startInSharedProcess(ctx, program, spec)
+	cluster, stop, err := startInSharedProcess(ctx, program, spec, stopLimit)
 	if !errors.Is(err, errNotShared) {
 		return cluster, stop, err
 	}
-	if cluster, stop, err = startInOwnProcess(ctx, program, spec); err == nil {
+	if cluster, stop, err = startInOwnProcess(ctx, program, spec, stopLimit); err == nil {
 		shared.Lock()
 		defer shared.Unlock()
 		if !slices.Contains(shared.older, program) {
@@ -86,16 +87,16 @@ func isInSynctestBubble() bool {
 	return strings.Contains(header, "synctest")
 }
 
-func startInSharedProcess(ctx context.Context, program string, spec []byte) (ready, func() error, error) {
+func startInSharedProcess(ctx context.Context, program string, spec []byte, stopLimit time.Duration) (ready, func() error, error) {
 	for {
 		p, id, isNew, err := useSharedProcess(program)
 		if err != nil {
 			return ready{}, nil, err
 		}
 		directory, _ := os.Getwd()
-		result, err := p.call(ctx, request{ID: id, Start: spec, Directory: directory, Environment: environment()})
+		result, err := p.call(ctx, request{ID: id, Start: spec, Directory: directory, Environment: environment(stopLimit)})
 		if result.Ready != nil {
-			return *result.Ready, func() error { return p.stop(id) }, nil
+			return *result.Ready, func() error { return p.stop(id, withKill(stopLimit)) }, nil
 		}
 		isUnfit := err != nil || result.NeedsNewProcess
 		if ctx.Err() != nil {
@@ -124,7 +125,7 @@ func useSharedProcess(program string) (p *sharedProcess, id int, isNew bool, err
 		if p != nil {
 			p.retire()
 		}
-		started, err := startChild(program, "embed", "--shared")
+		started, err := startChild(program, stopTimeout, "embed", "--shared")
 		if err != nil {
 			return nil, 0, false, err
 		}
@@ -155,13 +156,13 @@ func (p *sharedProcess) retire() {
 	}
 }
 
-func (p *sharedProcess) stop(id int) error {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+func (p *sharedProcess) stop(id int, patience time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	result, err := p.call(ctx, request{ID: id, Stop: true})
 	p.release(err != nil)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("klamm: the cluster did not stop within %v", stopTimeout)
+		return fmt.Errorf("klamm: the cluster did not stop within %v", patience)
 	} else if result.Error != "" {
 		return errors.New(result.Error)
 	}
@@ -253,12 +254,13 @@ func isBefore(version, other string) bool {
 	return slices.Compare(numbers(version), numbers(other)) < 0
 }
 
-func environment() map[string]string {
+func environment(stopLimit time.Duration) map[string]string {
 	variables := map[string]string{}
 	for _, variable := range os.Environ() {
 		if name, value, _ := strings.Cut(variable, "="); name != "" {
 			variables[name] = value
 		}
 	}
+	variables[stopVariable] = fmt.Sprint(stopLimit.Milliseconds())
 	return variables
 }

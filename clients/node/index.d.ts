@@ -48,7 +48,7 @@ export interface Options {
   faults?: readonly string[];
   /** A port for the controls of other programs, or "host:port". The methods of `Cluster` do not need it. */
   control?: boolean | number | string;
-  /** In milliseconds; two minutes by default. */
+  /** In milliseconds; two minutes by default. If you set it, a clean stop may take as long, instead of 30 s. */
   startTimeout?: number;
 }
 

@@ -21,7 +21,7 @@ async function start(options = {}) {
   const { startTimeout = START_MS, ownProcess = false, ...spec } = options;
   if (!(Number.isFinite(startTimeout) && startTimeout > 0)) throw new TypeError("startTimeout must be milliseconds");
   if (typeof ownProcess !== "boolean") throw new TypeError("ownProcess must be true or false");
-  const cluster = new Cluster(await embed(toSpec(spec), startTimeout, ownProcess));
+  const cluster = new Cluster(await embed(toSpec(spec), startTimeout, options.startTimeout ?? 0, ownProcess));
   spec.faults?.forEach((_, index) => watcherOf().rules.add({ cluster, id: index + 1, isOfTest: watcherOf().isInTest }));
   return cluster;
 }

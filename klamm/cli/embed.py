@@ -86,7 +86,7 @@ def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> dict[str, Any]:
     with collector_paused(), contextlib.ExitStack() as starting:
         from klamm.launch.runner import NO_LIMIT_S
         from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread
-        from klamm.testing.embedding.starting import open_to_program
+        from klamm.testing.embedding.starting import open_to_program, parse_stop_timeout
 
         def watch(host: ClusterThread) -> None:
             # The program has its own time limit. The input is not watched at once, because `echo {} |` closes it early.
@@ -95,7 +95,8 @@ def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> dict[str, Any]:
             timer.start()
             starting.callback(timer.cancel)
 
-        host = ClusterThread(spec, as_processes=False, on_begin=watch, timeout_s=NO_LIMIT_S)
+        stop_s = parse_stop_timeout(os.environ)
+        host = ClusterThread(spec, as_processes=False, on_begin=watch, timeout_s=NO_LIMIT_S, stop_timeout_s=stop_s)
     running.callback(host.stop)
     ready = open_to_program(host)
     logging.getLogger("klamm").addHandler(logging.NullHandler())

@@ -80,14 +80,17 @@ class ClusterThread:
         on_begin: Callable[[ClusterThread], None] | None = None,
         environ: Mapping[str, str] | None = None,
         timeout_s: float | None = None,
+        stop_timeout_s: float | None = None,
     ) -> None:
         """Start the cluster, and wait until all nodes serve. Raises ClusterError.
 
         `on_begin` gets this object before the wait, so that another thread can stop a slow startup. `environ` replaces
-        this process's environment variables for klamm's nodes. `timeout_s` limits this startup and `start_node`.
+        this process's environment variables for klamm's nodes. `timeout_s` limits this startup and `start_node`. It
+        also raises the limit of a clean stop, unless `stop_timeout_s` does.
         """
         self._spec, self._as_processes, self._kafka = spec, as_processes, kafka
         self._environ, self._is_killed, self._given_timeout_s = environ, False, timeout_s
+        self._stop_timeout_s = stop_timeout_s or timeout_s
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping, self._is_stopped = asyncio.Event(), False
         self._is_settled = threading.Event()
@@ -136,7 +139,7 @@ class ClusterThread:
         if self._error is not None:
             raise self._error
         if self._has_stop_timed_out:
-            _warn_of_kill("the cluster", stop_limit_s(self._given_timeout_s))
+            _warn_of_kill("the cluster", stop_limit_s(self._stop_timeout_s))
 
     def begin_stop(self) -> None:
         """Ask the cluster to stop or to cancel its startup, without waiting for that."""
@@ -208,7 +211,7 @@ class ClusterThread:
         await self._starts.finish_with_quorum(cluster, node)
 
     def stop_node(self, node_id: int) -> None:
-        limit_s = stop_limit_s(self._given_timeout_s, self._controlled.slowness)
+        limit_s = stop_limit_s(self._stop_timeout_s, self._controlled.slowness)
         try:
             self._call(asyncio.wait_for(self._end_node(self._node(node_id), is_clean=True), limit_s))
         except TimeoutError:
@@ -308,7 +311,7 @@ class ClusterThread:
                 is_clean = not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None)
                 if is_clean and not self._is_killed:
                     try:
-                        await asyncio.wait_for(runner.stop(), stop_limit_s(self._given_timeout_s))
+                        await asyncio.wait_for(runner.stop(), stop_limit_s(self._stop_timeout_s))
                     except TimeoutError:
                         self._has_stop_timed_out = True
         finally:

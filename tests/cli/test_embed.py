@@ -79,3 +79,23 @@ def test_an_error_has_details_on_request():
     with embedded('{"settings": {"no.such": 1}}', KLAMM_ERROR_DETAILS="1") as (_, failure):
         assert failure["reason"].startswith("no.such: unknown")
         assert failure["error"] == f"the cluster did not start: {failure['reason']}"
+
+
+@pytest.mark.parametrize("flags", [[], ["--shared"]])
+@pytest.mark.parametrize(("limit", "is_killed"), [("", True), ("60000", False)])
+def test_the_program_can_allow_a_longer_stop(tmp_path, flags, limit, is_killed):
+    impatient = "import klamm.testing.cluster_thread as t; t.STOP_S = 0; import klamm.cli.main as m; m.main()"
+    options, variables = {"data_dir": str(tmp_path)}, {"KLAMM_STOP_TIMEOUT_MS": limit}
+    request = {"id": 1, "start": options, "environment": variables} if flags else options
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    env = os.environ | ({} if flags else variables)
+    with subprocess.Popen([sys.executable, "-c", impatient, "embed", *flags], env=env, text=True, **pipes) as process:
+        print(json.dumps(request), file=process.stdin, flush=True)
+        assert "control" in [process.stdout.readline() for _ in range(1 + len(flags))][-1]
+        process.communicate()
+    assert (not any(tmp_path.rglob(".kafka_cleanshutdown"))) == is_killed
+
+
+def test_an_invalid_stop_timeout_is_an_error():
+    with embedded("{}", KLAMM_STOP_TIMEOUT_MS="1m") as (_, failure):
+        assert failure == {"error": "KLAMM_STOP_TIMEOUT_MS must be a whole number of milliseconds, not '1m'"}

@@ -50,7 +50,9 @@ def test_start_timeout_replaces_the_default(slow_start):
         Cluster(start_timeout="soon")
 
 
-def test_a_slow_stop_is_a_kill_only_after_the_users_limit(monkeypatch):
+@pytest.fixture
+def slow_stop(monkeypatch):
+    """Make a clean stop take longer than the default limit."""
     stop = NodeInProcess.stop
 
     async def later(node):
@@ -59,6 +61,9 @@ def test_a_slow_stop_is_a_kill_only_after_the_users_limit(monkeypatch):
 
     monkeypatch.setattr(NodeInProcess, "stop", later)
     monkeypatch.setattr("klamm.testing.cluster_thread.STOP_S", 0.01)
+
+
+def test_a_slow_stop_is_a_kill_only_after_the_users_limit(slow_stop):
     with Cluster(process=False) as cluster:
         with pytest.warns(KlammWarning, match="node 1 did not stop cleanly within 0.01 s, and was killed"):
             cluster.nodes[1].restart()

@@ -11,13 +11,17 @@ const { resolvesWithin } = require("./time.js");
 const { warn } = require("./warnings.js");
 const { camelCaseText, parsed, toJson } = require("./wire.js");
 
-const STOP_MS = 35_000;
+/** klamm kills the nodes if a clean stop takes longer than this, unless the user has allowed more. */
+const STOP_MS = 30_000;
+const KILL_MS = 5000;
 
 /** Resolves to the description of a new cluster, and a function that stops it. It also ends when this process does. */
-async function embed(spec, timeoutMs, ownProcess) {
+async function embed(spec, timeoutMs, allowedStopMs, ownProcess) {
   const [program, ...first] = command();
   const words = [path.resolve(program), ...first];
-  const start = { words, options: toJson(spec), directory: workingDirectory(), env: environment(), timeoutMs };
+  const stopMs = Math.ceil(Math.min(Math.max(allowedStopMs, STOP_MS), 2 ** 31 - 1 - KILL_MS)); // the maximum of a timer
+  const env = { ...environment(), KLAMM_STOP_TIMEOUT_MS: `${stopMs}` };
+  const start = { words, options: toJson(spec), directory: workingDirectory(), env, timeoutMs, stopMs };
   const [{ older }, key] = [sharedProcesses(), start.words.join("\0")];
   if (ownProcess || process.env.KLAMM_OWN_PROCESS === "1" || older.has(key)) return inOwnProcess(start);
   const shared = await inSharedProcess(start, key);
@@ -40,7 +44,7 @@ async function inSharedProcess(start, key) {
     }
     if (response.ready) {
       const stop = async () => {
-        const { isLate, hasEnded } = await call(shared, id, '"stop":true', STOP_MS);
+        const { isLate, hasEnded } = await call(shared, id, '"stop":true', start.stopMs + KILL_MS);
         await shared.release(isLate || hasEnded);
       };
       return { ready: response.ready, stop };
@@ -82,7 +86,7 @@ async function inOwnProcess(start) {
   const kill = () => [child.kill("SIGKILL"), child.stdin.destroy(), child.stdout.destroy()];
   const stop = async () => {
     child.ref();
-    child.stdout.ref().setTimeout(STOP_MS, kill);
+    child.stdout.ref().setTimeout(start.stopMs + KILL_MS, kill);
     child.stdin.end();
     await ended;
   };

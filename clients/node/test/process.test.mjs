@@ -75,6 +75,18 @@ test("a start that fails names the cause", async (t) => {
   assert.match(await failure(process.env, { startTimout: 5 }), /unknown key 'startTimout'.* dataDir, .* startTimeout/);
 });
 
+test("a longer startTimeout allows a longer stop", async (t) => {
+  const { write, failure } = project(t);
+  const script = `#!/bin/sh
+[ $2 ] && echo '{"version": "9"}'
+read line
+limit=$(echo "$line" | grep -o 'KLAMM_STOP_TIMEOUT_MS":"[0-9]*' | tr -dc 0-9)
+echo "{\\"id\\": 1, \\"error\\": \\"\${limit:-$KLAMM_STOP_TIMEOUT_MS} ms\\"}"`;
+  const variables = { KLAMM_EXECUTABLE: write("own", script) };
+  assert.match(await failure(variables), /start: 30000 ms/);
+  for (const ownProcess of [false, true]) assert.match(await failure(variables, { startTimeout: 90_000.5, ownProcess }), /start: 90001 ms/);
+});
+
 test("processes share an empty cache, and repair a damaged one", async (t) => {
   const { failure, cached } = project(t);
   for (const text of await Promise.all([1, 2, 3, 4].map(() => failure()))) assert.match(text, /start: the archive/);

@@ -10,6 +10,7 @@ import contextlib
 import gc
 import json
 import logging
+import os
 import re
 import sys
 import threading
@@ -28,12 +29,18 @@ from klamm.schemas.exact_json import Number, write_exact
 from klamm.server.config import log_levels
 from klamm.system.collector import PERIOD_MIN_S, collect_fully, collector_paused
 from klamm.system.stand_in import StandIn, allow_waiting
-from klamm.testing.cluster_thread import STOP_S, ClusterThread
-from klamm.testing.embedding.starting import START_ERRORS, describe_failure, open_to_program, parse_options
+from klamm.testing.cluster_thread import ClusterThread, stop_limit_s
+from klamm.testing.embedding.starting import (
+    START_ERRORS,
+    describe_failure,
+    open_to_program,
+    parse_options,
+    parse_stop_timeout,
+)
 from klamm.testing.embedding.surroundings import NeedsNewProcess, Surroundings
 
-_EXIT_S: Final = STOP_S + 5
-"""The time that the clusters get to stop when the input has closed."""
+_KILL_S: Final = 5
+"""The time that the clusters get beyond their stop limit when the input has closed."""
 _COLLECTION_PAUSE: Final = 20
 """The pause after a garbage collection, as a multiple of its duration."""
 _WARNINGS_MAX: Final = 1000
@@ -108,8 +115,9 @@ class _StartupWarnings(logging.Handler):
 class _Cluster:
     """A cluster from its start request until it has stopped."""
 
-    def __init__(self) -> None:
+    def __init__(self, stop_timeout_s: float | None = None) -> None:
         self.host: ClusterThread | None = None
+        self.stop_timeout_s = stop_timeout_s
         self.stopping = threading.Event()
         self._lock = threading.Lock()
         self._is_starting, self._has_files = True, False
@@ -119,7 +127,14 @@ class _Cluster:
         """Start the cluster, and return its description. Raises one of `START_ERRORS`."""
         self._has_files = not spec.memory
         # The program has its own time limit, and sends a stop request when that is over.
-        host = ClusterThread(spec, as_processes=False, environ=environ, on_begin=self._begin, timeout_s=NO_LIMIT_S)
+        host = ClusterThread(
+            spec,
+            as_processes=False,
+            environ=environ,
+            on_begin=self._begin,
+            timeout_s=NO_LIMIT_S,
+            stop_timeout_s=self.stop_timeout_s,
+        )
         try:
             with self._lock:
                 self._is_starting = False
@@ -200,7 +215,7 @@ class _Clusters:
             self.send({"id": _id_in(line), "error": str(error)})
 
     def _start(self, request: Mapping[str, Any]) -> None:
-        number, cluster = request["id"], _Cluster()
+        number, cluster = request["id"], _Cluster(parse_stop_timeout(request.get("environment", os.environ)))
         if number in self._clusters:
             raise ValueError(f"the id {number} belongs to a running cluster: choose another one")
         environ = self._surroundings.environment(request.get("environment"))
@@ -254,4 +269,5 @@ class _Clusters:
         with self._changed:
             for cluster in self._clusters.values():
                 cluster.begin_stop()
-            self._changed.wait_for(lambda: not self._clusters, _EXIT_S)
+            limit_s = max((stop_limit_s(each.stop_timeout_s) for each in self._clusters.values()), default=0)
+            self._changed.wait_for(lambda: not self._clusters, limit_s + _KILL_S)

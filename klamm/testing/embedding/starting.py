@@ -6,9 +6,12 @@ import os
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import ClusterError
+from klamm.launch.runner import NO_LIMIT_S
 from klamm.launch.spec import ClusterSpec, UnknownOptionError
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from klamm.testing.cluster_thread import ClusterThread
 
 START_ERRORS: Final = (ValueError, RecursionError, ClusterError, OSError)
@@ -25,6 +28,18 @@ def parse_options(text: str | bytes) -> ClusterSpec:
     spec = spec.for_tests()
     spec.check_as_arguments()
     return spec
+
+
+def parse_stop_timeout(environ: Mapping[str, str]) -> float | None:
+    """Return the seconds that the program allows for a clean stop, if it names them. Raises ValueError.
+
+    This is a variable and not an option, because klamm 0.2 refuses unknown options.
+    """
+    if not (text := environ.get("KLAMM_STOP_TIMEOUT_MS")):
+        return None
+    if not text.isdecimal():
+        raise ValueError(f"KLAMM_STOP_TIMEOUT_MS must be a whole number of milliseconds, not {text!r}")
+    return min(float(text) / 1000, NO_LIMIT_S - 1)
 
 
 def describe_failure(error: Exception) -> dict[str, Any]:

@@ -17,14 +17,13 @@ import java.util.concurrent.TimeoutException;
 
 /** A cluster's own `klamm embed`. It reads its options, prints its addresses, and ends when its input closes. */
 final class Child implements Host {
-    /** klamm kills its nodes if they have not stopped after 30 s. */
-    static final int STOP_SECONDS = 35;
-
     private final Map<String, Object> ready;
     private final Process process;
+    private final Duration patience;
 
     Child(List<String> klamm, Options options) {
-        process = spawn(klamm, "embed");
+        patience = patience(options);
+        process = spawn(klamm, variables(options), "embed");
         try {
             ready = awaitReady(klamm.get(0), options);
         } catch (RuntimeException error) {
@@ -33,11 +32,22 @@ final class Child implements Host {
         }
     }
 
-    static Process spawn(List<String> klamm, String... arguments) {
+    /** Returns how long to wait for a stop, including the kill after a clean stop has reached its limit. */
+    static Duration patience(Options options) {
+        return options.stopTimeout.plusSeconds(5);
+    }
+
+    static Map<String, String> variables(Options options) {
+        return Map.of("KLAMM_STOP_TIMEOUT_MS", String.valueOf(options.stopTimeout.toMillis()));
+    }
+
+    static Process spawn(List<String> klamm, Map<String, String> variables, String... arguments) {
         List<String> command = new ArrayList<>(klamm);
         command.addAll(List.of(arguments));
         try {
-            return new ProcessBuilder(command).start();
+            ProcessBuilder builder = new ProcessBuilder(command);
+            builder.environment().putAll(variables);
+            return builder.start();
         } catch (IOException error) {
             throw new KlammException("cannot run klamm: " + error.getMessage(), error);
         }
@@ -54,7 +64,7 @@ final class Child implements Host {
         try {
             String line = firstLine.get(options.startTimeout.toMillis(), MILLISECONDS);
             if (line == null || !line.startsWith("{")) {
-                String cause = line != null ? line : lastError.get(STOP_SECONDS, SECONDS);
+                String cause = line != null ? line : lastError.get(patience.toSeconds(), SECONDS);
                 throw new KlammException(program + " did not start a cluster; it must be klamm " + Executable.version()
                         + " or later" + (cause.isEmpty() ? "" : ". It printed: " + cause));
             }
@@ -110,7 +120,7 @@ final class Child implements Host {
     public void stop() {
         try {
             process.getOutputStream().close();
-            if (!process.waitFor(STOP_SECONDS, SECONDS)) {
+            if (!process.waitFor(patience.toSeconds(), SECONDS)) {
                 kill(process);
             }
         } catch (IOException error) {

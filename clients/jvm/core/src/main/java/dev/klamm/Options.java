@@ -12,21 +12,28 @@ import java.util.Map;
  * a changed copy. klamm checks the values when it starts.
  */
 public final class Options {
+    private static final String START_TIMEOUT = "klamm.start-timeout";
+    private static final Duration STOP_TIMEOUT = Duration.ofSeconds(30);
+
     final Map<String, Object> fields;
     final Duration startTimeout;
+    /** How long a clean stop may take before klamm kills the nodes. */
+    final Duration stopTimeout;
 
     public Options() {
-        this(Map.of(), defaultStartTimeout());
+        this(Map.of(), defaultStartTimeout(),
+                System.getProperty(START_TIMEOUT) == null ? STOP_TIMEOUT : defaultStartTimeout());
     }
 
-    private Options(Map<String, Object> fields, Duration startTimeout) {
+    private Options(Map<String, Object> fields, Duration startTimeout, Duration stopTimeout) {
         this.fields = fields;
         this.startTimeout = startTimeout;
+        this.stopTimeout = stopTimeout.compareTo(STOP_TIMEOUT) > 0 ? stopTimeout : STOP_TIMEOUT;
     }
 
     /** Reads a system property, because the clusters of Spring and Quarkus take no options. */
     private static Duration defaultStartTimeout() {
-        String seconds = System.getProperty("klamm.start-timeout", "120").strip();
+        String seconds = System.getProperty(START_TIMEOUT, "120").strip();
         if (!seconds.matches("[1-9]\\d{0,8}")) {
             throw new IllegalArgumentException("klamm.start-timeout must be a whole number of seconds, not " + seconds);
         }
@@ -187,15 +194,18 @@ public final class Options {
         return with("control", address);
     }
 
-    /** How long the start may take. The default is the system property klamm.start-timeout in seconds, or 120 s. */
+    /**
+     * How long the start may take. The default is the system property klamm.start-timeout in seconds, or 120 s. If you
+     * set either, a clean stop may take as long, instead of 30 s.
+     */
     public Options startTimeout(Duration timeout) {
-        return new Options(fields, timeout);
+        return new Options(fields, timeout, timeout);
     }
 
     private Options with(String name, Object value) {
         Map<String, Object> changed = new LinkedHashMap<>(fields);
         changed.put(name, value);
-        return new Options(changed, startTimeout);
+        return new Options(changed, startTimeout, stopTimeout);
     }
 
     private Options adding(String name, List<?> items) {

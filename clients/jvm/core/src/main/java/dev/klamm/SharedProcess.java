@@ -21,10 +21,10 @@ import java.util.concurrent.TimeoutException;
  * The process of `klamm embed --shared`, which serves many clusters. It ends with its last cluster, unless it is kept,
  * and at the latest with this JVM.
  *
- * <p>A JVM cannot change its working directory or its environment, so the requests do not name them.
+ * <p>A JVM cannot change its working directory or its environment, so the requests name only the variable for the
+ * cluster's stop timeout.
  */
 final class SharedProcess {
-    private static final Duration STOP_TIMEOUT = Duration.ofSeconds(Child.STOP_SECONDS);
     /** Stands for the response of a process that has ended. */
     private static final Map<String, Object> ENDED = Map.of("error", "klamm's process has ended unexpectedly");
     /** The commands that lack --shared. */
@@ -45,10 +45,10 @@ final class SharedProcess {
     private int users;
 
     /** A cluster in a shared process. */
-    private record Lease(SharedProcess owner, long id, Map<String, Object> ready) implements Host {
+    private record Lease(SharedProcess owner, long id, Duration patience, Map<String, Object> ready) implements Host {
         @Override
         public void stop() {
-            owner.stop(id);
+            owner.stop(id, patience);
         }
     }
 
@@ -63,7 +63,7 @@ final class SharedProcess {
 
     private SharedProcess(List<String> command) {
         this.command = command;
-        process = Child.spawn(command, "embed", "--shared");
+        process = Child.spawn(command, Map.of(), "embed", "--shared");
         Child.inBackground(() -> Child.passOnErrors(process));
         Child.inBackground(this::read);
     }
@@ -85,7 +85,8 @@ final class SharedProcess {
 
     /** Returns null if the program lacks --shared. */
     private static Host startShared(List<String> command, Options options) {
-        String fields = "\"start\":" + Json.write(options.fields);
+        String fields = "\"start\":" + Json.write(options.fields)
+                + ",\"environment\":" + Json.write(Child.variables(options));
         while (true) {
             SharedProcess shared;
             long id;
@@ -100,7 +101,7 @@ final class SharedProcess {
             }
             Map<String, Object> response = shared.awaitStart(id, fields, options.startTimeout);
             if (response.containsKey("ready")) {
-                return new Lease(shared, id, Json.object(response.get("ready")));
+                return new Lease(shared, id, Child.patience(options), Json.object(response.get("ready")));
             }
             boolean isUnfit = response == ENDED || response.containsKey("needs_new_process");
             shared.release(isUnfit);
@@ -123,13 +124,13 @@ final class SharedProcess {
         }
     }
 
-    private void stop(long id) {
+    private void stop(long id, Duration patience) {
         boolean isUnfit = true;
         boolean wasInterrupted = Thread.interrupted(); // as after a test's timeout
         try {
-            isUnfit = call(id, "\"stop\":true", STOP_TIMEOUT) == ENDED;
+            isUnfit = call(id, "\"stop\":true", patience) == ENDED;
         } catch (TimeoutException error) {
-            warn("a cluster did not stop within " + STOP_TIMEOUT.toSeconds() + " s");
+            warn("a cluster did not stop within " + patience.toSeconds() + " s");
         } catch (InterruptedException error) {
             wasInterrupted = true;
         } finally {

@@ -70,6 +70,20 @@ class StartTest {
     }
 
     @Test
+    void aLongerStartTimeoutAllowsALongerStop() {
+        List<String> echo = List.of("sh", "-c", """
+                [ $1 ] && echo '{"version": "9"}'
+                read line
+                limit=$(echo "$line" | grep -o 'KLAMM_STOP_TIMEOUT_MS":"[0-9]*' | tr -dc 0-9)
+                printf '{"id": 1, "error": "%s ms"}\\n' "${limit:-$KLAMM_STOP_TIMEOUT_MS}"
+                """);
+        Options patient = new Options().startTimeout(Duration.ofSeconds(90)).brokers(1);
+        assertFails("30000 ms", () -> new Child(echo, new Options()));
+        assertFails("90000 ms", () -> new Child(echo, patient));
+        assertFails("90000 ms", () -> SharedProcess.start(echo, patient, Map.of()));
+    }
+
+    @Test
     void theVariableComesBeforeThePath() throws IOException {
         assertFails("install klamm with pip", () -> Executable.command(Map.of("PATH", "" + folder)));
         Path program = Files.createFile(folder.resolve("klamm"));
