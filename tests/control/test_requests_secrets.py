@@ -113,17 +113,16 @@ def test_scram_with_a_real_client():
         assert written(cluster.requests("Produce")[0]) == 0
 
 
-def filled(kind):
+def filled(kind, number=1):
     """Return a struct that has the secret in each byte field and setting value, at any depth."""
 
     def value(field):
         if field.struct is not None:
-            return filled(field.struct)
+            return filled(field.struct, number)
         if field.type in ("bytes", "RecordBytes"):
             return SECRET.encode() * 10
-        return {"string": SECRET if field.name == "value" else "x", "uuid": b"u" * 16, "float64": float("nan")}.get(
-            field.type, 1
-        )
+        text = SECRET if field.name == "value" else f"{kind.__name__}.{field.name}"
+        return {"string": text, "uuid": b"u" * 16, "float64": float("nan")}.get(field.type, number)
 
     fields = [field for field in kind.__schema__.fields if field.struct is not kind]
     return kind(**{field.name: [value(field)] if field.array else value(field) for field in fields})
@@ -137,3 +136,15 @@ def test_no_message_shows_its_bytes_or_unknown_settings():
                 plain = run_to_completion(PlainForm({}).of(message, version))
                 assert leaks(plain, SECRET.encode()) == [], (api.name, side)
                 json.dumps(plain, allow_nan=False)
+
+
+@pytest.mark.parametrize("number", [0, 2, 32])  # a group as a coordinator's key, and a topic or group as a resource
+def test_an_outline_finds_the_same_names_without_the_rest(number):
+    for api in APIS.values():
+        for side in ("Request", "Response") if api.low <= api.high else ():
+            message = filled(message_class(api.name + side), number)
+            for version in range(api.low, api.high + 1):
+                forms = PlainForm({}), PlainForm({}, is_outline=True)
+                _, outline = (json.dumps(run_to_completion(form.of(message, version))) for form in forms)
+                whole, short = ([*form.topics, "|", *form.groups, "|", *form.errors] for form in forms)
+                assert short == whole and '"records"' not in outline, (api.name, side, version)

@@ -77,7 +77,7 @@ class EntryDecoder:
         """Return the requests of an entry as typed facts, for klamm's own analyses."""
         requests = []
         for exchange in (yield from exchanges_of(entry, header)):
-            plain = yield from self._plain(entry, header, exchange)
+            plain = yield from self._plain(entry, header, exchange, is_outline=True)
             requests.append(
                 Request(
                     plain["time"],
@@ -94,9 +94,11 @@ class EntryDecoder:
             yield
         return requests
 
-    def _plain(self, entry: Entry, header: RequestHeader, exchange: Exchange) -> Work[LoggedRequest]:
+    def _plain(
+        self, entry: Entry, header: RequestHeader, exchange: Exchange, *, is_outline: bool = False
+    ) -> Work[LoggedRequest]:
         """Convert an exchange. A message that cannot be decoded shows only its size."""
-        api, form = APIS[header.api_key], PlainForm(self._topic_names)
+        api, form = APIS[header.api_key], PlainForm(self._topic_names, is_outline=is_outline)
         request: dict[str, Any] = {"bytes": exchange.request_bytes}
         if exchange.request is None:
             form.has_secret = True

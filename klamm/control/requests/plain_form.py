@@ -71,15 +71,43 @@ _STRING_KINDS: Final = {
     "value": _Kind.SETTING_VALUE,
 }
 _TYPE_KINDS: Final = {"struct": _Kind.STRUCT, "RecordBytes": _Kind.RECORDS, "float64": _Kind.FLOAT}
+_NAMING_KINDS: Final = frozenset(
+    {
+        _Kind.TOPIC, _Kind.TOPIC_ID, _Kind.GROUP, _Kind.COORDINATOR_KEY, _Kind.RESOURCE, _Kind.ERROR_CODE,
+        _Kind.PROTOCOL_TYPE,
+    }
+)  # fmt: skip
+_OUTLINE_FIELDS: Final = frozenset(
+    {"key_type", "resource_type", "session_epoch", "share_session_epoch", "partition", "partition_index", "partitions"}
+)
+"""The fields that say what kind of name a sibling is, and those that change a fetch session."""
+
+_Plan = tuple[tuple[str, ...], tuple[tuple[Field, _Kind], ...]]
 
 
 @cache
-def _plan(schema: Schema, version: int, parent: str) -> tuple[tuple[str, ...], tuple[tuple[Field, _Kind], ...]]:
+def _plan(schema: Schema, version: int, parent: str) -> _Plan:
     """Return the names of a struct's fields in a version, and those fields that need more than a copy."""
     fields = [field for field in schema.fields if field.exists_in(version)]
     names = {field.name for field in schema.fields}
     special = [(field, kind) for field in fields if (kind := _kind(field, names, parent)) is not None]
     return tuple(field.name for field in fields), tuple(special)
+
+
+@cache
+def _outline_plan(schema: Schema, version: int, parent: str) -> _Plan:
+    """Return the part of a plan that leads to topics, groups, errors and the partitions of fetch sessions."""
+
+    def is_needed(field: Field, kind: _Kind) -> bool:
+        if field.struct is not None:
+            return any(_outline_plan(field.struct.__schema__, version, field.name))
+        return kind in _NAMING_KINDS or (kind is _Kind.BYTES and field.name in _PAYLOADS)
+
+    names, special = _plan(schema, version, parent)
+    needed = tuple(each for each in special if is_needed(*each))
+    copied = {name for name in names if name in _OUTLINE_FIELDS or "pattern_type" in name}
+    copied -= {field.name for field, _ in special}
+    return (*sorted(copied), *(field.name for field, _ in needed)), needed
 
 
 @cache
@@ -127,10 +155,12 @@ def _public_settings() -> frozenset[str]:
 class PlainForm:
     """Converts one request and then its response.
 
-    `topics`, `groups` and `errors` are ordered sets of the names that it has come across so far.
+    `topics`, `groups` and `errors` are ordered sets of the names that it has come across so far. With
+    `is_outline`, it converts only the few fields that lead to those names, or that change a fetch session.
     """
 
-    def __init__(self, topic_names: Mapping[bytes, str]) -> None:
+    def __init__(self, topic_names: Mapping[bytes, str], *, is_outline: bool = False) -> None:
+        self._plan = _outline_plan if is_outline else _plan
         self.topics: dict[str, None] = {}
         self.groups: dict[str, None] = {}
         self.errors: dict[str, None] = {}
@@ -144,7 +174,7 @@ class PlainForm:
 
     def of(self, struct: Struct, version: int, parent: str = "") -> Work[dict[str, Any]]:
         """Convert a message, or a struct in the field `parent`."""
-        names, special = _plan(struct.__schema__, version, parent)
+        names, special = self._plan(struct.__schema__, version, parent)
         plain = {name: getattr(struct, name) for name in names}
         for field, kind in special:
             if (value := plain[field.name]) is None:
