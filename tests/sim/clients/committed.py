@@ -4,28 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
-from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.records import CONTROL_COMMIT, Batch, batches, control_type, iter_records
 from tests.sim.checks.history import Key
 from tests.sim.clients.client import Client, RetriableFailure
-from tests.sim.clients.consumer import log_end
+from tests.sim.clients.consumer import ask_for_records, log_end
 
 
 async def _fetch(client: Client, key: Key, offset: int, isolation_level: int, max_wait_ms: int = 200) -> Any:
     """One partition of a Fetch response. Raises RetriableFailure."""
-    topic = FetchRequest.FetchTopic
-    address = await client.leader(key)
-    part = topic.FetchPartition(
-        partition=key[1], current_leader_epoch=client.epochs[key], fetch_offset=offset, partition_max_bytes=50_000
+    answer = await ask_for_records(
+        client, key, offset, 50_000, max_bytes=50_000, max_wait_ms=max_wait_ms, isolation_level=isolation_level
     )
-    request = FetchRequest(
-        max_wait_ms=max_wait_ms,
-        min_bytes=1,
-        max_bytes=50_000,
-        isolation_level=isolation_level,
-        topics=[topic(topic=key[0], partitions=[part])],
-    )
-    answer = await client.ask_leader(key, address, request, 12)
     found = answer.responses[0].partitions[0] if answer.responses else None
     if found is None or found.error_code:
         client.forget_leader(key)

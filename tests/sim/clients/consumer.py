@@ -35,21 +35,24 @@ _ELSEWHERE: Final = {
 }
 
 
-async def fetch(client: Client, key: Key, offset: int, max_wait_ms: int = 300) -> list[tuple[int, bytes]]:
-    """Records from an offset on, taken note of in the ledger. Raises RetriableFailure."""
-    era = client.history.era
+async def ask_for_records(client: Client, key: Key, offset: int, partition_max_bytes: int, **fields: Any) -> Any:
+    """Send a Fetch request for one partition to its leader, and return the response. Raises RetriableFailure."""
     topic = FetchRequest.FetchTopic
     address = await client.leader(key)
     partition = topic.FetchPartition(
-        partition=key[1], current_leader_epoch=client.epochs[key], fetch_offset=offset, partition_max_bytes=20_000
+        partition=key[1],
+        current_leader_epoch=client.epochs[key],
+        fetch_offset=offset,
+        partition_max_bytes=partition_max_bytes,
     )
-    request = FetchRequest(
-        max_wait_ms=max_wait_ms,
-        min_bytes=1,
-        max_bytes=40_000,
-        topics=[topic(topic=key[0], partitions=[partition])],
-    )
-    answer = await client.ask_leader(key, address, request, 12)
+    request = FetchRequest(min_bytes=1, topics=[topic(topic=key[0], partitions=[partition])], **fields)
+    return await client.ask_leader(key, address, request, 12)
+
+
+async def fetch(client: Client, key: Key, offset: int, max_wait_ms: int = 300) -> list[tuple[int, bytes]]:
+    """Records from an offset on, taken note of in the ledger. Raises RetriableFailure."""
+    era = client.history.era
+    answer = await ask_for_records(client, key, offset, 20_000, max_bytes=40_000, max_wait_ms=max_wait_ms)
     if answer.error_code:
         raise RetriableFailure(errors.name_of(answer.error_code))
     data = answer.responses[0].partitions[0]

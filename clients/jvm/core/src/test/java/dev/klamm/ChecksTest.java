@@ -1,14 +1,13 @@
 package dev.klamm;
 
+import static dev.klamm.StandardError.printedBy;
 import static java.util.Map.entry;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.klamm.junit.KlammExtension;
-import java.io.ByteArrayOutputStream;
 import java.io.IOException;
-import java.io.PrintStream;
 import java.net.Socket;
 import java.net.SocketTimeoutException;
 import java.nio.ByteBuffer;
@@ -49,18 +48,6 @@ class ChecksTest {
     private static void assertFails(Class<? extends Throwable> type, String part, Executable step) {
         String message = assertThrows(type, step).getMessage();
         assertTrue(message.contains(part), message);
-    }
-
-    private static String warningsOf(Runnable step) {
-        var output = new ByteArrayOutputStream();
-        PrintStream before = System.err;
-        System.setErr(new PrintStream(output));
-        try {
-            step.run();
-        } finally {
-            System.setErr(before);
-        }
-        return output.toString();
     }
 
     @Test
@@ -109,15 +96,15 @@ class ChecksTest {
         }
         RequestQuery query = RequestQuery.all().clientId("other");
         assertThrows(ControlException.class, () -> klamm.requests(query.complete(true)), "requests.complete");
-        assertTrue(warningsOf(() -> klamm.requests(query)).startsWith("klamm: requests: the list is incomplete"));
-        assertEquals("", warningsOf(() -> klamm.requests(query.complete(false))));
+        assertTrue(printedBy(() -> klamm.requests(query)).startsWith("klamm: requests: the list is incomplete"));
+        assertEquals("", printedBy(() -> klamm.requests(query.complete(false))));
     }
 
     @Test
     void aSecondFilterThatDropsAFieldGetsAWarning() {
         RecordQuery query = RecordQuery.of("orders").where(Map.of("key", "alice"));
-        assertTrue(warningsOf(() -> query.where(Map.of("value", "tea"))).contains("replaces the earlier filter"));
-        assertEquals("", warningsOf(() -> query.where(Map.of("key", "bob"))));
+        assertTrue(printedBy(() -> query.where(Map.of("value", "tea"))).contains("replaces the earlier filter"));
+        assertEquals("", printedBy(() -> query.where(Map.of("key", "bob"))));
     }
 
     @Test
@@ -161,7 +148,7 @@ class ChecksTest {
             trapping(action).stop(PATIENT);
         }
         for (String action : List.of("'echo signal: terminated; exit 1'", "'echo Exception in thread x; exit 143'")) {
-            assertTrue(warningsOf(trapping(action)::stop).contains("may have failed"), action);
+            assertTrue(printedBy(trapping(action)::stop).contains("may have failed"), action);
         }
         assertFails(ApplicationException.class, "status 1 after SIGTERM", trapping("'exit 1'")::stop);
         assertFails(ApplicationException.class, "status 137 after SIGTERM", trapping("'kill -KILL $$'")::stop);

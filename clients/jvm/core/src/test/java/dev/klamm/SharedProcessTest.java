@@ -1,5 +1,6 @@
 package dev.klamm;
 
+import static dev.klamm.StandardError.printedBy;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.SECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -7,9 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.io.ByteArrayOutputStream;
 import java.io.IOException;
-import java.io.PrintStream;
 import java.net.URI;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -58,18 +57,6 @@ class SharedProcessTest {
         return List.of("sh", "-c", text, KLAMM.get(0));
     }
 
-    private static String standardError(Runnable work) {
-        var output = new ByteArrayOutputStream();
-        PrintStream before = System.err;
-        System.setErr(new PrintStream(output));
-        try {
-            work.run();
-        } finally {
-            System.setErr(before);
-        }
-        return output.toString();
-    }
-
     private static void assertFails(String part, Runnable work) {
         String message = assertThrows(KlammException.class, work::run).getMessage();
         assertTrue(message.contains(part), message);
@@ -86,7 +73,7 @@ class SharedProcessTest {
         });
         assertFails("profile: 'invalid'", () -> Klamm.start(new Options().profile("invalid")));
         Options outdated = new Options().setting("zookeeper.connect", "zk:1");
-        assertTrue(standardError(() -> assertEquals(first, pidOfNew(KLAMM, outdated, Map.of()))).contains("zookeeper"));
+        assertTrue(printedBy(() -> assertEquals(first, pidOfNew(KLAMM, outdated, Map.of()))).contains("zookeeper"));
         assertNotEquals(first, pidOfNew(KLAMM, new Options(), Map.of("KLAMM_OWN_PROCESS", "1")));
     }
 
@@ -128,9 +115,9 @@ class SharedProcessTest {
     @Test
     void anOlderProgramWorksWithAWarning() {
         List<String> withoutFlag = script("[ $# = 1 ] || exit 2; exec \"$0\" \"$@\"");
-        String printed = standardError(() -> assertNotEquals(pidOfNew(withoutFlag), pidOfNew(withoutFlag)));
+        String printed = printedBy(() -> assertNotEquals(pidOfNew(withoutFlag), pidOfNew(withoutFlag)));
         assertEquals(1, printed.lines().filter(line -> line.contains("is older than this package")).count());
-        printed = standardError(() -> pidOfNew(script("echo '{\"version\": \"0.1.10\"}'; exec \"$0\" \"$@\"")));
+        printed = printedBy(() -> pidOfNew(script("echo '{\"version\": \"0.1.10\"}'; exec \"$0\" \"$@\"")));
         assertTrue(printed.contains("has version 0.1.10, but this package needs"), printed);
     }
 
