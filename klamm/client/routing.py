@@ -201,10 +201,10 @@ def send_to_coordinator(
             check(*parts(response))
             return response
         except KafkaError as error:
+            if error.code in (errors.TOPIC_AUTHORIZATION_FAILED, errors.GROUP_AUTHORIZATION_FAILED):
+                raise naming(error, topic=_denied_topic(response), group=group_id) from None
             if error.code not in COORDINATOR_MOVED | NO_RESPONSE or not (yield backoff):
-                if (denied := naming(error, topic=_denied_topic(response), group=group_id)) is error:
-                    raise
-                raise denied from None
+                raise
 
 
 def _denied_topic(response: Any) -> str | None:
