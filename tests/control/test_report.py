@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from klamm.client import groups
 from klamm.control.node_context import NodeContext
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.fetch import FetchRequest
@@ -144,6 +145,16 @@ def test_a_lag_timeout_says_that_the_group_has_no_members(has_client):
             cluster.wait(group="g", lag=0, timeout=0.05)
         (cause,) = cluster.report()["causes"]
         assert cause.count("Group g has no members") == 1
+
+
+def test_a_lag_wait_continues_if_the_group_changes_its_type(monkeypatch):
+    describe = groups.describe_group
+    with Cluster(topics=["t"], process=False) as cluster:
+        cluster.produce("t", "tea")
+        cluster.seek("g", "t", to=0)
+        monkeypatch.setattr(groups, "describe_group", lambda group_id, _: describe(group_id, [groups.CONSUMER]))
+        with pytest.raises(TimeoutError, match="s: group g has a lag of 1"):
+            cluster.wait(group="g", lag=0, timeout=0.05)
 
 
 def test_a_lag_timeout_does_not_miss_the_members():

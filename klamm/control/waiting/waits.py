@@ -446,8 +446,9 @@ def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[Topi
         if committing and not any(lag.total for (name, _), lag in lags.items() if name in committing):
             reasons.append("the group has caught up wherever it commits, so pass `topic` to ignore the other topics")
         kind = yield from _group_type(context, group_id)
-        if not (yield from context.run(groups.describe_group(group_id, [kind]))).members:
-            reasons[0] = f"with no members, {reasons[0]}"
+        with contextlib.suppress(KafkaError):  # the first member to join can change the group's type meanwhile
+            if not (yield from context.run(groups.describe_group(group_id, [kind]))).members:
+                reasons[0] = f"with no members, {reasons[0]}"
         raise NotYet("; ".join(reasons), state)
     return state
 
