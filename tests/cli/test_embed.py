@@ -81,14 +81,14 @@ def test_an_error_has_details_on_request():
         assert failure["error"] == f"the cluster did not start: {failure['reason']}"
 
 
-@pytest.mark.parametrize("flags", [[], ["--shared"]])
+@pytest.mark.parametrize(("flags", "is_in_request"), [([], False), (["--shared"], False), (["--shared"], True)])
 @pytest.mark.parametrize(("limit", "is_killed"), [("", True), ("60000", False)])
-def test_the_program_can_allow_a_longer_stop(tmp_path, flags, limit, is_killed):
+def test_the_program_can_allow_a_longer_stop(tmp_path, flags, is_in_request, limit, is_killed):
     impatient = "import klamm.testing.cluster_thread as t; t.STOP_S = 0; import klamm.cli.main as m; m.main()"
     options, variables = {"data_dir": str(tmp_path)}, {"KLAMM_STOP_TIMEOUT_MS": limit}
-    request = {"id": 1, "start": options, "environment": variables} if flags else options
+    request = {"id": 1, "start": options, "environment": variables if is_in_request else {}} if flags else options
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-    env = os.environ | ({} if flags else variables)
+    env = os.environ | ({} if is_in_request else variables)
     with subprocess.Popen([sys.executable, "-c", impatient, "embed", *flags], env=env, text=True, **pipes) as process:
         print(json.dumps(request), file=process.stdin, flush=True)
         assert "control" in [process.stdout.readline() for _ in range(1 + len(flags))][-1]

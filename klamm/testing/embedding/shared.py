@@ -40,7 +40,7 @@ from klamm.testing.embedding.starting import (
 from klamm.testing.embedding.surroundings import NeedsNewProcess, Surroundings
 
 _KILL_S: Final = 5
-"""The time that the clusters get beyond their stop limit when the input has closed."""
+"""After the input has closed, how long to wait beyond the stop limit, so that the nodes can be killed."""
 _COLLECTION_PAUSE: Final = 20
 """The pause after a garbage collection, as a multiple of its duration."""
 _WARNINGS_MAX: Final = 1000
@@ -215,7 +215,7 @@ class _Clusters:
             self.send({"id": _id_in(line), "error": str(error)})
 
     def _start(self, request: Mapping[str, Any]) -> None:
-        number, cluster = request["id"], _Cluster(parse_stop_timeout(request.get("environment", os.environ)))
+        number, cluster = request["id"], _Cluster(parse_stop_timeout(os.environ | request.get("environment", {})))
         if number in self._clusters:
             raise ValueError(f"the id {number} belongs to a running cluster: choose another one")
         environ = self._surroundings.environment(request.get("environment"))
