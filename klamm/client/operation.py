@@ -102,7 +102,10 @@ _RESOURCE_KINDS: Final = {errors.TOPIC_AUTHORIZATION_FAILED: "topic", errors.GRO
 
 
 class Denied(KafkaError):
-    """The user lacks a permission on the topic or group `name`. Its text has that name, and `message` stays Kafka's."""
+    """The user lacks a permission on the topic or group `name`.
+
+    `str(error)` and `named_message` include that name. `message` stays Kafka's, for the REST API and Kafka's tools.
+    """
 
     def __init__(self, code: int, message: str, name: str) -> None:
         super().__init__(code, message)

@@ -85,8 +85,8 @@ class ClusterThread:
         """Start the cluster, and wait until all nodes serve. Raises ClusterError.
 
         `on_begin` gets this object before the wait, so that another thread can stop a slow startup. `environ` replaces
-        this process's environment variables for klamm's nodes. `timeout_s` limits this startup and `start_node`. It
-        also raises the limit of a clean stop, unless `stop_timeout_s` does.
+        this process's environment variables for klamm's nodes. `timeout_s` limits this startup and `start_node`.
+        `stop_timeout_s` raises the limit of a clean stop, and defaults to `timeout_s`.
         """
         self._spec, self._as_processes, self._kafka = spec, as_processes, kafka
         self._environ, self._is_killed, self._given_timeout_s = environ, False, timeout_s

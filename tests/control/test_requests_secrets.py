@@ -148,3 +148,13 @@ def test_an_outline_finds_the_same_names_without_the_rest(number):
                 _, outline = (json.dumps(run_to_completion(form.of(message, version))) for form in forms)
                 whole, short = ([*form.topics, "|", *form.groups, "|", *form.errors] for form in forms)
                 assert short == whole and '"records"' not in outline, (api.name, side, version)
+
+
+@pytest.mark.parametrize(
+    ("name", "version", "epoch", "index"),
+    [("Fetch", 12, "session_epoch", "partition"), ("ShareFetch", 1, "share_session_epoch", "partition_index")],
+)
+def test_an_outline_has_what_changes_a_fetch_session(name, version, epoch, index):
+    outline = run_to_completion(PlainForm({}, is_outline=True).of(filled(message_class(f"{name}Request"), 7), version))
+    assert outline[epoch] == outline["topics"][0]["partitions"][0][index] == 7
+    assert outline["forgotten_topics_data"][0]["partitions"] == [7]

@@ -47,7 +47,8 @@ def _missing_topics(overview: Overview, entries: Sequence[Entry]) -> list[str]:
 def _no_members(overview: Overview, group_id: str) -> str:
     if (facts := overview.groups.get(group_id)) is None or facts.group.members:
         return ""
-    return f"Group {group_id} has no members{', and its committed offsets are behind' * bool(facts.offsets['lag'])}."
+    behind = ", and its committed offsets are behind" if facts.offsets["lag"] else ""
+    return f"Group {group_id} has no members{behind}."
 
 
 class MissingSteps:

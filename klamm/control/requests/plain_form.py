@@ -100,7 +100,8 @@ def _outline_plan(schema: Schema, version: int, parent: str) -> _Plan:
 
     def is_needed(field: Field, kind: _Kind) -> bool:
         if field.struct is not None:
-            return any(_outline_plan(field.struct.__schema__, version, field.name))
+            inner_names, _ = _outline_plan(field.struct.__schema__, version, field.name)
+            return bool(inner_names)
         return kind in _NAMING_KINDS or (kind is _Kind.BYTES and field.name in _PAYLOADS)
 
     names, special = _plan(schema, version, parent)

@@ -45,7 +45,8 @@ def parse_stop_timeout(environ: Mapping[str, str]) -> float | None:
 def describe_failure(error: Exception) -> dict[str, Any]:
     """Return the response for one of `START_ERRORS`.
 
-    Further keys let a program word its own message. It must ask for them, because others compare the whole response.
+    With KLAMM_ERROR_DETAILS=1, further keys let a program word its own message. They are not the default, because a
+    program written for klamm 0.2 may compare the whole response.
     """
     if os.environ.get("KLAMM_ERROR_DETAILS") != "1":
         return {"error": str(error)}
