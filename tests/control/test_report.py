@@ -147,7 +147,7 @@ def test_a_lag_timeout_says_that_the_group_has_no_members(has_client):
         assert cause.count("Group g has no members") == 1
 
 
-def test_a_lag_wait_continues_if_the_group_changes_its_type(monkeypatch):
+def test_a_lag_timeout_names_the_lag_if_the_group_changes_its_type(monkeypatch):
     describe = groups.describe_group
     with Cluster(topics=["t"], process=False) as cluster:
         cluster.produce("t", "tea")
