@@ -25,6 +25,14 @@ def test_a_bug_is_shown_at_any_moment_but_only_at_its_own_target():
     assert [bug.is_shown_by("lost", fault) for fault in faults] == [True, True, True, False]
 
 
+def test_a_sink_loses_rows_while_postgresql_is_down():
+    sink = next(each for each in APPLICATIONS if each.name == "postgres-sink")
+    result = explore(["--replay", "dependency-down:postgres", *sink.arguments(fixed=False)])
+    assert result["status"] == 1, result["output"]
+    findings = [(finding["verdict"], finding["fault"]) for finding in result["report"]["findings"]]
+    assert findings == [("lost", "dependency-down:postgres")], result["output"]
+
+
 @pytest.mark.soak
 @pytest.mark.needs(*{program for application in APPLICATIONS for program in application.needs})
 @pytest.mark.timeout(TIMEOUT_S * len(APPLICATIONS))
