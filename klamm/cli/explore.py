@@ -6,110 +6,153 @@ import argparse
 import contextlib
 import json
 import os
+import re
 import shlex
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from klamm.cli.connecting import plain, report
-from klamm.explore.options import ExploreError, Options
+from klamm.explore.options import APPLICATION, ExploreError, Options
 from klamm.system.durations import DURATIONS, parse_duration_ms
 
 _EPILOG: Final = """\
 The command gets the cluster's address in KAFKA_BOOTSTRAP_SERVERS, and in place of {bootstrap_servers}.
 
-Exit status: 0 nothing is lost or stuck, 1 findings, 2 the application cannot be explored.
+Exit status: 0 nothing is lost or stuck, 1 findings, 2 the application cannot be explored or no fault has struck.
 
 examples:
   klamm explore --seed orders.toml -- python billing.py
-  klamm explore --seed orders.toml --replay refused-write:invoices -- python billing.py"""
+  klamm explore --seed orders.toml --replay refused-write:invoices -- python billing.py
+  klamm explore --input 'curl -fs -d {item} localhost:{port}/orders' -- python shop.py --port {port}
+  klamm explore --config explore.toml"""
+_TIMES: Final = {
+    "start_timeout": "how long the application may take to start",
+    "quiet": "how long it must write nothing to count as at rest",
+    "patience": "how long it may make no progress before it counts as stuck",
+    "outage": "how long a broker or a dependency is down",
+}
 _REPEATED: Final = (
-    "seed",
-    "check",
-    "before",
-    "jobs",
-    "port",
-    "registry",
-    "engine",
-    "start_timeout",
-    "quiet",
-    "patience",
-)
-"""The options that a replay needs too."""
+    "config", "seed", "input", "items", "output", "check", "before", "jobs", "port", "registry", "engine", *_TIMES,
+)  # fmt: skip
+"""The options with one value that a replay needs too."""
+_LISTS: Final = ("service", "dependency", "env", "override", "ignore")
+_PLACEHOLDERS: Final = ("bootstrap_servers", "run_dir", "state_dir", "instance", "port", "item", "acknowledged")
 _INTERRUPTED: Final = 130
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog, add, defaults = _EPILOG, parser.add_argument, Options._field_defaults
-    add("--seed", metavar="FILE", help="the topics and input records, in TOML or JSON")
-    add("--check", metavar="COMMAND", help="a shell command that judges each run, for output that is not in Kafka")
-    add("--before", metavar="COMMAND", help="a shell command to run before each run, for example to clear a database")
-    add("--ignore", action="append", default=[], metavar="TOPIC", help="a topic that is no output; can be repeated")
+    many: dict[str, Any] = {"action": "append", "default": []}
+    add("--config", type=Path, metavar="FILE", help="these options as a TOML file; the command line overrides it")
     add("--exactly-once", action="store_true", help="also fail for duplicates and for reading aborted records")
+    add("--strict", action="store_true", help="also fail if anything could not be tested")
     add("--accept", type=Path, metavar="FILE", help="known findings that do not fail, as lines or as a --json file")
     add("--replay", action="append", metavar="FAULT", help="run only this fault, and print its timeline")
     add("--json", type=Path, metavar="FILE", help="write the findings as JSON")
-    add("--html", type=Path, metavar="FILE", help="write the findings with their timelines as an HTML page")
+    add("--html", type=Path, metavar="FILE", help="write the findings with their diagrams as an HTML page")
     add("--jobs", type=int, metavar="N", help="the number of runs at a time (default: several, if that works)")
+    add = parser.add_argument_group("the application").add_argument
+    add("--seed", metavar="FILE", help="the topics and input records, in TOML or JSON")
+    add(
+        "--input",
+        metavar="COMMAND",
+        help="a shell command that sends the item {item}, and fails unless it is acknowledged",
+    )
+    add("--items", type=int, metavar="N", help=f"the number of items for --input (default: {defaults['items']})")
+    add(
+        "--output",
+        metavar="COMMAND",
+        help="a shell command that prints the output that is not in Kafka, one row a line",
+    )
+    add("--check", metavar="COMMAND", help="a shell command that judges each run")
+    add("--before", metavar="COMMAND", help="a shell command to run before each run, for example to clear a database")
+    add("--ignore", **many, metavar="TOPIC", help="a topic that is no output; can be repeated")
+    add("--service", **many, metavar="NAME=COMMAND", help="a further service; can be repeated")
+    add(
+        "--dependency",
+        **many,
+        metavar="NAME=HOST:PORT",
+        help="a server that the application reaches at {NAME}; can be repeated",
+    )
+    add("--env", **many, metavar="KEY=VALUE", help="a variable for the commands, with placeholders; can be repeated")
     add = parser.add_argument_group("the cluster").add_argument
     add("--port", type=int, help="a fixed port for the broker, if the application cannot take an address")
-    add(
-        "--registry",
-        nargs="?",
-        type=int,
-        const=0,
-        metavar="PORT",
-        help="run a Schema Registry (default: if the seed has schemas)",
-    )
-    add("--override", action="append", default=[], metavar="KEY=VALUE", help="set a broker setting; can be repeated")
+    text = "run a Schema Registry (default: if the seed has schemas)"
+    add("--registry", nargs="?", type=int, const=0, metavar="PORT", help=text)
+    add("--override", **many, metavar="KEY=VALUE", help="set a broker setting; can be repeated")
     add("--engine", metavar="NAME", help="klamm, or kafka to confirm a finding on Apache Kafka (default: klamm)")
     add = parser.add_argument_group("timing").add_argument
-    for name, text in (
-        ("start_timeout", "how long the application may take to connect"),
-        ("quiet", "how long it must write nothing to count as at rest"),
-        ("patience", "how long it may make no progress before it counts as stuck"),
-    ):
-        add(f"--{name.replace('_', '-')}", metavar="DURATION", help=f"{text} (default: {defaults[f'{name}_s']:g} s)")
-    parser.add_argument("words", nargs="+", metavar="COMMAND", help="the application's command, after --")
+    add("--budget", metavar="DURATION", help="go on with faults at later requests until this much time has passed")
+    for name, text in _TIMES.items():
+        add(_option(name), metavar="DURATION", help=f"{text} (default: {defaults[f'{name}_s']:g} s)")
+    parser.add_argument("words", nargs="*", metavar="COMMAND", help="the application's command, after --")
 
 
-def run(args: argparse.Namespace) -> int:
+def _option(name: str) -> str:
+    return f"--{name.replace('_', '-')}"
+
+
+def run(given: argparse.Namespace) -> int:
     from klamm.explore import html, text
-    from klamm.explore.search import explore
-    from klamm.explore.summary import read_accepted, summarize
+    from klamm.explore.command_search import explore
+    from klamm.explore.summary import has_failed, has_struck, read_accepted, summarize
     from klamm.system.processes import interrupt_on_stop
     from klamm.testing import ClusterError
 
     try:
+        args = _with_settings_file(given)
         options, accepted = _options(args), read_accepted("--accept", args.accept)
         interrupt_on_stop()
         with _progress_bar() as on_progress:
-            baseline, outcomes, untried = explore(options, args.replay or (), on_progress)
-        notes = baseline.notes + [f"The search was interrupted. Faults not tried: {untried}."] * bool(untried)
+            search = explore(options, args.replay or (), on_progress)
         summary = summarize(
-            baseline.behaviour, baseline.expectation, notes, outcomes, accepted,
-            lambda fault: _replay(args, fault), is_exactly_once=args.exactly_once, observations=baseline.observations,
-        )  # fmt: skip
+            search,
+            accepted,
+            lambda fault: _replay(given, fault),
+            is_exactly_once=args.exactly_once,
+            is_strict=args.strict,
+        )
         try:
             sys.stdout.write(text.report(summary, has_timelines=bool(args.replay)))
         finally:  # the reader of standard output may be gone
             if args.json:
                 args.json.write_text(json.dumps(summary, indent=1) + "\n", encoding="utf-8")
             if args.html:
-                args.html.write_text(html.page(summary, outcomes), encoding="utf-8", errors="backslashreplace")
+                args.html.write_text(html.page(summary), encoding="utf-8", errors="backslashreplace")
     except BrokenPipeError:
         raise
     except (ExploreError, ClusterError, ValueError, OSError) as error:
-        first, *others = str(error).splitlines() or [repr(error)]
-        status = report(first, 2)
-        sys.stderr.writelines(f"  {plain(line)}\n" for line in others)
-        return status
+        # An error can quote a command's output, which keeps its lines but must not steer the terminal.
+        print("klamm: " + "\n  ".join(map(plain, str(error).splitlines() or [repr(error)])), file=sys.stderr)
+        return 2
     except KeyboardInterrupt:
         return report("interrupted", _INTERRUPTED)
-    if untried:
+    if search.is_interrupted:
         return report("interrupted", _INTERRUPTED)
-    return int(any(finding["is_failure"] for finding in summary["findings"]))
+    return int(has_failed(summary)) if has_struck(summary) else report("no fault has struck, so nothing was tested", 2)
+
+
+def _with_settings_file(given: argparse.Namespace) -> argparse.Namespace:
+    """Return the arguments together with those of the `--config` file. Raises ValueError."""
+    if given.config is None:
+        return given
+    from klamm.explore.settings_file import read_settings
+
+    arguments, command = read_settings(given.config)
+    add_arguments(parser := argparse.ArgumentParser(exit_on_error=False))
+    try:
+        merged = parser.parse_args(arguments)
+    except argparse.ArgumentError as error:
+        raise ValueError(f"--config {given.config}: {error}") from None
+    merged.words = command
+    for name, value in vars(given).items():
+        if name in _LISTS:
+            getattr(merged, name).extend(value)
+        elif not (value is None or value is False or value == []):
+            setattr(merged, name, value)
+    return merged
 
 
 def _options(args: argparse.Namespace) -> Options:
@@ -118,27 +161,72 @@ def _options(args: argparse.Namespace) -> Options:
     from klamm.launch.seed_file import read_seed
     from klamm.server.config.broker_config import parse_overrides
 
-    if args.jobs is not None and args.jobs < 1:
-        raise ValueError(f"--jobs must be at least 1, not {args.jobs}")
+    for name in "jobs", "items":
+        if (count := getattr(args, name)) is not None and count < 1:
+            raise ValueError(f"--{name} must be at least 1, not {count}")
+    if args.items and not args.input:
+        raise ValueError("--items has no effect without --input")
+    if args.budget and args.replay and not args.config:
+        raise ValueError("--budget has no effect with --replay")
     if (args.jobs or 1) > 1 and (args.port or args.registry):
         raise ValueError("--jobs cannot be above 1 with a fixed port, because each run has its own cluster")
     for path in filter(None, (args.json, args.html)):
         if path.is_dir() or not os.access(path.parent, os.W_OK):
             raise ValueError(f"cannot write {path}: it is a directory, or its directory is missing or read-only")
-        if any(other is not None and path.resolve() == Path(other).resolve() for other in (args.accept, args.seed)):
+        others = args.accept, args.seed, args.config
+        if any(other is not None and path.resolve() == Path(other).resolve() for other in others):
             raise ValueError(f"the findings would overwrite {path}; write them to another file")
     seed = Seed() if args.seed is None else read_seed(args.seed)
-    times_s = {}
-    for name in ("start_timeout", "quiet", "patience"):
+    values: dict[str, Any] = {name: getattr(args, name) for name in ("input", "items", "output", "check", "before")}
+    for name in (*_TIMES, "budget"):
         if (given := getattr(args, name)) is not None:
             if not (time_ms := parse_duration_ms(given)):
-                raise ValueError(f"--{name.replace('_', '-')} must be above 0: seconds, or {DURATIONS}; not {given!r}")
-            times_s[f"{name}_s"] = time_ms / 1000
+                raise ValueError(f"{_option(name)} must be above 0: seconds, or {DURATIONS}; not {given!r}")
+            values[f"{name}_s"] = time_ms / 1000
+    services = _services(args)
     return Options(
-        args.words, seed, args.check, args.before, args.jobs, args.port or 0,
-        args.registry or args.registry == 0 or bool(seed.schemas), parse_overrides(args.override),
-        args.engine or "klamm", args.ignore, **times_s,
+        services, seed, **{name: value for name, value in values.items() if value is not None},
+        dependencies=_dependencies(args.dependency, services), variables=_pairs("--env", args.env, "KEY=VALUE", r"[^=\0]+"),
+        directory=args.config and str(args.config.parent), jobs=args.jobs, port=args.port or 0,
+        registry=args.registry or args.registry == 0 or bool(seed.schemas), settings=parse_overrides(args.override),
+        engine=args.engine or "klamm", ignored=args.ignore,
     )  # fmt: skip
+
+
+def _pairs(option: str, texts: Sequence[str], form: str, name_pattern: str = r"[A-Za-z][\w-]*") -> dict[str, str]:
+    """Parse the values of an option that has the form NAME=VALUE. A later value replaces an earlier one."""
+    pairs = {}
+    for text in texts:
+        name, equals, value = text.partition("=")
+        if not equals or not re.fullmatch(name_pattern, name, re.ASCII):
+            raise ValueError(f"{option} must have the form {form}, but begins with {name[:40]!r}")
+        pairs[name] = value
+    return pairs
+
+
+def _services(args: argparse.Namespace) -> dict[str, list[str]]:
+    from klamm.testing.applications.supervisor import command_words
+
+    services = {APPLICATION: args.words} if args.words else {}
+    for name, line in _pairs("--service", args.service, "NAME=COMMAND").items():
+        if name in services or not line.strip():
+            raise ValueError(f"--service {name} needs a command, and a name that no other service has")
+        services[name] = [str(word) for word in command_words(line)]
+    if not services:
+        raise ValueError("give the application's command after --, as in: klamm explore --seed s.toml -- python app.py")
+    return services
+
+
+def _dependencies(texts: Sequence[str], services: dict[str, list[str]]) -> dict[str, tuple[str, int]]:
+    dependencies = {}
+    for name, address in _pairs("--dependency", texts, "NAME=HOST:PORT").items():
+        host, _, port = address.rpartition(":")
+        if not host or not (port.isascii() and port.isdigit() and 0 < int(port) < 65536) or "/" in host:
+            raise ValueError(f"--dependency {name} needs an address of the form HOST:PORT, such as localhost:5432")
+        if name.lower() in _PLACEHOLDERS or name in services:
+            raise ValueError(f"--dependency {name} needs another name, because {{{name}}} has a meaning already")
+        dependencies[name] = host.strip("[]"), int(port)
+    return dependencies
 
 
 def _replay(args: argparse.Namespace, fault: str) -> str:
@@ -148,11 +236,10 @@ def _replay(args: argparse.Namespace, fault: str) -> str:
     words = ["klamm", "explore"]
     for name in _REPEATED:
         if (value := getattr(args, name)) is not None:
-            words += [f"--{name.replace('_', '-')}", str(value)]
-    words += [word for setting in args.override for word in ("--override", setting)]
-    words += [word for topic in args.ignore for word in ("--ignore", topic)]
+            words += [_option(name), str(value)]
+    words += [word for name in _LISTS for value in getattr(args, name) for word in (_option(name), value)]
     words += ["--exactly-once"] * args.exactly_once
-    return shlex.join(without_secrets([*words, "--replay", fault, "--", *args.words]))
+    return shlex.join(without_secrets([*words, "--replay", fault, *["--"] * bool(args.words), *args.words]))
 
 
 @contextlib.contextmanager

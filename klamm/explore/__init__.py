@@ -1,15 +1,17 @@
 """`klamm explore`: runs an application again and again, with one fault each time, and reports what goes wrong.
 
-Begin with `search.py`, which decides which runs are made. `run.py` is one run on its own cluster, and `instances.py`
-keeps the application's processes running in it. `behaviour.py` learns from a clean run what the application does,
-`faults.py` has the faults that may apply, and `outputs.py` compares a run's output with that of the clean runs.
-`findings.py` explains a verdict, and `text.py` and `html.py` print the result.
+Begin with `search.py`, which decides which runs are made. `faults/` has the table of faults, and `verdicts.py` the
+judge. Both work on a `Run` (`run.py`), and there are two drivers that supply one:
 
-The search drives a `Cluster` and its controls, so it also works with Kafka as the engine. `history.py` gets the typed
-timeline and requests. The words that all clean runs have in common identify the output records.
+- `command_search.py` is the command. Its runs (`command_run.py`) have their own clusters and processes, send the items
+  of `--input` (`items.py`), and stand between the application and its dependencies (`relay.py`).
+- `under_pytest/` repeats a user's tests.
 
-False alarms would make the search useless, so a verdict rests on facts and not on timing where it can (`verdicts.py`).
-Each finding is repeated before it is reported.
+An exploration begins with *clean runs*, which have no fault (`clean_runs.py`). They show what the application does
+(`behaviour.py`) and what it should write (`outputs.py`). An application is *at rest* when it has finished its work as
+far as klamm can tell. `findings.py` and `steps.py` explain a verdict, `gaps.py` says what has not been tested, and
+`text.py` and `html.py` print the result.
 
-`under_pytest/` makes the same search with a user's tests.
+The search drives a `Cluster` and its controls, so it also works with Kafka as the engine. False alarms would make it
+useless, so a verdict rests on facts and not on timing where it can, and each finding is repeated before it is reported.
 """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from klamm.explore.verdicts import CRASHED, DUPLICATED, LOST, READ_ABORTED, STUCK
+from klamm.explore.verdicts import CRASHED, DUPLICATED, LOST, READ_ABORTED, STUCK, WRONG_VALUE
 
 if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
@@ -72,11 +72,35 @@ _AT_LEAST_ONCE: Final = (
     "the readers ignore a record that they have seen."
 )
 _REBALANCE: Final = "Expect a commit to fail after a rebalance: keep polling, and process the records again."
+_KEEP_STATE: Final = (
+    "Keep the state where it survives a restart on another machine, such as in a changelog topic or a database, and "
+    "store it before the offsets."
+)
+_ACKNOWLEDGE_LAST: Final = "Respond to the caller, or mark a row as sent, only after Kafka has acknowledged the write."
+_AT_A_DEPENDENCY: Final = {
+    **dict.fromkeys(
+        ("dependency-down", "dependency-stall", "cut-request", "cut-response"),
+        "If a call to the dependency fails, retry it or exit. Do not commit or acknowledge the input.",
+    ),
+    **dict.fromkeys(
+        ("kill-before-request", "kill-after-request"),
+        "Commit or acknowledge the input only after the dependency has confirmed the write.",
+    ),
+}
+_GAPS: Final = (
+    "Do not assume that offsets are consecutive, or that each fetch has a record. If the client library stops here, "
+    "update it."
+)
+_RECONNECT: Final = "Keep retrying while a broker is unreachable, or exit, so that the application is restarted."
 _BY_KIND: Final = {
     "tombstone": "Handle a record whose value is null: skip it, or treat it as a deletion.",
     "garbage": "Catch errors of parsing, and skip the record or write it to a dead-letter topic.",
-    "markers-and-gaps": "Do not assume that offsets are consecutive, or that the last offset has a record.",
-    "aborted-record": "Do not assume that offsets are consecutive, or that the last offset has a record.",
+    **dict.fromkeys(("markers-and-gaps", "lone-markers", "compacted-batch"), _GAPS),
+    **dict.fromkeys(("aborted-record", "repeated-aborts", "lone-abort"), _GAPS),
+    **dict.fromkeys(("broker-down", "broker-restart", "leader-change"), _RECONNECT),
+    "backlog": "Keep polling until the end of the log: one fetch may return only a part of it.",
+    "large-records": "Let the fetch size and the producer's request size allow for the largest record of the topic.",
+    "empty-disk": _KEEP_STATE,
     "transaction-timeout": "If a transaction fails, abort it and go back to the committed offsets, or exit.",
     "rebalance-at-write": _REBALANCE,
     "rebalance-at-commit": _REBALANCE,
@@ -93,17 +117,28 @@ _TIME_LIMIT: Final[_Advice] = (
 )
 
 
-def advice_for(kind: str, verdict: str, behaviour: Behaviour) -> str:
-    """Return what usually fixes this verdict after a fault of this kind."""
-    if (chosen := _with_details(kind, verdict, behaviour)) is not None:
+def advice_for(kind: str, verdict: str, behaviour: Behaviour, *, has_jumped: bool, is_total: bool) -> str:
+    """Return what usually fixes this verdict after a fault of this kind.
+
+    With `has_jumped`, a consumer without an offset has begun at the end of a partition. With `is_total`, the finding
+    is about the last value of a key.
+    """
+    if verdict == LOST and not (has_jumped or kind == "offset-out-of-range"):
+        if kind == "empty-disk" or (is_total and kind.startswith(("kill", "graceful", "second"))):
+            return _KEEP_STATE
+        if not behaviour.inputs and kind.startswith(("kill", "graceful")):
+            return _ACKNOWLEDGE_LAST
+        if kind in _AT_A_DEPENDENCY:
+            return _AT_A_DEPENDENCY[kind]
+    if (chosen := _with_details(kind, verdict, behaviour, has_jumped=has_jumped)) is not None:
         general, details = chosen
         return f"{general} {details[behaviour.client]}" if behaviour.client in details else general
-    if verdict == DUPLICATED:
+    if verdict in (DUPLICATED, WRONG_VALUE):
         return _AT_LEAST_ONCE
     return _BY_KIND.get(kind, "This is fine if something restarts the application." if verdict == CRASHED else _RECOVER)
 
 
-def _with_details(kind: str, verdict: str, behaviour: Behaviour) -> _Advice | None:
+def _with_details(kind: str, verdict: str, behaviour: Behaviour, *, has_jumped: bool) -> _Advice | None:
     if verdict == READ_ABORTED:
         return _READ_COMMITTED
     if verdict == DUPLICATED and kind == "lost-response":
@@ -112,9 +147,8 @@ def _with_details(kind: str, verdict: str, behaviour: Behaviour) -> _Advice | No
         return _TIME_LIMIT
     if verdict != LOST:
         return None
-    if kind in ("refused-write", "lost-response"):
-        return _CHECK_WRITES
-    is_restart = kind.startswith(("kill", "graceful", "rebalance", "second"))
-    if kind == "offset-out-of-range" or (is_restart and behaviour.starts_at_latest):
+    if kind == "offset-out-of-range" or has_jumped:
         return _EARLIEST
+    if kind in ("refused-write", "lost-response", "broker-down", "broker-restart", "leader-change"):
+        return _CHECK_WRITES if behaviour.inputs else (_ACKNOWLEDGE_LAST, _CHECK_WRITES[1])
     return _COMMIT_LAST if kind.startswith(("kill", "graceful")) else None

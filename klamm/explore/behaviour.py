@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.libraries import library_of
 from klamm.explore.history import requests_of
+from klamm.explore.names import Naming
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.requests.decoding import Request
+    from klamm.explore.options import Options
     from klamm.kproto.request import TopicPartition
     from klamm.testing import Cluster
 
@@ -22,44 +25,69 @@ _JOINS: Final = "JoinGroup|*GroupHeartbeat"
 GROUP_APIS: Final = f"{_JOINS}|{COMMITS}|OffsetFetch"
 _CHANGELOG: Final = re.compile("-changelog$|^changelog__")
 """Matches the names that Kafka Streams, Faust and Quix Streams give to the changelog of a state store."""
+_REPARTITION: Final = re.compile("-repartition$|^repartition__")
+_MARGIN_MAX_S: Final = 10.0
+"""A long pause comes from a timer, which a busy machine delays by a few seconds but does not double."""
 
 
 class Behaviour(NamedTuple):
-    """What an application has done in a clean run.
-
-    - `inputs` are the topics with seed records that it has read, and `written` the topics to which it has produced.
-    - `committed` are the topics in which it has committed offsets.
-    - `internal` are the topics that it has both written and read, and the changelogs of its state stores.
-    - `commit_delay_s` is the time from its first write to its first commit.
-    - `pause_s` is the longest time between two of its writes.
-    - `is_batch` says whether it has exited by itself.
-    - `resting_lag` is the largest lag that it leaves in a partition, for example 1 if it commits one too low.
-    - `ignores_sigterm` says whether it had to be killed, and `is_share_member` whether it reads in a share group.
-    - `last_partitions` has the partition of each input's last seed record.
-    """
+    """What an application has done in its clean runs."""
 
     inputs: list[str]
+    """The topics with input records that it has read."""
     written: list[str]
     committed: list[str]
+    """The topics in which it has committed offsets."""
     internal: list[str]
-    groups: list[str]
+    """The topics that it has both written and read, and the changelogs of its state stores."""
+    empty_inputs: list[str]
+    """The topics that it has read, but that had no records."""
+    groups: Mapping[str, list[str]]
+    """Its groups, each with the topics in which it has committed offsets."""
+    write_counts: Mapping[str, int]
+    """The number of its Produce requests, by topic."""
+    commit_count: int
     is_member: bool
+    is_share_member: bool
     is_transactional: bool
     commits_in_transaction: bool
     starts_at_latest: bool
     is_batch: bool
+    """Whether it has exited by itself."""
+    is_streams: bool
     commit_delay_s: float
+    """The time from its first write, or else from its first input, to its first commit."""
     pause_s: float
+    """The longest time between two of its writes, or between its first input and its first write."""
     client: str
+    startup_s: float = 0
+    """The time from its start to its first fetch or write."""
     resting_lag: int = 0
-    last_partitions: Mapping[str, int] = {}
+    """The largest lag that it leaves in a partition, for example 1 if it commits one too low."""
+    samples: Mapping[str, Mapping[str, Any]] = {}
+    """A record of each input topic, as arguments of `produce`. No input record follows it in its partition."""
     ignores_sigterm: bool = False
-    is_share_member: bool = False
+    has_fixed_groups: bool = True
+    """Whether its groups have the same ids in each run."""
+    naming: Naming = Naming()
 
     @property
     def commits_promptly(self) -> bool:
-        """Whether its lag shows how far it has come. It does not if it commits only every tenth record, say."""
+        """Whether it commits every record, so that lag measures progress. A lag of 1 allows for one too low."""
         return bool(self.committed) and self.resting_lag <= 1
+
+    def quiet_s(self, options: Options) -> float:
+        """Return how long it must have been silent before klamm expects no more output."""
+        return max(options.quiet_s, self.pause_s + min(self.pause_s, _MARGIN_MAX_S))
+
+    def renamed(self, stable: Callable[[str], str]) -> Behaviour:
+        """Return this behaviour with other topic names."""
+        lists = ("inputs", "written", "committed", "internal", "empty_inputs")
+        changes: dict[str, Any] = {field: sorted(map(stable, getattr(self, field))) for field in lists}
+        for field in "write_counts", "samples":
+            changes[field] = {stable(topic): each for topic, each in getattr(self, field).items()}
+        groups = {group: sorted(map(stable, topics)) for group, topics in self.groups.items()}
+        return self._replace(groups=groups, **changes)
 
 
 def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored: Iterable[str] = ()) -> Behaviour:
@@ -67,11 +95,12 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
     writes = [each for each in requests_of(cluster, "Produce") if {*each.topics}.difference(ignored)]
     read, written = _topics(fetches), _topics(writes).difference(ignored)
     inputs = sorted(read & {*seeded})
-    # An empty changelog is not read, and which intermediate states it gets depends on timing.
-    internal = {topic for topic in written if topic in read or _CHANGELOG.search(topic)}
-    if internal == written:  # some topic must remain as the output
-        internal = read & written if written - read else set()
-    times_s = [each.time / 1000 for each in writes]
+    groups = {group: set[str]() for each in requests_of(cluster, GROUP_APIS) for group in each.groups}
+    for each in commits:
+        groups.get(next(iter(each.groups), ""), set()).update(each.topics)
+    write_times = [each.time for each in writes]
+    first_input = sorted(each.response_time or 0 for each in fetches if each.delivered)[:1]
+    began = write_times[:1] or first_input
     starts = [offset for (topic, _), offset in first_fetch_offsets(fetches).items() if topic in inputs]
     shared = [each for each in fetches if each.api == "ShareFetch"]  # these name no offset
     has_skipped = bool(shared) and not any(each.delivered for each in shared)
@@ -79,18 +108,44 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
         inputs=inputs,
         written=sorted(written),
         committed=sorted(_topics(commits)),
-        internal=sorted(internal),
-        groups=sorted({group for each in requests_of(cluster, GROUP_APIS) for group in each.groups}),
+        internal=internal_topics(written, read),
+        empty_inputs=sorted(topic for topic in read.difference(inputs, written, ignored) if not is_generated(topic)),
+        groups={group: sorted(groups[group]) for group in sorted(groups)},
+        write_counts=Counter(topic for each in writes for topic in each.topics),
+        commit_count=len(commits),
         is_member=bool(requests_of(cluster, _JOINS)),
+        is_share_member=bool(shared),
         is_transactional=bool(requests_of(cluster, "EndTxn")),
         commits_in_transaction=any(each.api == "TxnOffsetCommit" for each in commits),
         starts_at_latest=any(starts) or has_skipped,
         is_batch=is_batch,
-        commit_delay_s=max(commits[0].time / 1000 - times_s[0], 0) if commits and writes else 0,
-        pause_s=max((later - earlier for earlier, later in pairwise(times_s)), default=0),
+        is_streams=any(map(is_from_streams, fetches)),
+        commit_delay_s=max(commits[0].time - began[0], 0) / 1000 if commits and began else 0,
+        pause_s=max([0, *(later - earlier for earlier, later in pairwise(first_input + write_times))]) / 1000,
         client=_client(cluster, writes or fetches),
-        is_share_member=bool(shared),
     )
+
+
+def internal_topics(written: set[str], read: set[str]) -> list[str]:
+    # An empty changelog is not read, and which intermediate states it gets depends on timing.
+    internal = {topic for topic in written if topic in read or is_changelog(topic)}
+    if internal == written:  # some topic must remain as the output
+        internal = read & written if written - read else set()
+    return sorted(internal)
+
+
+def is_changelog(topic: str) -> bool:
+    return _CHANGELOG.search(topic) is not None
+
+
+def is_generated(topic: str) -> bool:
+    """Return whether a stream processing library has made a topic for its own use."""
+    return is_changelog(topic) or _REPARTITION.search(topic) is not None
+
+
+def is_from_streams(request: Request) -> bool:
+    """Return whether Kafka Streams has sent a request. Its client ids name their thread."""
+    return "-StreamThread-" in (request.client_id or "")
 
 
 def first_fetch_offsets(fetches: Iterable[Request]) -> dict[TopicPartition, int]:
@@ -109,11 +164,23 @@ def delivered_topics(fetch: Request) -> list[str]:
     return fetch.topics if topics and fetch.api == "ShareFetch" else topics
 
 
+def has_jumped_to_the_end(cluster: Cluster) -> bool:
+    """Return whether a consumer had no committed offset in a partition, and has begun behind its records."""
+    without_offset: set[TopicPartition] = set()
+    for request in requests_of(cluster, "OffsetFetch|Fetch"):
+        without_offset.update((row.topic, row.partition) for row in request.content.offsets if row.offset < 0)
+        for partition, offset in request.fetch_offsets.items():
+            if partition in without_offset and offset > 0:
+                return True
+            without_offset.discard(partition)
+    return False
+
+
 def _topics(requests: Iterable[Request]) -> set[str]:
     return {topic for each in requests for topic in each.topics}
 
 
-def _client(cluster: Cluster, requests: Iterable[Request]) -> str:
+def _client(cluster: Cluster, requests: Sequence[Request]) -> str:
     """Return the library that has sent the requests, or "" if it is unknown."""
     libraries = {each.connection: each.content.library for each in requests_of(cluster, "ApiVersions")}
     for each in requests:

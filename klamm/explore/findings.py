@@ -3,41 +3,28 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Sequence
-from itertools import takewhile
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.names import partition_names
-from klamm.control.tracking.timeline import Entry, Event
 from klamm.explore import verdicts
 from klamm.explore.advice import advice_for
-from klamm.explore.behaviour import COMMITS
-from klamm.explore.history import requests_of, timeline_of
+from klamm.explore.behaviour import has_jumped_to_the_end
+from klamm.explore.run import last_output
+from klamm.explore.steps import Step, steps_of
 from klamm.proxy.secrets import redact_data
 from klamm.schemas.record_json import as_shown
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.requests.decoding import Request
-    from klamm.control.results import PartitionOffset
-    from klamm.explore.behaviour import Behaviour
     from klamm.explore.faults import Fault
-    from klamm.observations.reader import Content
+    from klamm.explore.last_values import WrongValue
+    from klamm.explore.outputs import Expectation
+    from klamm.explore.run import Run
     from klamm.schemas.record_json import DecodedRecord
-    from klamm.testing import Cluster
 
 _RECORDS_MAX: Final = 100
-_TIMELINE_MAX: Final = 300
-_OWN_CONTROLS: Final = ("offsets", "records", "wait", "fault", "clear")
-"""The controls with which a run only watches, or prepares its fault. A run always passes arguments to them."""
-
-
-class Step(NamedTuple):
-    """A line of a run's timeline. `is_fault` marks the fault itself, and the application's exits."""
-
-    seconds: float
-    text: str
-    is_fault: bool
+_DIRECTIONS: Final = {verdicts.LOST: "low", verdicts.DUPLICATED: "high", verdicts.READ_ABORTED: "high"}
 
 
 class Outcome(NamedTuple):
@@ -52,83 +39,99 @@ class Outcome(NamedTuple):
     verdict: str
     action: str
     effect: str
-    advice: str
-    records: list[dict[str, Any]]
-    output: list[str]
-    timeline: list[Step]
+    advice: str = ""
+    records: Sequence[dict[str, Any]] = ()
+    output: Sequence[str] = ()
+    timeline: Sequence[Step] = ()
 
 
-class Evidence(NamedTuple):
-    """What a run has left. `exits` says with what the application has exited each time, such as "status 1"."""
-
-    cluster: Cluster
-    exits: list[str]
-    output: list[str]
-    positions: list[PartitionOffset]
-    is_crash_looping: bool
-
-
-def confirmed(run: Callable[[], Outcome]) -> Outcome:
-    """Make a run, and repeat it if it has a finding. A verdict that does not come again is no finding."""
-    if (first := run()).verdict not in verdicts.FINDINGS or (second := run()).verdict == first.verdict:
-        return first
-    effect = f"The first run's verdict was {first.verdict}, and the second's {second.verdict}."
-    return first._replace(verdict=verdicts.UNCONFIRMED, effect=effect)
-
-
-def outcome_of(evidence: Evidence, fault: Fault, verdict: verdicts.Verdict, behaviour: Behaviour) -> Outcome:
-    missing, repeated, unknown, _ = verdict.difference
-    affected = {verdicts.DUPLICATED: repeated, verdicts.READ_ABORTED: repeated + unknown}.get(verdict.name, missing)
+def outcome_of(run: Run, fault: Fault, verdict: verdicts.Verdict, expectation: Expectation) -> Outcome:
+    assert run.behaviour is not None
+    name, difference = verdict.name, verdict.difference
+    affected = {
+        verdicts.DUPLICATED: difference.repeated,
+        verdicts.READ_ABORTED: difference.repeated + difference.unknown,
+    }
+    records = affected.get(name, difference.missing)
+    wrong = difference.wrong_values("other" if name == verdicts.WRONG_VALUE else _DIRECTIONS.get(name, ""))
+    if wrong and not (verdicts.shortage(difference, fault) if name == verdicts.LOST else difference.repeated):
+        records, effect = [each.expected for each in wrong], _wrong_value(wrong)
+    else:
+        wrong, effect = [], _effect(run, verdict, records)
+    output = run.exits[-1].lines if run.exits else []
+    if name == verdicts.STUCK and not run.exits:
+        output = [line for each in run.launches for line in last_output(each)]
+    advice = ""
+    if name in verdicts.FINDINGS:
+        has_jumped = has_jumped_to_the_end(run.cluster) or (
+            run.behaviour.starts_at_latest and not run.behaviour.committed
+        )
+        advice = advice_for(fault.kind, name, run.behaviour, has_jumped=has_jumped, is_total=bool(wrong))
     return Outcome(
         fault=fault.name,
-        verdict=verdict.name,
+        verdict=name,
         action=f"klamm {fault.description}.",
-        effect=_effect(evidence, verdict, affected, behaviour),
-        advice=advice_for(fault.kind, verdict.name, behaviour) if verdict.name in verdicts.FINDINGS else "",
-        records=[_shown(record) for record in affected[:_RECORDS_MAX]],
-        output=verdict.check_output or evidence.output,
-        timeline=_timeline(evidence.cluster),
+        effect=_exits(run) + effect,
+        advice=advice,
+        records=[_shown(record) for record in records[:_RECORDS_MAX]],
+        output=verdict.check_output or output,
+        timeline=steps_of(run, name, [] if wrong else records, expectation),
     )
 
 
-def _effect(
-    evidence: Evidence, verdict: verdicts.Verdict, records: Sequence[DecodedRecord], behaviour: Behaviour
-) -> str:
+def _exits(run: Run) -> str:
+    if not run.exits:
+        return ""
+    service, how, _, _ = run.exits[-1]
+    subject = f"The service {service}" if len(run.options.services) > 1 else "The application"
+    count = sum(each.service == service for each in run.exits)
+    return f"{subject} exited{f' {count} times' * (count > 1)} with {how}, and klamm restarted it. "
+
+
+def _wrong_value(wrong: Sequence[WrongValue]) -> str:
+    expected, actual, direction = wrong[0]
+    found, right = (_json(_shown(each)["value"]) for each in (actual, expected))
+    how = {"low": " An update is missing.", "high": " An update counts twice.", "other": ""}[direction]
+    others = f" {len(wrong)} keys are wrong." * (len(wrong) > 1)
+    return f"The last value of {_json(_shown(actual)['key'])} in {actual.topic} is {found}, not {right}.{how}{others}"
+
+
+def _effect(run: Run, verdict: verdicts.Verdict, records: Sequence[DecodedRecord]) -> str:
+    assert run.behaviour is not None
     topics = ", ".join(sorted({record.topic for record in records}))
     counted = f"{len(records)} record{'s' * (len(records) != 1)}"
-    exits = ""
-    if evidence.exits:
-        times = "" if len(evidence.exits) == 1 else f" {len(evidence.exits)} times"
-        exits = f"The application exited{times} with {evidence.exits[-1]}, and klamm restarted it. "
-    if verdict.check_output or (
-        verdict.name in (verdicts.LOST, verdicts.DUPLICATED, verdicts.READ_ABORTED) and not records
-    ):
-        return f"{exits}The application came to rest, but the command of --check failed."
+    if verdict.check_output is not None:
+        return "The application came to rest, but the command of --check failed."
     match verdict.name:
         case verdicts.LOST:
-            passed = "has moved past its input" if behaviour.inputs else "went on"
-            return f"{exits}The application {passed}, but never wrote {counted} to {topics}."
+            passed = "has moved past its input" if run.behaviour.inputs else "went on"
+            passed = "has acknowledged its input" if run.attempts else passed
+            return f"The application {passed}, but never wrote {counted} to {topics}."
+        case verdicts.STUCK if run.refuses_input and not run.is_crash_looping:
+            return "The application stopped acknowledging its input."
         case verdicts.STUCK:
-            behind = partition_names((row["topic"], row["partition"]) for row in evidence.positions if row["lag"])
+            behind = partition_names((row["topic"], row["partition"]) for row in run.positions if row["lag"])
             state = (
-                "It never got past that point"
-                if evidence.is_crash_looping
-                else "The application stopped making progress"
+                "It never got past that point" if run.is_crash_looping else "The application stopped making progress"
             )
             unwritten = f", and did not write {counted} to {topics}" if records else ""
-            return f"{exits}{state}{behind and ' in '}{behind}{unwritten}."
+            return f"{state}{behind and ' in '}{behind}{unwritten}."
         case verdicts.DUPLICATED:
-            return f"{exits}The application wrote {counted} to {topics} again."
+            return f"The application wrote {counted} to {topics} again."
         case verdicts.READ_ABORTED:
-            return f"{exits}The application processed the aborted record, and wrote {counted} to {topics} for it."
+            return f"The application processed an aborted record, and wrote {counted} to {topics} for it."
         case verdicts.CRASHED:
-            return f"{exits}It then finished its work."
+            return "It then finished its work."
+        case verdicts.UNKNOWN if verdict.difference.unjudged:
+            return f"klamm cannot tell whether records are missing in {', '.join(verdict.difference.unjudged)}."
         case verdicts.UNKNOWN:
-            return f"{exits}The application wrote other records in place of {counted} in {topics}."
+            return f"The application wrote other records than in the clean runs{topics and ' to '}{topics}."
+        case verdicts.UNFINISHED if run.attempts:
+            return "The application never acknowledged the last item."
         case verdicts.UNFINISHED:
-            return f"{exits}The test ended before the application had finished its work."
+            return "The test ended before the application had finished its work."
         case verdicts.NOT_REACHED:
-            return "The run did not reach the point of this fault."
+            return "The run did not reach the point of the fault."
     return "The application finished its work."
 
 
@@ -137,37 +140,10 @@ def _shown(record: DecodedRecord) -> dict[str, Any]:
     return {"topic": record.topic, "key": redact_data(key), "value": redact_data(value)}
 
 
+def _json(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False)[:120]
+
+
 def record_text(record: dict[str, Any]) -> str:
-    key, value = (json.dumps(record[part], ensure_ascii=False)[:120] for part in ("key", "value"))
-    return f"{record['topic']}: {'' if record['key'] is None else f'{key} -> '}{value}"
-
-
-def _timeline(cluster: Cluster) -> list[Step]:
-    rows: list[tuple[float, str, bool]] = [
-        (each.time, _without_records(each).text, each.kind == "fault" or each.event in (Event.SIGNALLED, Event.EXITED))
-        for each in timeline_of(cluster)
-        if each.kind != "control" or not (each.has_failed or (each.control in _OWN_CONTROLS and each.arguments))
-    ]
-    rows += [(each.time, _request_text(each), False) for each in requests_of(cluster, f"Produce|{COMMITS}|EndTxn")]
-    rows.sort(key=lambda row: int(row[0]))
-    return [Step(round((row[0] - rows[0][0]) / 1000, 3), *row[1:]) for row in rows[:_TIMELINE_MAX]]
-
-
-def _without_records(entry: Entry) -> Entry:
-    """Cut a `produce` control off before its records, which would fill the line."""
-    return entry._replace(arguments=tuple(takewhile(lambda argument: argument[0] != "records", entry.arguments)))
-
-
-def _request_text(request: Request) -> str:
-    result = ", ".join(request.errors) or ("" if request.has_response else "no response")
-    actions = ", ".join(_actions(request.content)) or f"sends {request.api}"
-    return f"the application {actions}{result and ': '}{result}"
-
-
-def _actions(content: Content) -> Iterator[str]:
-    if content.commits_transaction is not None:
-        yield f"{'commits' if content.commits_transaction else 'aborts'} its transaction"
-    for batch in content.batches:
-        yield f"writes {batch.records or 0} record{'s' * (batch.records != 1)} to {batch.topic}-{batch.partition}"
-    for commit in content.offsets:
-        yield f"commits offset {commit.offset} in {commit.topic}-{commit.partition}"
+    key = "" if record["key"] is None else f"{_json(record['key'])} -> "
+    return f"{record['topic']}: {key}{_json(record['value'])}"

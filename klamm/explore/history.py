@@ -1,10 +1,12 @@
-"""Reads and adds to a cluster's history as typed data. The public controls have only texts and dictionaries."""
+"""What an exploration needs of a cluster beyond its public controls, above all its history as typed data."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
+from klamm.client import configs, topics
 from klamm.control.reporting.report import timeline_entries
 from klamm.control.requests.listing import request_facts
 from klamm.control.tracking.timeline import Entry, Event, note
@@ -27,3 +29,16 @@ def requests_of(cluster: Cluster, api: str, *, since: float | None = None) -> li
 
 def add_event(cluster: Cluster, event: Event, text: str) -> None:
     cluster._control("note", partial(note, event=event), text=text)
+
+
+def partition_counts(cluster: Cluster) -> dict[str, int]:
+    with cluster._client() as client:
+        return {topic.name: len(topic.partitions) for topic in client.run(topics.list_topics())}
+
+
+def configure_topic(cluster: Cluster, topic: str, settings: Mapping[str, str]) -> dict[str, str]:
+    """Change some settings of a topic, and return their former values."""
+    with cluster._client() as client:
+        former = client.run(configs.describe_configs(configs.TOPIC, [topic], keys=settings))[topic]
+        client.run(configs.alter_configs(configs.TOPIC, topic, settings.items()))
+    return {row.name: row.value or "" for row in former}

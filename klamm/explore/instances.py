@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import os
+import re
 import threading
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from klamm.explore.options import Cancelled, ExploreError
+from klamm.explore.options import Cancelled, ExploreError, Options
 from klamm.system import real_time
-from klamm.testing.applications.launches import CommandLaunch
+from klamm.testing.applications.launches import CommandLaunch, Launch
 
 STOP_S: Final = 30.0
 """How long an application may take to exit after SIGTERM. This is the default of Kubernetes."""
@@ -17,59 +18,76 @@ _POLL_S: Final = 0.1
 
 
 class Launcher:
-    """Starts commands with a run's environment variables. `places` has the values of the placeholders.
+    """Starts commands with a run's environment variables. `shell_s` limits the time of a shell command.
 
-    `shell_s` limits the time of a shell command.
+    A command's `places` has the values of its placeholders. Each also becomes a variable: `run_dir` is `{run_dir}`
+    and `KLAMM_RUN_DIR`.
     """
 
     def __init__(
-        self, variables: Mapping[str, str], places: Mapping[str, str], cancelled: threading.Event, shell_s: float
+        self, options: Options, variables: Mapping[str, str], cancelled: threading.Event, shell_s: float
     ) -> None:
-        self._cancelled, self._shell_s = cancelled, shell_s
-        self._environment, self._places = {"PYTHONUNBUFFERED": "1", **os.environ, **variables}, places
+        self._options, self._cancelled, self._shell_s = options, cancelled, shell_s
+        self._environment = {"PYTHONUNBUFFERED": "1", **os.environ, **variables}
         self._launches: list[CommandLaunch] = []
+        self._lock, self._is_closed = threading.Lock(), False
 
-    def start(self, command: Sequence[str], instance: int = 1) -> CommandLaunch:
-        """Start the application. Raises ExploreError."""
-        words = list(command)
-        for name, value in {**self._places, "instance": str(instance)}.items():
-            words = [word.replace(f"{{{name}}}", value) for word in words]
-        return self._launch(words, {"KLAMM_INSTANCE": str(instance)})
+    def start(self, command: Sequence[str], places: Mapping[str, str], **variables: str) -> CommandLaunch:
+        """Start a service. Raises ExploreError."""
+        return self._launch([self._filled(word, places) for word in command], places, variables)
 
-    def run_shell(self, option: str, line: str) -> CommandLaunch:
+    def run_shell(self, option: str, line: str, places: Mapping[str, str]) -> CommandLaunch:
         """Run the shell command of `option` to its end. Raises ExploreError if it does not end."""
-        launch = self._launch(
-            [os.environ.get("COMSPEC", "cmd"), "/c", line] if os.name == "nt" else ["/bin/sh", "-c", line], {}
-        )
-        if not self.wait(launch, self._shell_s):
+        if option not in ("--check", "--before"):  # scripts for these may have braces from before the placeholders
+            line = self._filled(line, places)
+        shell = [os.environ.get("COMSPEC", "cmd"), "/c"] if os.name == "nt" else ["/bin/sh", "-c"]
+        launch = self._launch([*shell, line], places, {})
+        if not wait(launch, self._shell_s, self._cancelled):
+            kill(launch)
             raise ExploreError(
                 f"the command of {option} has not ended within {self._shell_s:g} s: raise --start-timeout"
             )
         return launch
 
-    def wait(self, launch: CommandLaunch, timeout_s: float) -> bool:
-        """Wait for a command to exit, and return whether it has. Raises Cancelled."""
-        deadline_s = real_time.monotonic() + timeout_s
-        while not launch.ended.wait(_POLL_S) and real_time.monotonic() < deadline_s:
-            if self._cancelled.is_set():
-                raise Cancelled
-        return launch.ended.is_set()
+    def _filled(self, text: str, places: Mapping[str, str]) -> str:
+        # `{port}` is common in scripts, so it is replaced only together with the options that need it.
+        has_port = self._options.input or len(self._options.services) > 1
+        values = {name: value for name, value in places.items() if name != "port" or has_port}
+        return re.sub(r"(?<!\$)\{([\w:.-]+)\}", lambda match: values.get(match[1], match[0]), text)
 
-    def _launch(self, words: Sequence[str], variables: Mapping[str, str]) -> CommandLaunch:
-        try:
-            launch = CommandLaunch(words, {**self._environment, **variables}, None, lambda _: None, copies_output=False)
-        except OSError as error:
-            raise ExploreError(f"cannot run {words[0]}: {error.strerror or error}") from None
-        self._launches.append(launch)
+    def _launch(self, words: Sequence[str], places: Mapping[str, str], own: Mapping[str, str]) -> CommandLaunch:
+        variables = {f"KLAMM_{re.sub(r'[^A-Z0-9]', '_', name.upper())}": value for name, value in places.items()}
+        variables |= {**own, **{name: self._filled(value, places) for name, value in self._options.variables.items()}}
+        with self._lock:  # the items of --input are sent from another thread
+            if self._is_closed:
+                raise Cancelled
+            try:
+                launch = CommandLaunch(
+                    words, self._environment | variables, self._options.directory, lambda _: None, copies_output=False
+                )
+            except OSError as error:
+                raise ExploreError(f"cannot run {words[0]}: {error.strerror or error}") from None
+            self._launches = [*(each for each in self._launches if not each.ended.is_set()), launch]
         return launch
 
     def close(self) -> None:
         """Kill all commands that are still running."""
+        with self._lock:
+            self._is_closed = True
         for launch in self._launches:
             kill(launch)
 
 
-def terminate(launch: CommandLaunch) -> None:
+def wait(launch: Launch, timeout_s: float, cancelled: threading.Event) -> bool:
+    """Wait for a process or function to end, and return whether it has. Raises Cancelled."""
+    deadline_s = real_time.monotonic() + timeout_s
+    while not launch.ended.wait(_POLL_S) and real_time.monotonic() < deadline_s:
+        if cancelled.is_set():
+            raise Cancelled
+    return launch.ended.is_set()
+
+
+def terminate(launch: Launch) -> None:
     """Send SIGTERM, without waiting."""
     if not launch.is_stopping:
         launch.is_stopping = True

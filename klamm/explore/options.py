@@ -8,9 +8,12 @@ from typing import Final
 from klamm.control.seed import Seed
 from klamm.tuples import NamedTuple
 
-PATIENCE_S: Final = 15
+APPLICATION: Final = "application"
+"""The name of the service whose command follows `--`."""
 AUTO_COMMIT_S: Final = 6.5
 """A little more than the interval at which common clients commit by default."""
+STREAMS_COMMIT_S: Final = 35.0
+"""A little more than the interval at which Kafka Streams commits, and writes its cached results, by default."""
 
 
 class ExploreError(RuntimeError):
@@ -22,18 +25,37 @@ class Cancelled(Exception):
 
 
 class Options(NamedTuple):
-    """The options of `klamm explore`. `check` and `before` are shell commands, and a `jobs` of None means automatic."""
+    """The options of `klamm explore`. Under pytest, only the times apply.
 
-    command: Sequence[str]
-    seed: Seed
+    - `services` has the command of each service by its name, and `dependencies` the host and port of each.
+    - `input`, `output`, `check` and `before` are shell commands.
+    - A `jobs` of None means automatic.
+    - `directory` is the working directory of all commands, or None for klamm's own.
+    """
+
+    services: Mapping[str, Sequence[str]] = {}
+    seed: Seed = Seed()
+    input: str | None = None
+    items: int = 6
+    output: str | None = None
     check: str | None = None
     before: str | None = None
+    dependencies: Mapping[str, tuple[str, int]] = {}
+    variables: Mapping[str, str] = {}
+    directory: str | None = None
     jobs: int | None = None
     port: int = 0
     registry: int | bool = False
     settings: Mapping[str, str] = {}
     engine: str = "klamm"
     ignored: Sequence[str] = ()
-    start_timeout_s: float = 30
+    start_timeout_s: float = 60
     quiet_s: float = 1.5
-    patience_s: float = PATIENCE_S
+    patience_s: float = 15
+    outage_s: float = 5
+    budget_s: float = 0
+
+    @property
+    def has_outside_output(self) -> bool:
+        """Whether the output is somewhere else than in Kafka, so that klamm sees it only after a stop."""
+        return bool(self.output or self.check)

@@ -1,18 +1,22 @@
 """Compares a run's output with that of the clean runs, although records may contain timestamps and random ids.
 
-A record is split into words, each with the JSON field that it stands in. A word is *significant* if all clean runs have
-it equally often, but not in every record. An order id is significant. A timestamp or a UUID is not, because it differs
-between runs, and neither is today's date, because all records have it. Records are equal if they have the same
-significant words.
+A word of a record (`words.py`) is *significant* if all clean runs have it equally often, but not in every record. An
+order id is significant. A timestamp or a UUID is not, because it differs between runs, and neither is today's date,
+because all records have it. Records are equal if they have the same significant words.
+
+Two kinds of topics are compared differently. If each record has the number of an item of `--input`, that number alone
+identifies it. If the application merges updates, only the last value of each key counts (`last_values.py`).
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from klamm.explore.last_values import LastValues, WrongValue
+from klamm.explore.words import Word, words_of
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -20,11 +24,17 @@ if TYPE_CHECKING:
 
 Output: TypeAlias = "Mapping[str, Sequence[DecodedRecord]]"
 """The committed records that an application has written, by topic."""
-_Word: TypeAlias = tuple[str, str]
-_Signature: TypeAlias = frozenset[_Word]
+_Signature: TypeAlias = frozenset[Word]
 
-_WORD: Final = re.compile(r"[^\W_]+(?:[.:+-][^\W_]+)*")
-"""Matches a word. A UUID, a decimal number and an ISO 8601 time are one word each."""
+ROWS: Final = "the rows of --output"
+"""Stands for a topic's name in the records that are made from the lines of `--output`."""
+
+
+class Doubts(NamedTuple):
+    """The items of `--input` that need not arrive, and those that may arrive twice because klamm has repeated them."""
+
+    unacknowledged: Collection[str] = ()
+    repeated: Collection[str] = ()
 
 
 class Difference(NamedTuple):
@@ -33,88 +43,137 @@ class Difference(NamedTuple):
     - `missing` has expected records, as a clean run has written them.
     - `repeated` has the surplus copies of expected records.
     - `unknown` has the records that equal no expected one, such as a dead letter or a running total that is off.
+    - `wrong` has the keys whose last value is off.
     - `reworded` counts the missing records whose content is in unknown ones, for example in a larger batch.
+    - `unjudged` has the topics that could not be judged in this run.
     """
 
     missing: list[DecodedRecord]
     repeated: list[DecodedRecord]
     unknown: list[DecodedRecord]
+    wrong: list[WrongValue]
+    unjudged: list[str]
     reworded: int = 0
+
+    def wrong_values(self, *directions: str) -> list[WrongValue]:
+        return [each for each in self.wrong if each.direction in directions]
 
 
 class Expectation:
-    """The output of the clean runs. `topics` can be compared, and `varying` has the other output topics."""
+    """The output of the clean runs.
 
-    def __init__(self, outputs: Sequence[Output]) -> None:
+    `topics` can be compared, and `varying` has the other output topics. In the `merged` topics only the last values
+    count. `items` has the numbers of the items of `--input`, and `without_items` the topics whose records lack them.
+    With `may_merge`, the application is known to merge updates at times, even if its clean runs have not shown that.
+    """
+
+    def __init__(self, outputs: Sequence[Output], items: Collection[str] = (), *, may_merge: bool = False) -> None:
         names = sorted({name for output in outputs for name, records in output.items() if records})
-        self.varying = [name for name in names if len({len(output.get(name, ())) for output in outputs}) > 1]
+        runs = {name: [output.get(name, ()) for output in outputs] for name in names}
+        self._items, self._may_merge = frozenset(items), may_merge
+        self._last_values = {name: LastValues(runs[name]) for name in names if LastValues.apply_to(runs[name])}
+        uneven = [name for name in names if len({len(records) for records in runs[name]}) > 1]
+        self.merged = [name for name in uneven if name in self._last_values and self._last_values[name].can_tell_last]
+        self.varying = [name for name in uneven if name not in self.merged]
         self.topics = [name for name in names if name not in self.varying]
-        self._significant: dict[str, set[_Word]] = {}
-        self._unique: dict[str, set[_Word]] = {}
+        self._by_items = {name for name in names if items and all(map(self.items_in, runs[name][0]))}
+        self.without_items = [name for name in self.topics if items and name not in self._by_items]
+        self._significant: dict[str, set[Word]] = {}
+        self._unique: dict[str, set[Word]] = {}
         """The stable words that only one record has, by topic."""
         self._records: dict[str, dict[_Signature, list[DecodedRecord]]] = {}
         for name in self.topics:
-            first, *others = (Counter(word for each in output[name] for word in _words(each)) for output in outputs)
-            stable = {word for word, count in first.items() if all(other[word] == count for other in others)}
-            self._significant[name] = {word for word in stable if first[word] < len(outputs[0][name])}
-            self._unique[name] = {word for word in stable if first[word] == 1}
-            groups = [self._grouped(name, output[name]) for output in outputs]
-            if any(_counts(each) != _counts(groups[0]) for each in groups):  # for example, a sequence number
-                self._significant[name] = set()
-            self._records[name] = self._grouped(name, outputs[0][name])
+            if name not in self.merged:
+                self._learn(name, runs[name])
+
+    def _learn(self, name: str, runs: Sequence[Sequence[DecodedRecord]]) -> None:
+        first, *others = (Counter(word for each in records for word in words_of(each)) for records in runs)
+        stable = {word for word, count in first.items() if all(other[word] == count for other in others)}
+        self._significant[name] = {word for word in stable if first[word] < len(runs[0])}
+        self._unique[name] = {word for word in stable if first[word] == 1}
+        groups = [self._grouped(name, records) for records in runs]
+        if any(_counts(each) != _counts(groups[0]) for each in groups):  # for example, a sequence number
+            self._significant[name] = set()
+        self._records[name] = self._grouped(name, runs[0])
 
     @property
     def count(self) -> int:
-        return sum(len(records) for groups in self._records.values() for records in groups.values())
+        """The number of records that a run must write."""
+        whole = sum(len(records) for groups in self._records.values() for records in groups.values())
+        return whole + sum(self._last_values[name].count for name in self.merged)
 
-    def compare(self, output: Output) -> Difference:
-        difference = Difference([], [], [])
+    def items_in(self, record: DecodedRecord) -> frozenset[str]:
+        """Return the items whose number is in a record, also as part of a word such as `order-900001`."""
+        words = (word for _, word in words_of(record) if self._items)
+        return self._items.intersection(number for word in words for number in re.findall(r"\d+", word))
+
+    def compare(self, output: Output, doubts: Doubts = Doubts()) -> Difference:  # noqa: B008  # it is immutable
+        difference = Difference([], [], [], [], [])
         for name in sorted({*output, *self.topics}.difference(self.varying)):
-            expected = self._records.get(name, {})
-            actual = self._grouped(name, output.get(name, ()))
-            for signature, records in expected.items():
-                count = len(actual.get(signature, ()))
-                difference.missing.extend(records[count:])
-                difference.repeated.extend(actual.pop(signature, [])[len(records) :])
-            difference.unknown.extend(record for records in actual.values() for record in records)
+            records = output.get(name, ())
+            if doubts.unacknowledged and (name in self.without_items or name in self.merged):
+                difference.unjudged.append(name)  # klamm cannot tell which records these items would have caused
+                continue
+            part = self._by_last_values(name, records) if name in self.merged else self._by_records(name, records)
+            difference.missing.extend(self._except(part.missing, doubts.unacknowledged))
+            difference.unknown.extend(self._except(part.unknown, doubts.unacknowledged))
+            if not doubts.repeated or name not in self.without_items:
+                difference.repeated.extend(self._except(part.repeated, doubts.repeated))
+            # A total changes with each item that is left out or sent again.
+            excused = {"high", "other"} if doubts.repeated else set()
+            if not doubts.unacknowledged:
+                difference.wrong.extend(each for each in part.wrong if each.direction not in excused)
+            difference.unjudged.extend(part.unjudged)
         return difference._replace(reworded=self._count_reworded(difference))
+
+    def _except(self, records: Sequence[DecodedRecord], items: Collection[str]) -> list[DecodedRecord]:
+        return [record for record in records if not items or self.items_in(record).isdisjoint(items)]
+
+    def _by_last_values(self, name: str, records: Sequence[DecodedRecord]) -> Difference:
+        values = self._last_values[name]
+        return Difference(values.missing(records), [], values.unknown(records), [*values.wrong(records)], [])
+
+    def _by_records(self, name: str, records: Sequence[DecodedRecord]) -> Difference:
+        difference, actual = Difference([], [], [], [], []), self._grouped(name, records)
+        for signature, expected in self._records.get(name, {}).items():
+            found = actual.pop(signature, [])
+            difference.missing.extend(expected[len(found) :])
+            difference.repeated.extend(found[len(expected) :])
+        difference.unknown.extend(record for found in actual.values() for record in found)
+        if name not in self._last_values:
+            return difference
+        if self._may_merge:
+            # A missing earlier value may have been merged or lost. Further earlier values are right either way.
+            last = self._by_last_values(name, records)
+            is_doubtful = len(difference.missing) > len(difference.unknown) and not (last.missing or last.wrong)
+            return last._replace(repeated=difference.repeated, unjudged=[name] * is_doubtful)
+        # Each record counts in this topic, so the last values only add what the records cannot tell: whether an
+        # unknown record is a total that is too low or too high.
+        wrong = self._last_values[name].wrong(records)
+        difference.wrong.extend(
+            each for each in wrong if each.direction != "other" and each.actual in difference.unknown
+        )
+        return difference
 
     def _count_reworded(self, difference: Difference) -> int:
         """Count the missing records that have most of their unique words in the topic's unknown records."""
-        found = {(each.topic, word) for each in difference.unknown for word in _words(each)}
+        found = {(each.topic, word) for each in difference.unknown for word in words_of(each)}
         count = 0
         for record in difference.missing:
-            unique = _words(record) & self._unique[record.topic]
+            unique = words_of(record) & self._unique.get(record.topic, set())
             count += 2 * sum((record.topic, word) in found for word in unique) > len(unique)
         return count
 
     def _grouped(self, topic: str, records: Sequence[DecodedRecord]) -> dict[_Signature, list[DecodedRecord]]:
         groups: dict[_Signature, list[DecodedRecord]] = {}
         for record in records:
-            groups.setdefault(_words(record) & self._significant.get(topic, set()), []).append(record)
+            if topic in self._by_items:
+                signature = frozenset(("item", item) for item in self.items_in(record))
+            else:
+                signature = words_of(record) & self._significant.get(topic, set())
+            groups.setdefault(signature, []).append(record)
         return groups
 
 
 def _counts(groups: Mapping[_Signature, Sequence[object]]) -> dict[_Signature, int]:
     return {signature: len(records) for signature, records in groups.items()}
-
-
-def _words(record: DecodedRecord) -> frozenset[_Word]:
-    return frozenset([*_words_in("key", record.key), *_words_in("value", record.value)])
-
-
-def _words_in(field: str, content: object) -> Iterator[_Word]:
-    if isinstance(content, dict):
-        for name, item in content.items():
-            yield field, name
-            yield from _words_in(f"{field}.{name}", item)
-    elif isinstance(content, list):
-        for item in content:
-            yield from _words_in(field, item)
-    elif isinstance(content, bytes):
-        try:
-            yield from _words_in(field, content.decode())
-        except UnicodeDecodeError:
-            yield field, content.hex()
-    else:
-        yield from ((field, word) for word in _WORD.findall(str(content)) or [""])

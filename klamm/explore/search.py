@@ -1,74 +1,170 @@
-"""The search: clean runs, one run for each fault, and a second run for each finding."""
+"""The search, for the command and pytest alike: one run for each fault, and a second run for each finding."""
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor, as_completed
-from functools import partial
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING
 
-from klamm.explore import faults
-from klamm.explore.baseline import Baseline, learn
-from klamm.explore.findings import Evidence, Outcome, confirmed, outcome_of
+from klamm.explore import faults, verdicts
+from klamm.explore.findings import Outcome, outcome_of
+from klamm.explore.gaps import Gap, gaps_of_clean_runs
 from klamm.explore.options import ExploreError, Options
-from klamm.explore.run import new_run
-from klamm.explore.verdicts import STUCK, Judge
-from klamm.system.processes import status_text
+from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
-
-class Exploration(NamedTuple):
-    """The result of a search, with one outcome for each fault. `untried` counts those left out after Ctrl-C."""
-
-    baseline: Baseline
-    outcomes: list[Outcome]
-    untried: int
+if TYPE_CHECKING:
+    from klamm.explore.behaviour import Behaviour
+    from klamm.explore.outputs import Expectation
+    from klamm.explore.run import Run
+    from klamm.observations.facts import Observation
 
 
-def explore(options: Options, replay: Sequence[str], on_progress: Callable[[int, int], None]) -> Exploration:
-    """Search for bugs, or with `replay` run only the faults with these names, once each. Raises ExploreError.
+class Baseline(NamedTuple):
+    """The result of the clean runs. `notes` tells the user what slows the search down, and `jobs` is its width."""
 
-    `on_progress` gets the number of faults that are done, and their total.
+    options: Options
+    behaviour: Behaviour
+    expectation: Expectation
+    abilities: faults.Abilities
+    notes: Sequence[str] = ()
+    observations: Sequence[Observation] = ()
+    jobs: int = 1
+
+
+def judge_run(run: Run, fault: faults.Fault, baseline: Baseline) -> Outcome:
+    """Inject a fault into a run that has not begun, and return the explained verdict."""
+    judge = verdicts.Judge(run, baseline.behaviour, baseline.expectation, fault)
+    return outcome_of(run, fault, judge.verdict(has_struck=fault.strike(run)), baseline.expectation)
+
+
+class Search:
+    """Decides which runs are made, and collects their outcomes. Several threads may call `work` at the same time.
+
+    `once` makes a run with a fault. With `replay`, only the faults with these names run, once each. The deeper faults
+    are tried only until `deadline_s`. The constructor raises ExploreError.
     """
-    cancelled = threading.Event()
-    pool = ThreadPoolExecutor(1)  # so that Ctrl-C interrupts only the waiting, and each run can clean up
-    try:
-        baseline = pool.submit(learn, options, cancelled).result()
-        planned = faults.plan(baseline.behaviour, options.engine, holds_back=baseline.holds_back)
-        if replay:
-            planned = [_named(planned, name) for name in replay]
-        pool.shutdown()
-        pool = ThreadPoolExecutor(baseline.jobs)
-        runs = [partial(_once, options, baseline, fault, cancelled) for fault in planned]
-        pending = [pool.submit(each if replay else partial(confirmed, each)) for each in runs]
-        on_progress(0, len(pending))
-        try:
-            for count, done in enumerate(as_completed(pending), 1):
-                done.result()
-                on_progress(count, len(pending))
-        except KeyboardInterrupt:
-            if not any(each.done() for each in pending):
-                raise
-        outcomes = [each.result() for each in pending if each.done()]
-        return Exploration(baseline, outcomes, len(pending) - len(outcomes))
-    finally:
-        cancelled.set()
-        pool.shutdown(cancel_futures=True)
+
+    def __init__(
+        self, baseline: Baseline, once: Callable[[faults.Fault], Outcome], replay: Sequence[str], deadline_s: float = 0
+    ) -> None:
+        self.baseline, self._once, self.is_replay, self._deadline_s = baseline, once, bool(replay), deadline_s
+        self.plan = faults.plan(baseline.behaviour, baseline.abilities, baseline.options)
+        self.faults = [self._named(name) for name in replay] or self.plan.usual
+        """The faults that are tried in any case."""
+        # A fault that ends in `stuck` takes longest, so begin with those that most often do.
+        order = sorted(range(len(self.faults)), key=lambda index: not (self.faults[index].odd_records and not replay))
+        self._waiting = [(index, self.faults[index]) for index in order]
+        self._waiting += enumerate(() if replay else self.plan.deeper, len(self.faults))
+        self.is_interrupted = False
+        self._running: list[str] = []
+        self._outcomes: dict[int, Outcome] = {}
+        self._skipped: list[faults.Fault] = []
+        self._failed: set[str] = set()
+        """The faults that have found a bug, and their bases."""
+        self._changed = threading.Condition()
+
+    def _named(self, name: str) -> faults.Fault:
+        for fault in self.plan.usual + self.plan.deeper:
+            if fault.name == name:
+                return fault
+        option, subject = ("--klamm-replay", "test") if self.baseline.abilities.is_test else ("--replay", "application")
+        for gap in self.plan.gaps:
+            if gap.subject == name:
+                raise ExploreError(f"{option}: klamm cannot try {name}. {gap.reason} {gap.remedy}")
+        names = ", ".join(fault.name for fault in self.plan.usual) or "none"
+        raise ExploreError(f"{option}: there is no fault {name} for this {subject}; its faults are {names}")
+
+    def work(self, on_progress: Callable[[], object] = bool) -> None:
+        """Make runs until none is left."""
+        while (taken := self._take()) is not None:
+            index, fault = taken
+            try:
+                outcome = self._once(fault) if self.is_replay else self._confirmed(fault)
+                with self._changed:
+                    self._outcomes[index] = outcome
+                    self._failed.update([fault.name, fault.base] if outcome.verdict in verdicts.FAILURES else ())
+            finally:
+                with self._changed:
+                    self._running.remove(fault.name)
+                    self._changed.notify_all()
+            on_progress()
+
+    def _take(self) -> tuple[int, faults.Fault] | None:
+        """Return the next fault. A harder form waits for its base, and is left out if that has found a bug."""
+        with self._changed:
+            while True:
+                has_time = real_time.monotonic() < self._deadline_s
+                due = [each for each in self._waiting if has_time or each[0] < len(self.faults)]
+                busy = () if self.is_replay else {*self._running, *(fault.name for _, fault in due)}
+                if (ready := next((each for each in due if each[1].base not in busy), None)) is None:
+                    if not due:
+                        return None
+                    self._changed.wait()
+                    continue
+                self._waiting.remove(ready)
+                if self.is_replay or not ready[1].base or ready[1].base not in self._failed:
+                    self._running.append(ready[1].name)
+                    return ready
+                if ready[0] < len(self.faults):
+                    self._skipped.append(ready[1])
+
+    def _confirmed(self, fault: faults.Fault) -> Outcome:
+        """Make a run, and repeat it if it has a finding. A verdict that does not come again is no finding."""
+        if (first := self._once(fault)).verdict not in verdicts.FINDINGS:
+            return first
+        if (second := self._once(fault)).verdict == first.verdict:
+            return first
+        effect = f"The first run's verdict was {first.verdict}, and the second's {second.verdict}."
+        return first._replace(verdict=verdicts.UNCONFIRMED, effect=effect)
+
+    @property
+    def outcomes(self) -> list[Outcome]:
+        with self._changed:
+            return [self._outcomes[index] for index in sorted(self._outcomes)]
+
+    @property
+    def untried(self) -> list[faults.Fault]:
+        """The faults that are tried in any case, and are still to come."""
+        with self._changed:
+            return [e for index, e in enumerate(self.faults) if index not in self._outcomes and e not in self._skipped]
+
+    @property
+    def deeper_count(self) -> int:
+        """The number of further faults that a time budget would try."""
+        with self._changed:
+            return sum(index >= len(self.faults) and each.base not in self._failed for index, each in self._waiting)
+
+    def gaps(self) -> Iterator[Gap]:
+        """Yield what has not been tested. For a replay, that concerns only the chosen faults."""
+        baseline = self.baseline
+        for gap in gaps_of_clean_runs(baseline.behaviour, baseline.expectation, baseline.options):
+            if not self.is_replay or gap.subject.startswith("output"):
+                yield gap
+        with self._changed:
+            outcomes = dict(self._outcomes)
+        for index, outcome in sorted(outcomes.items()):
+            # How many writes a run has depends on batching, so a deeper fault is not expected to strike each time.
+            if outcome.verdict in _REMEDIES and (index < len(self.faults) or outcome.verdict != verdicts.NOT_REACHED):
+                yield Gap(outcome.fault, outcome.effect, _REMEDIES[outcome.verdict])
+        for fault in self.untried:
+            yield Gap(fault.name, "The search was interrupted.", "Let it run to its end.")
+        for fault in self._skipped:
+            yield Gap(fault.name, "A simpler form of the fault has found a bug already.", "Fix that bug first.")
+        if not self.is_replay:
+            yield from self.plan.gaps
+            done = {each.fault for each in outcomes.values()}
+            left_out = (each for each in self.plan.deeper if not each.moment and each.name not in done)
+            for topic in dict.fromkeys(each.target for each in left_out if each.base not in self._failed):
+                yield Gap(
+                    f"topic:{topic}", "By default, only three topics of each kind get faults.", "Pass a --budget."
+                )
 
 
-def _named(planned: Sequence[faults.Fault], name: str) -> faults.Fault:
-    for fault in planned:
-        if fault.name == name:
-            return fault
-    names = ", ".join(fault.name for fault in planned)
-    raise ExploreError(f"--replay: there is no fault {name} for this application; its faults are {names}")
-
-
-def _once(options: Options, baseline: Baseline, fault: faults.Fault, cancelled: threading.Event) -> Outcome:
-    with new_run(options, baseline.behaviour, cancelled, holds_back=baseline.holds_back) as run:
-        judge = Judge(run, baseline.behaviour, baseline.expectation, fault)
-        verdict = judge.verdict(has_struck=fault.strike(run))
-        last = run.crashes[-1] if run.crashes else run.application if verdict.name == STUCK else None
-        exits = [status_text(each.result) for each in run.crashes]
-        evidence = Evidence(run.cluster, exits, last.last_lines() if last else [], run.positions, run.is_crash_looping)
-        return outcome_of(evidence, fault, verdict, baseline.behaviour)
+_REMEDIES = {
+    verdicts.NOT_REACHED: "Replay the fault to see its timeline.",
+    verdicts.UNKNOWN: "Judge the output with `klamm explore --check COMMAND`.",
+    verdicts.UNCONFIRMED: "Replay the fault a few times: the application may have a race.",
+    verdicts.UNFINISHED: "Replay the fault to see its timeline. A test should start a command with cluster.run.",
+}
+"""How to close the gap that a run leaves if it ends without a verdict on the application."""

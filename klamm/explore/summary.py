@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
-from klamm.explore.verdicts import DUPLICATED, FINDINGS, LOST, READ_ABORTED, STUCK
+from klamm.explore.verdicts import CRASHED, FAILURES, FINDINGS, NOT_REACHED, PASSED
 from klamm.system.text_files import decode_text
 
 if TYPE_CHECKING:
-    from klamm.explore.behaviour import Behaviour
     from klamm.explore.findings import Outcome
-    from klamm.explore.outputs import Expectation
-    from klamm.observations.facts import Observation
+    from klamm.explore.search import Search
 
 Accepted = Collection[tuple[str, str]]
-"""Known findings, as (verdict, fault) pairs."""
+"""Known findings as (verdict, fault) pairs, and known gaps as ("untested", subject) pairs."""
+UNTESTED: Final = "untested"
 
 
 def read_accepted(option: str, path: Path | None) -> Accepted:
@@ -34,15 +33,17 @@ def read_accepted(option: str, path: Path | None) -> Accepted:
 def _parse_accepted(text: str) -> Accepted:
     if text.lstrip().startswith("{"):
         try:
-            return {(each["verdict"], each["fault"]) for each in json.loads(text)["findings"]}
+            content = json.loads(text)
+            gaps = {(UNTESTED, each["subject"]) for each in content.get("gaps", ())}
+            return gaps | {(each["verdict"], each["fault"]) for each in content["findings"]}
         except (KeyError, TypeError):
             raise ValueError("it is JSON, but not a file that --json has written") from None
     accepted = set()
     for number, line in enumerate(text.splitlines(), 1):
         if words := line.partition("#")[0].split():
-            if len(words) != 2 or words[0].lower() not in FINDINGS:
+            if len(words) != 2 or words[0].lower() not in (*FINDINGS, UNTESTED):
                 raise ValueError(
-                    f"line {number} needs a verdict ({', '.join(FINDINGS)}) and a fault: 'stuck garbage:orders'"
+                    f"line {number} needs a verdict ({', '.join(FINDINGS)}, {UNTESTED}) and a fault: 'stuck garbage:orders'"
                 )
             accepted.add((words[0].lower(), words[1]))
     return accepted
@@ -55,30 +56,64 @@ def findings_in(outcomes: Sequence[Outcome]) -> list[Outcome]:
 
 
 def summarize(
-    behaviour: Behaviour,
-    expectation: Expectation,
-    notes: list[str],
-    outcomes: Sequence[Outcome],
-    accepted: Accepted,
-    replay_of: Callable[[str], str],
-    *,
-    is_exactly_once: bool,
-    observations: Sequence[Observation] = (),
+    search: Search, accepted: Accepted, replay_of: Callable[[str], str], *, is_exactly_once: bool, is_strict: bool
 ) -> dict[str, Any]:
-    """Return the findings, worst first, and all runs. `replay_of` returns the command that repeats a fault."""
-    failing = (LOST, STUCK, DUPLICATED, READ_ABORTED) if is_exactly_once else (LOST, STUCK)
+    """Return the findings, worst first, all runs and the gaps. `replay_of` returns the command that repeats a fault."""
+    baseline, outcomes = search.baseline, search.outcomes
+    failing = {*FINDINGS} - {CRASHED} if is_exactly_once else FAILURES
+    bases = {fault.name: fault.base for fault in search.plan.usual + search.plan.deeper}
     findings = []
     for outcome in findings_in(outcomes):
-        is_accepted = (outcome.verdict, outcome.fault) in accepted
-        timeline = [{"seconds": seconds, "text": text} for seconds, text, _ in outcome.timeline]
+        # A finding that is accepted for a fault is the same one in its harder forms.
+        is_accepted = any((outcome.verdict, name) in accepted for name in (outcome.fault, bases[outcome.fault]))
         flags = {"is_accepted": is_accepted, "is_failure": outcome.verdict in failing and not is_accepted}
+        timeline = [step._asdict() for step in outcome.timeline]
         findings.append(outcome._asdict() | flags | {"replay": replay_of(outcome.fault), "timeline": timeline})
+    gaps = [
+        gap._asdict()
+        | {
+            "is_accepted": (is_accepted := (UNTESTED, gap.subject) in accepted),
+            "is_failure": is_strict and not is_accepted,
+        }
+        for gap in search.gaps()
+    ]
+    struck = [each.fault for each in outcomes if each.verdict != NOT_REACHED]
+    notes = [f"The search was interrupted. Faults not tried: {len(search.untried)}."] * search.is_interrupted
     return {
-        "inputs": behaviour.inputs,
-        "outputs": expectation.topics,
-        "client": behaviour.client,
-        "notes": notes,
-        "observations": list(observations),
+        "inputs": baseline.behaviour.inputs,
+        "outputs": baseline.expectation.topics,
+        "client": baseline.behaviour.client,
+        "notes": [*baseline.notes, *notes],
+        "observations": list(baseline.observations),
         "findings": findings,
-        "runs": [{"fault": each.fault, "verdict": each.verdict, "effect": each.effect} for each in outcomes],
+        "runs": [_run(each, has_timeline=search.is_replay) for each in outcomes],
+        "tested": _tested(search, struck),
+        "gaps": gaps,
     }
+
+
+def _run(outcome: Outcome, *, has_timeline: bool) -> dict[str, Any]:
+    run: dict[str, Any] = {"fault": outcome.fault, "verdict": outcome.verdict, "effect": outcome.effect}
+    if has_timeline and outcome.verdict not in (*FINDINGS, PASSED):  # a finding has its own
+        run["timeline"] = [step._asdict() for step in outcome.timeline]
+    return run
+
+
+def _tested(search: Search, struck: Sequence[str]) -> str:
+    """Return what the faults with these names have tested, in a few sentences."""
+    baseline, faults = search.baseline, {each.name: each for each in search.plan.usual + search.plan.deeper}
+    targets = ", ".join(sorted({faults[name].target for name in struck} - {""}))
+    text = f"{len(struck)} fault{' has' if len(struck) == 1 else 's have'} struck{targets and ', aimed at '}{targets}."
+    if merged := ", ".join(baseline.expectation.merged):
+        text += f" The application merges updates in {merged}, so only the last value of each key counts there."
+    if search.deeper_count and not baseline.abilities.is_test:
+        text += f" {search.deeper_count} more, at later requests, need {'a larger ' * bool(baseline.options.budget_s)}--budget."
+    return text
+
+
+def has_struck(summary: Mapping[str, Any]) -> bool:
+    return any(each["verdict"] != NOT_REACHED for each in summary["runs"])
+
+
+def has_failed(summary: Mapping[str, Any]) -> bool:
+    return any(each["is_failure"] for each in summary["findings"] + summary["gaps"])

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from klamm.explore.findings import record_text
-from klamm.explore.verdicts import FINDINGS, PASSED
+from klamm.explore.verdicts import CRASHED, FINDINGS, PASSED
 
 _WIDTH: Final = 100
 _RECORDS_SHOWN: Final = 3
@@ -23,17 +23,40 @@ def report(summary: Mapping[str, Any], *, has_timelines: bool, option: str = "--
     for finding in explained:
         lines += ["", *_explanation(finding)]
         if has_timelines:
-            lines += [f"  {row['seconds']:7.3f} s  {row['text']}" for row in finding["timeline"]]
-    brief = [each for each in summary["findings"] if each not in explained]
-    brief += [each for each in summary["runs"] if each["verdict"] not in (*FINDINGS, PASSED)]
+            lines += _timeline(finding)
     if has_timelines:
-        lines += [line for each in brief for line in ("", f"{each['verdict']} {each['fault']}", f"  {each['effect']}")]
-    elif brief:
+        for run in (each for each in summary["runs"] if each["verdict"] not in (*FINDINGS, PASSED)):
+            lines += ["", f"{run['verdict']} {run['fault']}", *_wrapped(run["effect"], "  "), *_timeline(run)]
+    elif brief := [each for each in summary["findings"] if each not in explained]:
         lines += ["", f"Notes ({option} FAULT explains one):"]
-        lines += [
-            f"  {each['verdict']} {each['fault']}{' (accepted)' * each.get('is_accepted', False)}" for each in brief
-        ]
+        for finding in brief:
+            lines += [f"  {finding['verdict']} {finding['fault']}{' (accepted)' * finding['is_accepted']}"]
+            lines += _last_error(finding) if finding["verdict"] == CRASHED else ()
+    lines += ["", *_wrapped(f"Tested: {summary['tested']}", "")]
+    for subjects, explanation in grouped_gaps(summary):
+        lines += [*_wrapped(f"Not tested: {subjects}", ""), *_wrapped(explanation, "  ")]
     return "".join(f"{_printable(line)}\n" for line in [*lines, "", totals(summary)])
+
+
+def grouped_gaps(summary: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """Return the gaps that have the same reason together, each group with its reason and remedy."""
+    groups: dict[str, list[str]] = {}
+    for gap in summary["gaps"]:
+        subject = f"{gap['subject']}{' (accepted)' * gap['is_accepted']}"
+        groups.setdefault(f"{gap['reason']} {gap['remedy']}", []).append(subject)
+    return [(", ".join(subjects), explanation) for explanation, subjects in groups.items()]
+
+
+def _timeline(run: Mapping[str, Any]) -> Iterator[str]:
+    for step in run.get("timeline", ()):
+        yield f"  {step['seconds']:7.3f} s  {step['text']}"
+        if step["decisive"]:
+            yield f"             ^ {step['decisive']}"
+
+
+def _last_error(finding: Mapping[str, Any]) -> list[str]:
+    errors = [line for line in finding["output"] if _ERROR.search(line)]
+    return [f"    | {line[:200]}" for line in (errors or finding["output"])[-1:]]
 
 
 def headline(summary: Mapping[str, Any]) -> str:
@@ -48,9 +71,7 @@ def remarks(summary: Mapping[str, Any]) -> list[str]:
 def totals(summary: Mapping[str, Any]) -> str:
     counts = Counter(each["verdict"] for each in summary["runs"])
     names = sorted(counts, key=lambda name: FINDINGS.index(name) if name in FINDINGS else len(FINDINGS))
-    return (
-        f"{counts.total()} fault{'s' * (counts.total() != 1)}: {', '.join(f'{counts[name]} {name}' for name in names)}"
-    )
+    return f"{counts.total()} fault{'s' * (counts.total() != 1)}: {', '.join(f'{counts[name]} {name}' for name in names) or 'none applies'}"
 
 
 def _explanation(finding: Mapping[str, Any]) -> Iterator[str]:
@@ -59,8 +80,7 @@ def _explanation(finding: Mapping[str, Any]) -> Iterator[str]:
     yield from (f"    {record_text(record)}" for record in finding["records"][:_RECORDS_SHOWN])
     if len(finding["records"]) > _RECORDS_SHOWN:
         yield "    ..."
-    errors = [line for line in finding["output"] if _ERROR.search(line)]
-    yield from (f"    | {line[:200]}" for line in (errors or finding["output"])[-1:])
+    yield from _last_error(finding)
     yield from _wrapped(f"Fix: {finding['advice']}", "  ")
     yield f"  Replay: {finding['replay']}"
 

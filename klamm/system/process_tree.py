@@ -8,6 +8,9 @@ import signal
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
+from typing import Final
+
+_SHELLS: Final = frozenset({"sh", "bash", "busybox", "dash", "zsh"})
 
 
 class ProcessTree:
@@ -54,6 +57,17 @@ class ProcessTree:
         """Return whether a process of the group still exists, for example the child of a shell that has exited."""
         return sys.platform != "win32" and self._signal(0)
 
+    def shell_process_count(self) -> int:
+        """Return the number of processes in the group if the program is a shell, and otherwise 0. Needs /proc."""
+        try:
+            program = os.path.basename(os.readlink(f"/proc/{self.pid}/exe"))
+        except OSError:
+            return 0
+        if program not in _SHELLS:
+            return 0
+        statuses = (_status_of(name) for name in os.listdir("/proc") if name.isdigit())
+        return sum(state != "Z" and group == self.pid for state, group in statuses)
+
     def close(self) -> None:
         """Kill the processes that are left."""
         self.kill()
@@ -68,6 +82,16 @@ class ProcessTree:
                 os.killpg(self.pid, number)
                 return True
         return False
+
+
+def _status_of(pid: str) -> tuple[str, int]:
+    """Return a process's state and process group, or empty values if they are unknown."""
+    try:
+        with open(f"/proc/{pid}/stat", errors="replace") as file:
+            state, _, group = file.read().rpartition(")")[2].split()[:3]
+    except (OSError, ValueError):
+        return "", 0
+    return state, int(group)
 
 
 def start_watchdog(pid: int) -> subprocess.Popen[bytes]:

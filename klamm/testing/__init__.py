@@ -88,6 +88,12 @@ class Watcher:
     def launched(self, application: Application) -> None:
         """Handle an application that `Cluster.run` has started."""
 
+    def restarted(self, application: Application) -> None:
+        """Handle an application that the test has started again."""
+
+    def before_stop(self, application: Application) -> None:
+        """Act before the test stops an application."""
+
     def restarts(self, crashed: Launch) -> bool:
         """Return whether to restart an application that has crashed, instead of raising its error in the test."""
         return False

@@ -79,6 +79,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--klamm-explore", action="store_true", help="repeat each test of an application with one fault at a time")
     add("--klamm-replay", metavar="FAULT", help="explore with only this fault, and show its timeline")
     add("--klamm-accept", metavar="FILE", help="known findings of --klamm-explore that do not fail a test")
+    add("--klamm-strict", action="store_true", help="fail a test if --klamm-explore could not test something in it")
 
 
 def _engine_choice(config: pytest.Config) -> dict[str, str]:
@@ -136,6 +137,8 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(hooks)
     elif config.getoption("--klamm-accept") is not None:
         raise pytest.UsageError("klamm: --klamm-accept needs --klamm-explore")
+    elif config.getoption("--klamm-strict"):
+        raise pytest.UsageError("klamm: --klamm-strict needs --klamm-explore")
 
 
 # -- the marker --

@@ -24,11 +24,16 @@ _GO_PANIC: Final = ("panic: ", "fatal error: ")
 
 def quote(output: str) -> str:
     """Return a sentence with the exception line of the last stack trace in `output`, or else with its last line."""
+    if error := last_error(output):
+        return f"The last error in its output: {error}"
+    return f"Its last output: {''.join(output.strip().splitlines()[-1:])[:_LINE_MAX].strip()}"
+
+
+def last_error(output: str) -> str:
+    """Return the exception line of the last stack trace in `output`, or "" if it has none."""
     lines = [line[:_LINE_MAX].rstrip() for line in output.strip().splitlines()[-_LINES_MAX:]]
     panics = [(index, line) for index, line in enumerate(lines) if line.startswith(_GO_PANIC)]
-    if found := [*_python_errors(lines), *_java_and_node_errors(lines), *panics]:
-        return f"The last error in its output: {max(found)[1]}"
-    return f"Its last output: {''.join(lines[-1:]).strip()}"
+    return max([*_python_errors(lines), *_java_and_node_errors(lines), *panics], default=(0, ""))[1]
 
 
 def _python_errors(lines: Sequence[str]) -> Iterator[tuple[int, str]]:

@@ -80,7 +80,9 @@ class Event(Enum):
     EXITED = auto()
     """Its process has exited during a search, which restarts it."""
     SIGNALLED = auto()
-    """A search has killed it, or has sent it SIGTERM."""
+    """A search has killed it or has sent it SIGTERM, or has disrupted its broker or its disk."""
+    DEPENDENCY = auto()
+    """A search has disrupted its connection to a database or another dependency."""
 
 
 class Entry(NamedTuple):

@@ -13,13 +13,12 @@ from _pytest.runner import runtestprotocol
 
 from klamm import testing
 from klamm.explore import text
-from klamm.explore.findings import Outcome, confirmed
-from klamm.explore.outputs import Expectation
-from klamm.explore.summary import Accepted, read_accepted, summarize
-from klamm.explore.under_pytest.fault_trial import FaultTrial
-from klamm.explore.under_pytest.strikes import Strike, plan
-from klamm.explore.under_pytest.trial import CleanTrial, Trial
-from klamm.explore.verdicts import NOT_REACHED
+from klamm.explore.options import ExploreError
+from klamm.explore.search import Search
+from klamm.explore.summary import Accepted, has_failed, has_struck, read_accepted, summarize
+from klamm.explore.under_pytest.exploration import Exploration
+from klamm.explore.under_pytest.first_run import FirstRun, Follower, Script
+from klamm.tuples import NamedTuple
 
 _FIXTURES: Final = frozenset({"klamm_cluster", "klamm_module_cluster", "klamm_session_cluster"})
 
@@ -30,17 +29,26 @@ def pytest_configure(config: pytest.Config) -> None:
         accepted = read_accepted("--klamm-accept", None if path is None else config.invocation_params.dir / path)
     except ValueError as error:
         raise pytest.UsageError(f"klamm: {error}") from None
-    config.pluginmanager.register(Explorer(config.getoption("--klamm-replay"), accepted), "klamm-explorer")
+    explorer = Explorer(config.getoption("--klamm-replay"), accepted, is_strict=config.getoption("--klamm-strict"))
+    config.pluginmanager.register(explorer, "klamm-explorer")
+
+
+class _Result(NamedTuple):
+    """The text of a test's exploration, whether that fails the test, and whether a fault has struck."""
+
+    text: str
+    is_failure: bool
+    has_struck: bool = False
 
 
 class Explorer:
     """A pytest plugin. With `replay`, it runs only the fault with that name, and shows its timeline."""
 
-    def __init__(self, replay: str | None, accepted: Accepted) -> None:
-        self._replay, self._accepted = replay, accepted
+    def __init__(self, replay: str | None, accepted: Accepted, *, is_strict: bool) -> None:
+        self._replay, self._accepted, self._is_strict = replay, accepted, is_strict
         self._results: list[str] = []
-        self._has_explored = False
-        self._trial: Trial | None = None
+        self._has_run = self._has_explored = self._has_struck = False
+        self._follower: Follower | None = None
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> bool | None:
@@ -48,84 +56,92 @@ class Explorer:
         if _FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
             return None
         item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-        reports = self._repeat(item, first := Trial())
+        reports = self._repeat(item, first := FirstRun())
         if _has_passed(reports):
             if hasattr(item.config.hook, "pytest_timeout_cancel_timer"):  # its limit is meant for one repetition
                 item.ihook.pytest_timeout_cancel_timer(item=item)
-            shown, is_failure = self._explore(item, first.result)
+            result = self._explore(item, first.script)
             (call,) = (report for report in reports if report.when == "call")
-            call.klamm_explore = shown  # type: ignore[attr-defined]  # xdist sends such attributes along
-            if is_failure:
-                call.outcome, call.longrepr = "failed", shown
+            vars(call).update(klamm_explore=result.text, klamm_has_struck=result.has_struck)  # xdist sends these along
+            if result.is_failure:
+                call.outcome, call.longrepr = "failed", result.text
         for report in reports:
             item.ihook.pytest_runtest_logreport(report=report)
         item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
         return True
 
-    def _explore(self, item: pytest.Item, first: CleanTrial | None) -> tuple[str, bool]:
-        """Return the text of a test's findings, and whether they fail the test."""
-        if first is None:
-            return "The test was not explored, because it stops its cluster.\n", False
-        if first.has_crashed:
-            return "The test was not explored, because its application crashes without a fault.\n", False
-        strikes = plan(first.behaviour, first.engine, can_kill=first.has_command)
-        if self._replay is not None:
-            names = ", ".join(each.fault.name for each in strikes) or "none"
-            if not (strikes := [each for each in strikes if each.fault.name == self._replay]):
-                return f"--klamm-replay: there is no fault {self._replay} for this test; its faults are {names}", True
-        if not strikes:
-            return "No fault applies: no client reads what the test writes, or writes an output.\n", False
-        if not _has_passed(self._repeat(item, again := Trial())) or again.result is None:
-            return "The test was not explored, because it fails when it is repeated without a fault.\n", False
-        expectation = Expectation([first.output, again.result.output])
-
-        def once(strike: Strike) -> Outcome:
-            self._repeat(item, trial := FaultTrial(strike, first, expectation))
-            effect = "The test has not left a cluster to look at."
-            return trial.outcome or Outcome(strike.fault.name, NOT_REACHED, "", effect, "", [], [], [])
+    def _explore(self, item: pytest.Item, script: Script | None) -> _Result:
+        def not_explored(reason: object) -> _Result:
+            return _Result(f"The test was not explored, because {reason}.\n", self._is_strict)
 
         def replay_of(fault: str) -> str:
             path = os.path.relpath(item.path, item.config.invocation_params.dir)
             return shlex.join(["pytest", f"{path}::{item.nodeid.partition('::')[2]}", "--klamm-replay", fault])
 
-        runs = [once(strike) if self._replay else confirmed(partial(once, strike)) for strike in strikes]
-        summary = summarize(first.behaviour, expectation, [], runs, self._accepted, replay_of, is_exactly_once=False)
+        if script is None:
+            return not_explored("it stops its cluster")
+        if script.has_crashed:
+            return not_explored("its application crashes without a fault")
+        if not script.has_application and self._replay is None:
+            return _Result("No fault applies: no client reads what the test writes, or writes an output.\n", False)
+        if not script.has_application:
+            return _Result(f"--klamm-replay: there is no fault {self._replay} for this test; its faults are none", True)
+        exploration = Exploration(script, lambda follower: _has_passed(self._repeat(item, follower)))
+        try:
+            baseline = exploration.learn()
+        except (ExploreError, testing.ClusterError) as error:
+            return not_explored(str(error).rstrip("."))
+        try:
+            search = Search(baseline, partial(exploration.once, baseline), [self._replay] if self._replay else ())
+        except ExploreError as error:
+            return _Result(str(error), True)
+        search.work()
+        summary = summarize(search, self._accepted, replay_of, is_exactly_once=False, is_strict=self._is_strict)
         shown = text.report(summary, has_timelines=bool(self._replay), option="--klamm-replay")
-        return shown, any(finding["is_failure"] for finding in summary["findings"])
+        return _Result(shown, has_failed(summary), has_struck(summary))
 
-    def _repeat(self, item: pytest.Item, trial: Trial) -> list[pytest.TestReport]:
+    def _repeat(self, item: pytest.Item, follower: Follower) -> list[pytest.TestReport]:
         """Run a test, and tear down all its fixtures: the next repetition needs a new cluster, even a shared one."""
-        self._trial, watchers = trial, testing.hook.watchers
-        watchers.append(trial)
+        self._follower, watchers = follower, testing.hook.watchers
+        watchers.append(follower)
         try:
             return runtestprotocol(item, log=False, nextitem=None)
         finally:
-            trial.end()
-            watchers.remove(trial)
-            self._trial = None
+            follower.finish()
+            watchers.remove(follower)
+            self._follower = None
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
     def pytest_runtest_call(self) -> Generator[None, Any, None]:
-        if self._trial is not None:
-            self._trial.begin()
-        yield
-        if self._trial is not None:
-            self._trial.end()
+        if self._follower is not None:
+            self._follower.begin()
+        outcome = yield
+        if self._follower is not None and not (outcome.excinfo and outcome.excinfo[0] is KeyboardInterrupt):
+            self._follower.end()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_teardown(self) -> None:
-        if self._trial is not None:
-            self._trial.finish()
+        if self._follower is not None:
+            self._follower.finish()
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self._has_run = True
         if shown := getattr(report, "klamm_explore", ""):
             self._has_explored = True
+            self._has_struck |= getattr(report, "klamm_has_struck", False)
             if report.passed:
                 self._results.append(f"{report.nodeid}\n{shown}")
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        is_worker = hasattr(session.config, "workerinput")  # of xdist, which sees only some of the tests
+        if self._has_run and not self._has_struck and not is_worker and session.exitstatus == pytest.ExitCode.OK:
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         if not self._has_explored:
             self._results.append("No test was explored: only tests that use klamm's fixtures and pass can be.")
+        if self._has_run and not self._has_struck:
+            self._results.append("The exploration has failed: no fault has struck, so nothing was tested.")
         if self._results:
             terminalreporter.section("klamm explore")
             terminalreporter.write_line("\n".join(self._results))

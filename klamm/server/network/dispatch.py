@@ -22,6 +22,7 @@ from klamm.server.network.address_hint import LOOKUPS
 from klamm.server.network.call import RequestCall
 from klamm.server.network.error_responses import error_response
 from klamm.server.network.header_policies import HeaderPolicies
+from klamm.server.network.request_counts import is_service
 from klamm.server.network.responses import encode_response
 from klamm.server.network.routes import KnownHeader, Route, find_route
 from klamm.system.descriptors import importing
@@ -209,7 +210,7 @@ class Dispatcher:
         if self._hint is not None:
             if key not in LOOKUPS:
                 self._hint.connected(connection.client_host)
-            elif apis.API_VERSIONS in connection.known_headers:
+            elif apis.API_VERSIONS in connection.known_headers and not is_service(client_id):
                 lookups = self._hint
         if self._broker.is_lenient and connection.long_poll is None:
             connection.long_poll = LongPoll()

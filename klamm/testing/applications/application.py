@@ -107,6 +107,8 @@ class Application:
         """
         __tracebackhide__ = True
         timeout_s = self._stop_timeout_s if timeout is None else duration_ms("timeout", timeout) / 1000
+        for watcher in testing.hook.watchers:
+            watcher.before_stop(self)
         with self._restarting:
             launch = self._launch
             if self.is_running:
@@ -138,7 +140,7 @@ class Application:
         """Stop the application if it is running, and start it again."""
         __tracebackhide__ = True
         self.stop()
-        self._start()
+        self._start_again()
 
     def wait(self, timeout: Duration = _TIMEOUT_S) -> Any:
         """Wait until the application has ended, and return a function's result or a command's exit status.
@@ -171,17 +173,10 @@ class Application:
         self._launch = self._new_launch(self._on_end)
         self._listener.started(self)
 
-    def _kill_and_start(self, between: Callable[[], object]) -> None:
-        """Kill a command and start it again, for `pytest --klamm-explore`. The test may stop it meanwhile."""
-        with self._restarting:
-            launch = self._command("kill")
-            if self.is_running and not launch.is_stopping:
-                launch.is_stopping = True
-                launch.kill()
-                launch.ended.wait()
-                self._listener.note("klamm kills the application")
-                between()
-                self._start()
+    def _start_again(self) -> None:
+        self._start()
+        for watcher in testing.hook.watchers:
+            watcher.restarted(self)
 
     def _request_stop(self) -> None:
         if not self._launch.is_stopping:
@@ -273,7 +268,7 @@ class AsyncApplication:
     async def restart(self) -> None:
         __tracebackhide__ = True
         await self.stop()
-        self._application._start()  # on this thread, so that a task runs in this event loop
+        self._application._start_again()  # on this thread, so that a task runs in this event loop
 
     async def wait(self, timeout: Duration = _TIMEOUT_S) -> Any:
         __tracebackhide__ = True

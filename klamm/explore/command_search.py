@@ -1,0 +1,53 @@
+"""Drives the search of `klamm explore`: several runs at a time, each on its own cluster."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from typing import TYPE_CHECKING
+
+from klamm.explore.baseline import learn
+from klamm.explore.command_run import new_run
+from klamm.explore.search import Search, judge_run
+from klamm.system import real_time
+
+if TYPE_CHECKING:
+    from klamm.explore.faults import Fault
+    from klamm.explore.findings import Outcome
+    from klamm.explore.options import Options
+
+
+def explore(options: Options, replay: Sequence[str], on_progress: Callable[[int, int], None]) -> Search:
+    """Search for bugs, or with `replay` run only the faults with these names. Raises ExploreError.
+
+    `on_progress` gets the number of faults that are done, and their total. After Ctrl-C, the search is returned as far
+    as it has come.
+    """
+    cancelled, deadline_s = threading.Event(), real_time.monotonic() + options.budget_s
+    pool = ThreadPoolExecutor(1)  # so that Ctrl-C interrupts only the waiting, and each run can clean up
+
+    def once(fault: Fault) -> Outcome:
+        with new_run(setup, cancelled, brokers=fault.brokers, settings=fault.settings) as run:
+            return judge_run(run, fault, baseline)
+
+    def show_progress() -> None:
+        on_progress(done := len(search.outcomes), done + len(search.untried))
+
+    try:
+        setup, baseline = pool.submit(learn, options, cancelled).result()
+        search = Search(baseline, once, replay, deadline_s)
+        pool.shutdown()
+        pool = ThreadPoolExecutor(baseline.jobs)
+        show_progress()
+        try:
+            for done in as_completed([pool.submit(search.work, show_progress) for _ in range(baseline.jobs)]):
+                done.result()
+        except KeyboardInterrupt:
+            if not search.outcomes:
+                raise
+            search.is_interrupted = True
+        return search
+    finally:
+        cancelled.set()
+        pool.shutdown(cancel_futures=True)

@@ -1,0 +1,140 @@
+"""Injects the faults in which something that the application needs fails: a broker, its disk, or a dependency."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Literal
+
+from klamm.control.tracking.timeline import Event
+from klamm.explore.command_run import CommandRun
+from klamm.explore.faults.at_requests import Aim, await_early_commit, await_hit, hold
+from klamm.explore.history import add_event, partition_counts
+
+if TYPE_CHECKING:
+    from klamm.explore.relay import Hold
+    from klamm.explore.run import Run
+
+_CLOSE_S: Final = 0.2
+"""How long a dependency gets to notice that its connection is closed, and to roll back."""
+
+
+def take_brokers_down(aim: Aim, run: Run) -> bool:
+    if (rule := hold(run, aim)) is None:
+        return False
+    run.write_later(share=0.5)  # the callers of a service do not pause for an outage
+    with run.outage():
+        add_event(run.cluster, Event.SIGNALLED, "klamm kills the broker")
+        run.cluster.outage()
+        run.sleep(run.options.outage_s)
+        run.cluster.end_outage()
+    rule.clear()
+    return True
+
+
+def restart_brokers(aim: Aim, run: Run) -> bool:
+    """Restart each broker cleanly, so that the application's connections close without an error."""
+    if (rule := hold(run, aim, "response")) is None:
+        return False
+    with run.outage():
+        add_event(run.cluster, Event.SIGNALLED, "klamm restarts the broker")
+        rule.clear()
+        for node in run.cluster.nodes.values():
+            if "broker" in node.roles:
+                run.cluster.node(node.node_id, "restart", timeout=run.options.start_timeout_s + run.options.patience_s)
+    return True
+
+
+def change_leaders(aim: Aim, run: Run) -> bool:
+    """Move the application's partitions and coordinators, while a request is on its way to the former leader."""
+    assert run.behaviour is not None
+    if (rule := hold(run, aim)) is None:
+        return False
+    add_event(run.cluster, Event.SIGNALLED, "klamm moves the partitions and groups to another broker")
+    used = {run.actual(topic) for topic in (*run.behaviour.inputs, *run.behaviour.written)}
+    for topic, count in partition_counts(run.cluster).items():
+        for index in range(count if topic in used else 0):
+            run.cluster.move(topic, index, timeout=run.options.start_timeout_s)
+    for group in sorted(run.groups):
+        run.cluster.move(group=group, timeout=run.options.start_timeout_s)
+    rule.clear()
+    return True
+
+
+def empty_the_disk(run: Run) -> bool:
+    """Restart the application without its local state, as on a new machine."""
+    assert isinstance(run, CommandRun)
+    run.begin()
+    run.settle()
+    run.kill()
+    has_state = run.has_state
+    run.empty_state()
+    add_event(run.cluster, Event.SIGNALLED, "klamm empties the state directory")
+    run.start()
+    return has_state
+
+
+# -- dependencies --
+
+
+def take_dependency_down(name: str, run: Run) -> bool:
+    relay = run.relays[name]
+    if _hold(run, name, "request", 1) is None:
+        return False
+    with run.outage():
+        add_event(run.cluster, Event.DEPENDENCY, f"klamm cuts all connections to {name}, and refuses new ones")
+        relay.refuse()
+        run.sleep(run.options.outage_s)
+        relay.accept()
+        add_event(run.cluster, Event.DEPENDENCY, f"{name} accepts connections again")
+    return True
+
+
+def stall(name: str, nth: int, run: Run) -> bool:
+    if (held := _hold(run, name, "request", nth)) is None:
+        return False
+    with run.outage():
+        run.sleep(run.options.outage_s)
+        add_event(run.cluster, Event.DEPENDENCY, f"klamm cuts that connection to {name}")
+        held.cut()
+    return True
+
+
+def cut(side: Literal["request", "response"], name: str, nth: int, run: Run) -> bool:
+    if (held := _hold(run, name, side, nth)) is None:
+        return False
+    add_event(run.cluster, Event.DEPENDENCY, f"klamm cuts that connection to {name}")
+    held.cut()
+    return True
+
+
+def kill(side: Literal["request", "response"], name: str, nth: int, run: Run) -> bool:
+    if (held := _hold(run, name, side, nth)) is None:
+        return False
+    if side == "request":
+        await_early_commit(run)
+    run.kill()
+    held.cut()
+    run.sleep(_CLOSE_S)
+    run.start()
+    return True
+
+
+def _hold(run: Run, name: str, side: Literal["request", "response"], nth: int) -> Hold | None:
+    """Begin the run, and hold the `nth` request to a dependency that the later input causes, or its response.
+
+    By then the application has opened its connections and created its tables, so the request is about a record.
+    """
+    assert isinstance(run, CommandRun)
+    relay, after = run.relays[name], b""
+    if run.holds_back:
+        run.begin()
+        run.settle()
+    if run.later_items and any(run.items[0].encode() in each.request for each in relay.exchanges()):
+        after = run.later_items[0].encode()  # an outbox is polled all the time, so only the item shows its write
+    held = relay.hold(side, nth=1 if after else nth, after=after)
+    if not run.holds_back:
+        run.begin()
+    if not await_hit(run, lambda: held.is_hit, is_settled=run.holds_back):
+        held.release()
+        return None
+    add_event(run.cluster, Event.DEPENDENCY, f"klamm holds a {side} {'to' if side == 'request' else 'from'} {name}")
+    return held

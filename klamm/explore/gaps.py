@@ -1,0 +1,51 @@
+"""A gap is something that an exploration has not tested. This module finds those that the clean runs show."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.explore.behaviour import Behaviour
+    from klamm.explore.options import Options
+    from klamm.explore.outputs import Expectation
+
+
+class Gap(NamedTuple):
+    """`subject` is one word: a fault, `signals`, `topic:NAME`, `input:TOPIC`, `output:TOPIC` or `output`."""
+
+    subject: str
+    reason: str
+    remedy: str
+
+
+def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: Options) -> Iterator[Gap]:
+    for topic in behaviour.empty_inputs:
+        remedy = "Give it records, or pass it as --ignore." if options.services else "Let the test write records to it."
+        yield Gap(f"input:{topic}", "The application reads this topic, but it has no records.", remedy)
+    for topic in sorted(options.seed.records.keys() - {*behaviour.inputs, *options.ignored}):
+        yield Gap(f"input:{topic}", "The application has not read this topic of the seed.", "Check the topic's name.")
+    for topic in expectation.varying:
+        yield Gap(
+            _output(topic),
+            "The clean runs wrote different numbers of records, so klamm cannot judge them.",
+            "If the application keeps state between runs, put it into $KLAMM_RUN_DIR or clear it with --before.",
+        )
+    for topic in expectation.without_items:
+        yield Gap(
+            _output(topic),
+            "Not each record has the number of its item, so klamm can judge them only if all items are acknowledged.",
+            "Put $KLAMM_ITEM into a field of the input that reaches the output.",
+        )
+    if not expectation.topics and options.check is None:
+        yield Gap(
+            "output",
+            "klamm has no output to compare, so it cannot tell whether records are lost.",
+            "If the output goes to a database or a file, print it with `klamm explore --output COMMAND`.",
+        )
+
+
+def _output(topic: str) -> str:
+    return "output" if " " in topic else f"output:{topic}"  # the rows of --output have no name

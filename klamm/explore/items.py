@@ -1,0 +1,91 @@
+"""Sends the items of `--input`, and keeps track of those that the application has acknowledged."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections import deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from klamm.explore.options import Cancelled, ExploreError, Options
+from klamm.explore.outputs import Doubts
+from klamm.system import real_time
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.testing.applications.launches import CommandLaunch
+
+_FIRST_NUMBER: Final = 900_001
+"""Large enough to be unlike the amounts and counters in an output record, and small enough for an int column."""
+_RETRY_S: Final = 0.3
+
+
+def item_numbers(options: Options) -> list[str]:
+    return [str(_FIRST_NUMBER + index) for index in range(options.items if options.input else 0)]
+
+
+class Attempt(NamedTuple):
+    """A call of the command for one item. `time_ms` is when it has ended, and `error` is "" after a success."""
+
+    time_ms: float
+    item: str
+    error: str
+
+
+class Sender:
+    """Sends items one after another, on its own thread. `send` runs the user's command for an item.
+
+    An item that fails is sent again, as a real caller would do, because the service may just be starting.
+    """
+
+    def __init__(self, send: Callable[[str], CommandLaunch]) -> None:
+        self._send = send
+        self.attempts: list[Attempt] = []
+        self.pending = deque[str]()
+        """The items that are still to be acknowledged. The first one may be on its way."""
+        self.keeps_order = True
+        """Whether a failed item is repeated before the next one. That keeps the runs alike while the service starts."""
+        self._has_work, self._is_closed = threading.Event(), threading.Event()
+        threading.Thread(target=self._work, name="klamm-explore", daemon=True).start()
+
+    def add(self, items: list[str]) -> None:
+        self.pending.extend(items)
+        self._has_work.set()
+
+    def close(self) -> None:
+        self._is_closed.set()
+        self._has_work.set()
+
+    @property
+    def acknowledged(self) -> list[str]:
+        return [each.item for each in self.attempts if not each.error]
+
+    def doubts(self, items: list[str], first_write_ms: float) -> Doubts:
+        """Return which items may be missing or repeated. An attempt that failed before any success had no effect."""
+        working_ms = min([first_write_ms, *(each.time_ms for each in self.attempts if not each.error)])
+        failed = {each.item for each in self.attempts if each.error and each.time_ms >= working_ms}
+        return Doubts({*items}.difference(self.acknowledged), failed)
+
+    def _work(self) -> None:
+        with contextlib.suppress(Cancelled):
+            while self._has_work.wait() and not self._is_closed.is_set():
+                self._has_work.clear()
+                while self.pending and not self._is_closed.is_set():
+                    self._attempt(self.pending[0])
+
+    def _attempt(self, item: str) -> None:
+        try:
+            error = str(self._send(item).error or "")
+        except ExploreError as problem:  # the command has not ended
+            error = str(problem)
+        # The service works, but has refused this item twice, for example with "409 Conflict". A caller gives up then.
+        earlier = [each.item for each in self.attempts if each.item == item or not each.error]
+        is_refused = item in earlier and earlier[-1] != item
+        self.attempts.append(Attempt(real_time.time_ns() / 1e6, item, error))
+        if not error or is_refused:
+            self.pending.popleft()
+        elif not self.keeps_order or self.acknowledged:
+            self.pending.rotate(-1)
+        if error:
+            self._is_closed.wait(_RETRY_S)

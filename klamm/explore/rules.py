@@ -1,0 +1,96 @@
+"""The fault rules of a run. A rule can name a topic whose name in this run is not known yet."""
+
+from __future__ import annotations
+
+import threading
+from typing import TYPE_CHECKING, Any
+
+from klamm.control.disruptions.faults import INTERNAL
+from klamm.explore.names import topics_in_order
+
+if TYPE_CHECKING:
+    from klamm.explore.names import Names
+    from klamm.testing import Cluster, Fault
+
+
+class Rule:
+    """A fault rule. It is in the cluster only once `added` is set."""
+
+    def __init__(self, action: Any, keys: dict[str, Any]) -> None:
+        self.action, self.keys = action, keys
+        self.added: Fault | None = None
+        self.is_cleared = self._was_hit = False
+
+    @property
+    def is_hit(self) -> bool:
+        self._was_hit = self._was_hit or bool(self.added and self.added.hits)
+        return self._was_hit
+
+    def clear(self) -> None:
+        """Remove the rule, and release the request that it holds."""
+        self.is_cleared = True
+        if self.added is not None:
+            self.added.clear()
+
+
+class Rules:
+    """Adds each rule as soon as its topic has appeared.
+
+    A client must look a topic up before it can use it. So while a rule waits for its topic, Metadata responses are held
+    until `update` has looked at the topics. Otherwise the first write would slip past the rule.
+    """
+
+    def __init__(self, cluster: Cluster, names: Names) -> None:
+        self._cluster, self._names = cluster, names
+        self._rules: list[Rule] = []
+        self._lookups: Fault | None = None
+        self._is_paused = False
+        self._lock = threading.RLock()  # under pytest, the test's thread resets the cluster
+
+    def add(self, action: str, **keys: Any) -> Rule:
+        self._rules.append(rule := Rule(action, keys))
+        self.update()
+        return rule
+
+    def update(self) -> None:
+        with self._lock:
+            if self._is_paused:
+                return
+            held = self._lookups if self._lookups is not None and self._lookups.hits else None
+            if held is not None:  # a new rule takes over first, so that no response passes in between
+                self._lookups = self._hold_lookups()
+                self._names.add(topics_in_order(self._cluster))
+            waiting = [rule for rule in self._rules if not (rule.added or rule.is_cleared or self._try_to_add(rule))]
+            if waiting:
+                self._lookups = self._lookups or self._hold_lookups()
+            elif self._lookups is not None:
+                self._lookups, _ = None, self._lookups.clear()
+            if held is not None:
+                held.clear()
+
+    def forget(self) -> None:
+        """Prepare for a reset of the cluster, which removes all rules."""
+        with self._lock:
+            self._is_paused = True
+            if self._lookups is not None:
+                self._lookups, _ = None, self._lookups.clear()
+            for rule in self._rules:
+                if rule.added is not None and not rule.added.clear():
+                    rule.added = None
+
+    def restore(self) -> None:
+        """Add the unused rules again after a reset."""
+        self._is_paused = False
+        self.update()
+
+    def _try_to_add(self, rule: Rule) -> bool:
+        keys = dict(rule.keys)
+        if "topic" in keys:
+            keys["topic"] = self._names.actual(keys["topic"])
+            if keys["topic"] is None:
+                return False
+        rule.added = self._cluster.fault(rule.action, optional=True, **keys)
+        return True
+
+    def _hold_lookups(self) -> Fault:
+        return self._cluster.fault("hold", api="Metadata", times=0, optional=True, name=INTERNAL)

@@ -1,0 +1,81 @@
+"""Explores one test that has passed: two clean runs, and then the search."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final
+
+from klamm.explore import clean_runs
+from klamm.explore.clean_runs import CleanRun
+from klamm.explore.faults import Abilities, Fault
+from klamm.explore.findings import Outcome
+from klamm.explore.names import Names
+from klamm.explore.options import ExploreError, Options
+from klamm.explore.search import Baseline, judge_run
+from klamm.explore.under_pytest.repetition import Repetition
+from klamm.explore.verdicts import NOT_REACHED
+from klamm.testing import ClusterError
+
+if TYPE_CHECKING:
+    from klamm.explore.under_pytest.first_run import Follower, Script
+    from klamm.explore.under_pytest.run_in_test import RunInTest
+
+_CLEAN_RUNS: Final = 2
+_LATER_WRITES_MIN: Final = 3
+"""With fewer writes in the clean runs, batching may leave a run without a second one."""
+
+
+class Exploration:
+    """`repeat` runs the test once with a follower, and returns whether the test has passed."""
+
+    def __init__(self, script: Script, repeat: Callable[[Follower], bool]) -> None:
+        self._script, self._repeat = script, repeat
+        # The test's own pauses are no sign that the application is stuck.
+        self._options = Options(engine=script.engine, patience_s=Options().patience_s + script.duration_s)
+
+    def learn(self) -> Baseline:
+        """Make the clean runs. Raises ExploreError."""
+        runs: list[CleanRun] = []
+        own_inputs: Sequence[str] = ()
+        for _ in range(_CLEAN_RUNS):
+            repetition = Repetition(self._options, None, self._script, lambda run: _clean_run(run, runs))
+            if not self._repeat(repetition) or not repetition.result.done():
+                raise ExploreError("it fails when it is repeated without a fault")
+            run, own_inputs = repetition.result.result()
+            runs.append(run)
+        behaviour, expectation = clean_runs.combine(runs)
+        (names := Names(behaviour.naming)).add(runs[-1].topics)
+        abilities = Abilities(
+            is_test=True,
+            can_kill=self._script.has_command,
+            holds_back=False,
+            own_inputs={*map(names.stable, own_inputs)},
+            can_repeat_input=bool(behaviour.inputs),
+            later_writes=[topic for topic, count in behaviour.write_counts.items() if count >= _LATER_WRITES_MIN],
+            brokers=self._script.brokers,
+        )
+        return Baseline(self._options, behaviour, expectation, abilities)
+
+    def once(self, baseline: Baseline, fault: Fault) -> Outcome:
+        """Repeat the test with a fault."""
+        repetition = Repetition(
+            self._options, baseline.behaviour, self._script, lambda run: judge_run(run, fault, baseline)
+        )
+        self._repeat(repetition)
+        if not repetition.result.done():
+            return Outcome(fault.name, NOT_REACHED, "", "A fixture of the test has failed.")
+        try:
+            return repetition.result.result()
+        except (ExploreError, ClusterError) as error:  # for example, the test has stopped a node
+            return Outcome(fault.name, NOT_REACHED, "", f"klamm could not complete the fault in this test: {error}.")
+
+
+def _clean_run(run: RunInTest, earlier: Sequence[CleanRun]) -> tuple[CleanRun, Sequence[str]]:
+    """Return the result of a clean run, and the topics whose input klamm could write in place of the test."""
+    first = next(iter(earlier), None)
+    run.begin()
+    while not run.is_test_waiting:
+        run.until(lambda: run.is_test_waiting, 1)
+        run.sleep(0)
+    clean_runs.wait(run, lambda: clean_runs.is_at_rest(run, first))
+    return clean_runs.conclude(run, first), [*run.own_inputs]
