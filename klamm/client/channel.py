@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-import socket
 import ssl
 import struct
 from collections import deque
@@ -28,6 +27,7 @@ from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
 from klamm.runtime.tasks import spawn
+from klamm.system import tcp_reset
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -43,8 +43,6 @@ _API_VERSIONS_VERSION: Final = 4
 _SIZE: Final = struct.Struct(">i")
 _LOGIN_AFTER: Final = 0.85
 """The fraction of a SASL session's lifetime after which the client reauthenticates."""
-_RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
-"""A `struct linger` that is enabled with a timeout of 0, so that closing sends a TCP reset."""
 SOFTWARE_NAME: Final = "klamm"
 SOFTWARE_VERSION: Final = "1"
 
@@ -405,15 +403,7 @@ class _Connection(asyncio.BufferedProtocol):
             if self._sent:
                 # Discard unsent bytes. These requests will be retried or abandoned, and the peer would still execute a
                 # late copy, regardless of what has happened since.
-                _reset(self._transport)
+                tcp_reset.reset(self._transport)
             else:
                 self._transport.close()
             self._transport = None
-
-
-def _reset(transport: asyncio.Transport) -> None:
-    """Reset a connection, discarding the data that the kernel has not sent yet."""
-    connection = transport.get_extra_info("socket")
-    if connection is not None:
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
-    transport.abort()

@@ -135,7 +135,8 @@ def _clean_run(setup: Setup, earlier: CleanRun | None, cancelled: threading.Even
         result = clean_runs.conclude(run, earlier)
         written = {name for each in requests_of(run.cluster, "Produce", since=later_ms) for name in each.topics}
         requests = {
-            name: [each.time_ms >= later_ms for each in relay.exchanges()] for name, relay in run.relays.items()
+            name: [each.time_ms >= later_ms for each in relay.exchanges() if each.response_ms is not None]
+            for name, relay in run.relays.items()
         }
         per_record = {
             name: max(min(round(sum(each) / max(records, 1)), _REQUESTS_MAX), bool(each))
@@ -184,12 +185,13 @@ def _await_service(run: CommandRun, service: str, connections: set[tuple[int, in
     def is_over() -> bool:
         return run.launches[-1].ended.is_set() or run.running_s > run.options.start_timeout_s
 
-    while not (run.exits or is_over() or has_connected() or run.sender.acknowledged and len(run.launches) == 1):
+    while not (run.exits or is_over() or has_connected() or (run.sender.acknowledged and len(run.launches) == 1)):
         run.until(has_connected, 1)
     if not run.exits and run.running_s > run.options.start_timeout_s:
         raise ExploreError(
             f"{title_of(service)} has not connected within {run.options.start_timeout_s:g} s. It must take the address "
-            "from KAFKA_BOOTSTRAP_SERVERS. List the service that gets the items of --input first"
+            "from KAFKA_BOOTSTRAP_SERVERS. List the service that gets the items of --input first. A server that has "
+            "no Kafka client is a --dependency"
         )
     run.until(lambda: run.exits or run.groups - names, AUTO_COMMIT_S)  # a framework connects first, and joins later
     run.until(lambda: run.exits or run.quiet_s > run.options.quiet_s, AUTO_COMMIT_S)

@@ -274,9 +274,15 @@ class CommandRun(Run):
             "port": str(self._ports[service, instance]),
         }
 
-    def run_shell(self, option: str, line: str, **places: str) -> CommandLaunch:
-        """Run one of the user's shell commands, with the placeholders of the first service."""
-        return self._launcher.run_shell(option, line, self.places(next(iter(self.options.services))) | places)
+    def run_shell(self, option: str, line: str, *, to_file: Path | None = None, **own: str) -> CommandLaunch:
+        """Run one of the user's shell commands, with the placeholders of the first service.
+
+        It gets the real addresses of the dependencies, because all that passes a relay counts as the application's.
+        """
+        places = self.places(next(iter(self.options.services))) | own
+        for name, (host, port) in self.options.dependencies.items():
+            places |= {name: address_text(host, port), f"{name}:port": str(port)}
+        return self._launcher.run_shell(option, line, places, to_file=to_file)
 
     def launch(self, service: str, instance: int = 1) -> CommandLaunch:
         places, variables = self.places(service, instance), {}
@@ -367,9 +373,10 @@ class CommandRun(Run):
     def read_outside_output(self) -> Sequence[DecodedRecord]:
         if self.options.output is None:
             return ()
-        if (command := self.run_shell("--output", self.options.output)).error:
+        path = self._directory / "rows"
+        if (command := self.run_shell("--output", self.options.output, to_file=path)).error:
             raise ExploreError(f"--output: {command.error}")
-        return records_of_rows(command.output)
+        return records_of_rows(path.read_text("utf-8", errors="replace"))
 
     def failed_check(self) -> CommandLaunch | None:
         if self.options.check is None:

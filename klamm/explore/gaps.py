@@ -30,7 +30,7 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
     for topic in expectation.varying:
         yield Gap(
             _output(topic),
-            "The clean runs wrote different numbers of records, so klamm cannot judge them.",
+            f"The clean runs wrote different numbers of records to {topic}, so klamm cannot judge that.",
             "If the application keeps state between runs, put it into $KLAMM_RUN_DIR or clear it with --before.",
         )
     for topic in expectation.without_items:

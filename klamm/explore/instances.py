@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import threading
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Final
 
 from klamm.explore.options import Cancelled, ExploreError, Options
@@ -15,13 +17,14 @@ from klamm.testing.applications.launches import CommandLaunch, Launch
 STOP_S: Final = 30.0
 """How long an application may take to exit after SIGTERM. This is the default of Kubernetes."""
 _POLL_S: Final = 0.1
+_VARIABLES: Final = ("run_dir", "state_dir", "instance", "port", "item", "acknowledged")
+"""The placeholders that are also variables: `{run_dir}` is `KLAMM_RUN_DIR`."""
 
 
 class Launcher:
     """Starts commands with a run's environment variables. `shell_s` limits the time of a shell command.
 
-    A command's `places` has the values of its placeholders. Each also becomes a variable: `run_dir` is `{run_dir}`
-    and `KLAMM_RUN_DIR`.
+    A command's `places` has the values of its placeholders.
     """
 
     def __init__(
@@ -36,10 +39,17 @@ class Launcher:
         """Start a service. Raises ExploreError."""
         return self._launch([self._filled(word, places) for word in command], places, variables)
 
-    def run_shell(self, option: str, line: str, places: Mapping[str, str]) -> CommandLaunch:
-        """Run the shell command of `option` to its end. Raises ExploreError if it does not end."""
-        if option not in ("--check", "--before"):  # scripts for these may have braces from before the placeholders
+    def run_shell(
+        self, option: str, line: str, places: Mapping[str, str], *, to_file: Path | None = None
+    ) -> CommandLaunch:
+        """Run the shell command of `option` to its end. Raises ExploreError if it does not end.
+
+        With `to_file`, the standard output goes there, so that the launch has only the standard error.
+        """
+        if self._options.has_all_placeholders:
             line = self._filled(line, places)
+        if to_file is not None:
+            line = f'({line}) > "{to_file}"' if os.name == "nt" else f"exec > {shlex.quote(str(to_file))}; {line}"
         shell = [os.environ.get("COMSPEC", "cmd"), "/c"] if os.name == "nt" else ["/bin/sh", "-c"]
         launch = self._launch([*shell, line], places, {})
         if not wait(launch, self._shell_s, self._cancelled):
@@ -50,13 +60,11 @@ class Launcher:
         return launch
 
     def _filled(self, text: str, places: Mapping[str, str]) -> str:
-        # `{port}` is common in scripts, so it is replaced only together with the options that need it.
-        has_port = self._options.input or len(self._options.services) > 1
-        values = {name: value for name, value in places.items() if name != "port" or has_port}
+        values = {name: each for name, each in places.items() if name != "port" or self._options.has_all_placeholders}
         return re.sub(r"(?<!\$)\{([\w:.-]+)\}", lambda match: values.get(match[1], match[0]), text)
 
     def _launch(self, words: Sequence[str], places: Mapping[str, str], own: Mapping[str, str]) -> CommandLaunch:
-        variables = {f"KLAMM_{re.sub(r'[^A-Z0-9]', '_', name.upper())}": value for name, value in places.items()}
+        variables = {f"KLAMM_{name.upper()}": places[name] for name in _VARIABLES if name in places}
         variables |= {**own, **{name: self._filled(value, places) for name, value in self._options.variables.items()}}
         with self._lock:  # the items of --input are sent from another thread
             if self._is_closed:

@@ -56,6 +56,11 @@ class Options(NamedTuple):
     budget_s: float = 0
 
     @property
+    def has_all_placeholders(self) -> bool:
+        """Whether an option is used that klamm 0.2 lacked. Commands for that release may have other uses for braces."""
+        return any((self.input, self.output, self.dependencies, self.variables, self.directory, len(self.services) > 1))
+
+    @property
     def has_outside_output(self) -> bool:
         """Whether the output is somewhere else than in Kafka, so that klamm sees it only after a stop."""
         return bool(self.output or self.check)

@@ -11,8 +11,6 @@ effect.
 from __future__ import annotations
 
 import asyncio
-import socket
-import struct
 import threading
 from collections import deque
 from collections.abc import Callable
@@ -25,7 +23,7 @@ from typing import Final, Literal
 from klamm.runtime.network import TcpNetwork
 from klamm.runtime.tasks import spawn
 from klamm.server.network.event_loop import new_event_loop
-from klamm.system import real_time
+from klamm.system import real_time, tcp_reset
 from klamm.system.stream import Stream
 from klamm.tuples import NamedTuple
 
@@ -34,8 +32,6 @@ _REQUEST_BYTES_MAX: Final = 4096
 _READ_BYTES: Final = 65536
 _QUEUED_BYTES_MAX: Final = 1 << 20
 """How much a held connection still reads. It has to read to notice that the application has died."""
-_RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
-"""A `struct linger` that is enabled with a timeout of 0, so that closing sends a TCP reset."""
 _QUEUE_FULL, _PEER_FULL = 1, 2
 """Bit flags for why reading is paused: the link's queue is full, or the other socket's write buffer is."""
 
@@ -250,9 +246,9 @@ class _Side(Stream):
 
     def reset(self) -> None:
         if self.transport is not None and self.is_open:
-            with suppress(OSError):
-                self.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
-        self.abort()
+            tcp_reset.reset(self.transport)
+        else:
+            self.abort()
 
 
 class _Link:

@@ -63,8 +63,8 @@ class Rules:
             waiting = [rule for rule in self._rules if not (rule.added or rule.is_cleared or self._try_to_add(rule))]
             if waiting:
                 self._lookups = self._lookups or self._hold_lookups()
-            elif self._lookups is not None:
-                self._lookups, _ = None, self._lookups.clear()
+            else:
+                self._release_lookups()
             if held is not None:
                 held.clear()
 
@@ -72,8 +72,7 @@ class Rules:
         """Prepare for a reset of the cluster, which removes all rules."""
         with self._lock:
             self._is_paused = True
-            if self._lookups is not None:
-                self._lookups, _ = None, self._lookups.clear()
+            self._release_lookups()
             for rule in self._rules:
                 if rule.added is not None and not rule.added.clear():
                     rule.added = None
@@ -94,3 +93,8 @@ class Rules:
 
     def _hold_lookups(self) -> Fault:
         return self._cluster.fault("hold", api="Metadata", times=0, optional=True, name=INTERNAL)
+
+    def _release_lookups(self) -> None:
+        if self._lookups is not None:
+            self._lookups.clear()
+        self._lookups = None

@@ -157,7 +157,9 @@ class Search:
             left_out = (each for each in self.plan.deeper if not each.moment and each.name not in done)
             for topic in dict.fromkeys(each.target for each in left_out if each.base not in self._failed):
                 yield Gap(
-                    f"topic:{topic}", "By default, only three topics of each kind get faults.", "Pass a --budget."
+                    f"topic:{topic}",
+                    "By default, only three topics of each kind get faults.",
+                    "Give `klamm explore` a --budget.",
                 )
 
 

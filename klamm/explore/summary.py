@@ -42,9 +42,8 @@ def _parse_accepted(text: str) -> Accepted:
     for number, line in enumerate(text.splitlines(), 1):
         if words := line.partition("#")[0].split():
             if len(words) != 2 or words[0].lower() not in (*FINDINGS, UNTESTED):
-                raise ValueError(
-                    f"line {number} needs a verdict ({', '.join(FINDINGS)}, {UNTESTED}) and a fault: 'stuck garbage:orders'"
-                )
+                names = ", ".join([*FINDINGS, UNTESTED])
+                raise ValueError(f"line {number} needs a verdict ({names}) and a fault: 'stuck garbage:orders'")
             accepted.add((words[0].lower(), words[1]))
     return accepted
 
@@ -69,16 +68,14 @@ def summarize(
         flags = {"is_accepted": is_accepted, "is_failure": outcome.verdict in failing and not is_accepted}
         timeline = [step._asdict() for step in outcome.timeline]
         findings.append(outcome._asdict() | flags | {"replay": replay_of(outcome.fault), "timeline": timeline})
-    gaps = [
-        gap._asdict()
-        | {
-            "is_accepted": (is_accepted := (UNTESTED, gap.subject) in accepted),
-            "is_failure": is_strict and not is_accepted,
-        }
-        for gap in search.gaps()
-    ]
+    known = {each["fault"] for each in findings if each["is_accepted"] and each["verdict"] in FAILURES}
+    gaps = []
+    for gap in search.gaps():  # a harder form that is skipped because of an accepted finding is accepted too
+        is_accepted = (UNTESTED, gap.subject) in accepted or bases.get(gap.subject) in known
+        gaps.append(gap._asdict() | {"is_accepted": is_accepted, "is_failure": is_strict and not is_accepted})
     struck = [each.fault for each in outcomes if each.verdict != NOT_REACHED]
     notes = [f"The search was interrupted. Faults not tried: {len(search.untried)}."] * search.is_interrupted
+    notes += [each["reason"] for each in gaps if each["subject"].partition(":")[0] == "output"]  # as in klamm 0.2
     return {
         "inputs": baseline.behaviour.inputs,
         "outputs": baseline.expectation.topics,
@@ -107,7 +104,8 @@ def _tested(search: Search, struck: Sequence[str]) -> str:
     if merged := ", ".join(baseline.expectation.merged):
         text += f" The application merges updates in {merged}, so only the last value of each key counts there."
     if search.deeper_count and not baseline.abilities.is_test:
-        text += f" {search.deeper_count} more, at later requests, need {'a larger ' * bool(baseline.options.budget_s)}--budget."
+        budget = "a larger --budget" if baseline.options.budget_s else "--budget"
+        text += f" {search.deeper_count} more, at later requests, need {budget}."
     return text
 
 

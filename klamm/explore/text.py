@@ -65,13 +65,15 @@ def headline(summary: Mapping[str, Any]) -> str:
 
 
 def remarks(summary: Mapping[str, Any]) -> list[str]:
-    return [*summary["notes"], *(f"Without any fault: {each['text']}" for each in summary["observations"])]
+    notes = [note for note in summary["notes"] if all(note != gap["reason"] for gap in summary["gaps"])]
+    return [*notes, *(f"Without any fault: {each['text']}" for each in summary["observations"])]
 
 
 def totals(summary: Mapping[str, Any]) -> str:
     counts = Counter(each["verdict"] for each in summary["runs"])
     names = sorted(counts, key=lambda name: FINDINGS.index(name) if name in FINDINGS else len(FINDINGS))
-    return f"{counts.total()} fault{'s' * (counts.total() != 1)}: {', '.join(f'{counts[name]} {name}' for name in names) or 'none applies'}"
+    verdicts = ", ".join(f"{counts[name]} {name}" for name in names) or "none applies"
+    return f"{counts.total()} fault{'s' * (counts.total() != 1)}: {verdicts}"
 
 
 def _explanation(finding: Mapping[str, Any]) -> Iterator[str]:

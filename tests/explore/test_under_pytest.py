@@ -10,7 +10,7 @@ import pytest
 pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM"), pytest.mark.timeout(300)]
 
 TESTS = """
-import json, sys, time
+import json, sys, time, uuid
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 
@@ -23,14 +23,14 @@ def test_fixed_command(klamm_cluster):
         assert len(klamm_cluster.records("invoices", count=3)) == 3  # a duplicate fails this
 
 
-def bill(config):
-    consumer = Consumer(config | {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False})
+def bill(config, orders="orders", invoices="invoices", group="billing"):
+    consumer = Consumer(config | {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False})
     producer = Producer(config)
-    consumer.subscribe(["orders"])
+    consumer.subscribe([orders])
     try:
         while True:
             if (record := consumer.poll(0.05)) is not None and not record.error():
-                producer.produce("invoices", json.dumps({"order": json.loads(record.value())["id"]}))
+                producer.produce(invoices, json.dumps({"order": json.loads(record.value())["id"]}))
                 producer.flush()
                 consumer.commit(record, asynchronous=False)
     finally:
@@ -61,6 +61,32 @@ def test_buggy_function(cluster):
 def test_buggy_command(klamm_cluster):
     klamm_cluster.produce("orders", values=ORDERS)
     with klamm_cluster.run([sys.executable, "billing.py"]):
+        klamm_cluster.records("invoices", count=3, timeout=60)
+
+
+def test_random_names(klamm_cluster):
+    orders, invoices, group = (f"{name}-{uuid.uuid4()}" for name in ("orders", "invoices", "billing"))
+    klamm_cluster.produce(orders, values=ORDERS)
+    with klamm_cluster.run(bill, klamm_cluster.client_config, orders, invoices, group):
+        klamm_cluster.records(invoices, count=3)
+
+
+LATE = '''
+import os, threading
+from confluent_kafka import Consumer, Producer
+config = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
+consumer, producer = Consumer(config | {"group.id": "late", "auto.offset.reset": "earliest"}), Producer(config)
+consumer.subscribe(["orders"])
+while True:
+    if (record := consumer.poll(0.1)) is not None and not record.error():
+        threading.Timer(4, producer.produce, ["invoices", record.value()]).start()
+        consumer.commit(record, asynchronous=False)
+'''
+
+
+def test_late_output(klamm_cluster):
+    klamm_cluster.produce("orders", values=ORDERS)
+    with klamm_cluster.run([sys.executable, "-c", LATE]):
         klamm_cluster.records("invoices", count=3, timeout=60)
 
 
@@ -104,6 +130,7 @@ def test_findings_fail_a_test_and_spare_its_own_producer(tmp_path):
     assert "\nstuck garbage:orders\n" in output
     assert "Replay: pytest test_shop.py::test_buggy_function --klamm-replay garbage:orders\n" in output
     assert "kill-" not in output  # a function cannot be killed
+    assert "Not tested: signals\n" in output
 
 
 def test_a_replay_shows_the_timeline_and_can_be_accepted(tmp_path):
@@ -112,6 +139,27 @@ def test_a_replay_shows_the_timeline_and_can_be_accepted(tmp_path):
     status, output = run_pytest(tmp_path, *replay, "--klamm-accept", "known.txt")
     assert status == 0, output
     assert "has crashed: the command has exited with status 1" in output and "1 fault: 1 stuck" in output
+
+
+def test_faults_find_topics_with_random_names(tmp_path):
+    status, output = run_pytest(tmp_path, "-k", "test_random_names", "--klamm-replay", "refused-write:invoices-*")
+    assert status == 1
+    assert "\nlost refused-write:invoices-*\n" in output
+
+
+def test_output_that_comes_long_after_its_commit_is_not_lost(tmp_path):
+    status, output = run_pytest(tmp_path, "-k", "test_late_output", "--klamm-replay", "kill-before-commit")
+    assert status == 0, output
+    assert "1 fault: 1 passed" in output
+
+
+@pytest.mark.parametrize(
+    ("arguments", "totals"), [([], "1 passed"), (["--klamm-strict", "-k", "test_expected_crash"], "1 failed")]
+)
+def test_a_session_in_which_no_fault_strikes_fails(tmp_path, arguments, totals):
+    status, output = run_pytest(tmp_path, "--klamm-explore", "-k", "test_without", *arguments)
+    assert status == 1
+    assert "no fault has struck, so nothing was tested" in output and f"= {totals}, " in output
 
 
 def test_other_tests_keep_their_result(tmp_path):
@@ -125,6 +173,7 @@ def test_other_tests_keep_their_result(tmp_path):
     ("arguments", "message"),
     [
         (["--klamm-accept", "known.txt"], "--klamm-accept needs --klamm-explore"),
+        (["--klamm-strict"], "--klamm-strict needs --klamm-explore"),
         (["--klamm-explore", "--klamm-accept", "known.txt"], "known.txt: No such file or directory"),
         (["--klamm-replay", "typo", "-k", "test_without"], "there is no fault typo for this test"),
     ],

@@ -52,6 +52,7 @@ def begin_with(run: Run, aim: Aim, action: str, name: str, **keys: Any) -> Rule 
     if not await_hit(run, lambda: rule.is_hit, is_settled=waits):
         rule.clear()
         return None
+    assert rule.added is not None
     run.cluster.wait(fault=rule.added)  # the fault has taken effect only now
     return rule
 

@@ -34,7 +34,11 @@ def add_odd_record(value: bytes | None, topic: str, run: Run) -> bool:
 
 
 def add_aborted(count: int, topic: str, run: Run) -> bool:
-    return run.insert(topic, lambda: [_write_transaction(run, topic, [_sample(run, topic)]) for _ in range(count)])
+    def write() -> None:
+        for _ in range(count):
+            _write_transaction(run, topic, [_sample(run, topic)])
+
+    return run.insert(topic, write)
 
 
 def add_lone_abort(topic: str, run: Run) -> bool:
@@ -89,7 +93,7 @@ def _padded(record: NewRecord | Mapping[str, Any]) -> NewRecord | dict[str, Any]
     """Add a large header. Unlike a larger value, it does not change what the application makes of the record."""
     padding = ODD_KEY, b"." * PADDING_BYTES
     if isinstance(record, NewRecord):
-        return record._replace(headers=[*record.headers, padding])
+        return record._replace(headers=(*record.headers, padding))
     headers = record.get("headers") or ()
     return {**record, "headers": [*(headers.items() if isinstance(headers, Mapping) else headers), padding]}
 

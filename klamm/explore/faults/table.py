@@ -107,7 +107,7 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
         deeper += table.at_later_requests(nth, outputs + between)
     subjects = {"signals" if each.obstacle == _NO_SIGNALS else each.name: each.obstacle for each in usual}
     gaps = [Gap(subject, *obstacle) for subject, obstacle in subjects.items() if obstacle]
-    return Plan(*([fault for fault in each if not fault.obstacle] for each in (usual, deeper)), gaps)
+    return Plan([each for each in usual if not each.obstacle], [each for each in deeper if not each.obstacle], gaps)
 
 
 class _Table:
