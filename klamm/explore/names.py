@@ -32,8 +32,10 @@ def naming_of(first: Sequence[str], second: Sequence[str]) -> Naming:
     if len(ones) != len(others):  # the runs have done different things, so no pair is certain
         return Naming()
     counts, changing = Counter[str](), []
-    for one, other in zip(ones, others, strict=True):
-        counts[prefix := _common_prefix(one, other)] += 1
+    for one in ones:
+        prefixes = [_common_prefix(one, other) for other in others]
+        counts[prefix := max(prefixes, key=len)] += 1
+        del others[prefixes.index(prefix)]
         changing.append(f"{prefix}*{counts[prefix] if counts[prefix] > 1 else ''}")
     return Naming(fixed, changing)
 
@@ -59,8 +61,9 @@ class Names:
         """Match this run's topics, which must be in their order of appearance."""
         for topic in topics:
             free = (name for name in self._naming.changing if name not in self._stable.values())
-            if self.is_new(topic) and (name := next((n for n in free if topic.startswith(n.partition("*")[0])), "")):
-                self._stable[topic] = name
+            fitting = [name for name in free if topic.startswith(name.partition("*")[0])]
+            if self.is_new(topic) and fitting:  # orders-dead-3f9a fits `orders-dead-*` better than `orders-*`
+                self._stable[topic] = max(fitting, key=lambda name: name.index("*"))
 
     def stable(self, topic: str) -> str:
         return self._stable.get(topic, topic)

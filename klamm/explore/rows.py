@@ -10,21 +10,16 @@ from klamm.schemas.record_json import DecodedRecord
 
 
 def records_of_rows(text: str) -> list[DecodedRecord]:
-    """Return a record for each line. If no two lines have the same first column, that column is the key."""
+    """Return a record for each line. It has no key, because the order of the lines is no history of updates."""
     values = [_value_of(line) for line in text.splitlines() if line.strip()]
-    keys = [next(iter(value.values()), None) for value in values]
-    has_keys = len({*map(repr, keys)}) == len(keys)
-    return [
-        DecodedRecord(ROWS, 0, index, 0, key if has_keys else None, value, [], None, None, None)
-        for index, (key, value) in enumerate(zip(keys, values, strict=True))
-    ]
+    return [DecodedRecord(ROWS, 0, index, 0, None, value, (), None, None, None) for index, value in enumerate(values)]
 
 
 def _value_of(line: str) -> dict[str, object]:
     """Parse a JSON object, or split a line into numbered columns as psql, mysql and sqlite3 print them."""
     if isinstance(value := _parsed(line), dict):
         return value
-    return {str(number): _parsed(column.strip()) for number, column in enumerate(re.split("[|\t,;]", line), 1)}
+    return {f"column{number}": _parsed(each.strip()) for number, each in enumerate(re.split("[|\t,;]", line), 1)}
 
 
 def _parsed(text: str) -> object:

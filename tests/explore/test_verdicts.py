@@ -4,16 +4,10 @@ import itertools
 
 import pytest
 
-from klamm.explore.faults import Fault
 from klamm.explore.outputs import Expectation
-from klamm.explore.verdicts import by_output
-from klamm.schemas.record_json import DecodedRecord
+from tests.explore.examples import record, verdict
 
 serial = itertools.count()
-
-
-def record(value, topic="invoices"):
-    return DecodedRecord(topic, 0, 0, 0, None, value, [], None, None, None)
 
 
 def as_json(order):
@@ -31,11 +25,6 @@ def as_binary(order):
 
 def invoices(orders, form=as_json):
     return {"invoices": [record(form(order)) for order in orders]}
-
-
-def verdict(expectation, output, kind="kill-after-write", odd_records=0, has_crashed=False):
-    fault = Fault(kind, "", "", lambda run: True, odd_records)
-    return by_output(expectation.compare(output), expectation, fault, has_crashed=has_crashed)
 
 
 @pytest.mark.parametrize("form", [as_json, as_text, as_binary])
