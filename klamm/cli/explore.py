@@ -164,6 +164,9 @@ def _options(args: argparse.Namespace) -> Options:
     for name in "jobs", "items":
         if (count := getattr(args, name)) is not None and count < 1:
             raise ValueError(f"--{name} must be at least 1, not {count}")
+    for name in "input", "output":
+        if (line := getattr(args, name)) is not None and not line.strip():
+            raise ValueError(f"--{name} needs a command")
     if args.items and not args.input:
         raise ValueError("--items has no effect without --input")
     if args.budget and args.replay and not args.config:
@@ -176,6 +179,8 @@ def _options(args: argparse.Namespace) -> Options:
         others = args.accept, args.seed, args.config
         if any(other is not None and path.resolve() == Path(other).resolve() for other in others):
             raise ValueError(f"the findings would overwrite {path}; write them to another file")
+    if args.json and args.html and args.json.resolve() == args.html.resolve():
+        raise ValueError("--json and --html need different files")
     seed = Seed() if args.seed is None else read_seed(args.seed)
     values: dict[str, Any] = {name: getattr(args, name) for name in ("input", "items", "output", "check", "before")}
     for name in (*_TIMES, "budget"):
@@ -186,7 +191,8 @@ def _options(args: argparse.Namespace) -> Options:
     services = _services(args)
     return Options(
         services, seed, **{name: value for name, value in values.items() if value is not None},
-        dependencies=_dependencies(args.dependency, services), variables=_pairs("--env", args.env, "KEY=VALUE", r"[^=\0]+"),
+        dependencies=_dependencies(args.dependency, services),
+        variables=_pairs("--env", args.env, "KEY=VALUE", r"[^=\0]+"),
         directory=args.config and str(args.config.parent), jobs=args.jobs, port=args.port or 0,
         registry=args.registry or args.registry == 0 or bool(seed.schemas), settings=parse_overrides(args.override),
         engine=args.engine or "klamm", ignored=args.ignore,
@@ -195,23 +201,25 @@ def _options(args: argparse.Namespace) -> Options:
 
 def _pairs(option: str, texts: Sequence[str], form: str, name_pattern: str = r"[A-Za-z][\w-]*") -> dict[str, str]:
     """Parse the values of an option that has the form NAME=VALUE. A later value replaces an earlier one."""
+    from klamm.proxy.secrets import redact
+
     pairs = {}
     for text in texts:
         name, equals, value = text.partition("=")
         if not equals or not re.fullmatch(name_pattern, name, re.ASCII):
-            raise ValueError(f"{option} must have the form {form}, but begins with {name[:40]!r}")
+            raise ValueError(f"{option} must have the form {form}, but begins with {redact(name)[:40]!r}")
         pairs[name] = value
     return pairs
 
 
 def _services(args: argparse.Namespace) -> dict[str, list[str]]:
-    from klamm.testing.applications.supervisor import command_words
+    from klamm.explore.settings_file import split_command
 
     services = {APPLICATION: args.words} if args.words else {}
     for name, line in _pairs("--service", args.service, "NAME=COMMAND").items():
         if name in services or not line.strip():
             raise ValueError(f"--service {name} needs a command, and a name that no other service has")
-        services[name] = [str(word) for word in command_words(line)]
+        services[name] = split_command(f"--service {name}", line)
     if not services:
         raise ValueError("give the application's command after --, as in: klamm explore --seed s.toml -- python app.py")
     return services
@@ -221,11 +229,12 @@ def _dependencies(texts: Sequence[str], services: dict[str, list[str]]) -> dict[
     dependencies = {}
     for name, address in _pairs("--dependency", texts, "NAME=HOST:PORT").items():
         host, _, port = address.rpartition(":")
-        if not host or not (port.isascii() and port.isdigit() and 0 < int(port) < 65536) or "/" in host:
+        host = host.strip("[]")
+        if not re.fullmatch(r"[^/@\s]+", host) or not (re.fullmatch("[0-9]{1,5}", port) and 0 < int(port) < 65536):
             raise ValueError(f"--dependency {name} needs an address of the form HOST:PORT, such as localhost:5432")
         if name.lower() in _PLACEHOLDERS or name in services:
             raise ValueError(f"--dependency {name} needs another name, because {{{name}}} has a meaning already")
-        dependencies[name] = host.strip("[]"), int(port)
+        dependencies[name] = host, int(port)
     return dependencies
 
 

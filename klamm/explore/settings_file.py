@@ -1,4 +1,4 @@
-"""Reads the file of `klamm explore --config`, and turns it into the arguments of the command line that it stands for."""
+"""Reads the file of `klamm explore --config`, and turns it into the command line that it stands for."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ def read_settings(path: Path) -> tuple[list[str], list[str]]:
     """Return the file's options as arguments, and the application's command. Raises ValueError."""
     try:
         content = tomllib.loads(decode_text(path.read_bytes()))
-        settings = {key.lower().replace("_", "-"): value for key, value in content.items()}
+        keys = [key.lower().replace("_", "-") for key in content]
+        if twice := next((key for key in keys if keys.count(key) > 1), None):
+            raise ValueError(f"{twice} is set twice")
+        settings = dict(zip(keys, content.values(), strict=True))
         command = _words("command", settings.pop("command", []))
         return [word for key, value in settings.items() for word in _arguments(key, value, path.parent)], command
     except (ValueError, OSError) as error:
@@ -45,8 +48,7 @@ def _arguments(key: str, value: Any, folder: Path) -> Iterator[str]:
         if not isinstance(value, dict):
             raise ValueError(f"{key} must be a table, as in [{key}]")
         for name, each in _flattened(value):
-            text = shlex.join(_words(f"{key}.{name}", each)) if key == "services" else _text(f"{key}.{name}", each)
-            yield f"--{_TABLES[key]}={name}={text}"
+            yield f"--{_TABLES[key]}={name}={_entry(key, name, each)}"
     elif key == "ignore":
         yield from (f"--ignore={_text(key, each)}" for each in (value if isinstance(value, list) else [value]))
     elif key in _SWITCHES and isinstance(value, bool):
@@ -55,6 +57,14 @@ def _arguments(key: str, value: Any, folder: Path) -> Iterator[str]:
         raise ValueError(f"{key} must be true or false")
     else:
         yield f"--{key}={folder / _text(key, value) if key in _PATHS else _text(key, value)}"
+
+
+def _entry(table: str, name: str, value: Any) -> str:
+    if table == "env" and name.replace("_", "-") in _KEYS:  # TOML puts each line below [env] into that table
+        raise ValueError(f"{name} is in the table [env]: move it above the first table, or pass it as --env")
+    if table == "services":
+        return shlex.join(_words(f"{table}.{name}", value))
+    return str(value).lower() if isinstance(value, bool) else _text(f"{table}.{name}", value)
 
 
 def _flattened(table: dict[str, Any]) -> Iterator[tuple[str, Any]]:
@@ -67,14 +77,22 @@ def _flattened(table: dict[str, Any]) -> Iterator[tuple[str, Any]]:
 
 
 def _text(key: str, value: Any) -> str:
-    if not isinstance(value, str | int | float):
+    if isinstance(value, bool) or not isinstance(value, str | int | float):
         raise ValueError(f"{key} must be a string or a number")
-    return str(value).lower() if isinstance(value, bool) else str(value)
+    return str(value)
+
+
+def split_command(name: str, line: str) -> list[str]:
+    """Split the command line that the key or option `name` has into words. Raises ValueError."""
+    try:
+        return [str(word) for word in command_words(line)] if line.strip() else []
+    except ValueError as error:
+        raise ValueError(f"{name}: {error}") from None
 
 
 def _words(key: str, value: Any) -> list[str]:
     if isinstance(value, str):
-        return [str(word) for word in command_words(value)] if value.strip() else []
+        return split_command(key, value)
     if not isinstance(value, list):
         raise ValueError(f"{key} must be a string or a list of words")
     return [_text(key, word) for word in value]
