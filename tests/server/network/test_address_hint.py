@@ -12,6 +12,7 @@ from typing import NamedTuple
 import pytest
 
 from compat.harness.ports import free_port
+from klamm.control.node_context import CLIENT_ID as CONTROL_CLIENT_ID
 from klamm.kproto import apis
 from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
@@ -61,7 +62,7 @@ class Served(NamedTuple):
     clock: LaterClock
 
     async def converse(
-        self, pause_ms: int, rounds: int, *connections: Sequence[Message], is_kept: bool = False
+        self, pause_ms: int, rounds: int, *connections: Sequence[Message], is_kept: bool = False, client_id: str = "app"
     ) -> None:
         """Send the same requests in each round, on one connection if `is_kept` and on new ones if not."""
 
@@ -71,10 +72,10 @@ class Served(NamedTuple):
                 version = APIS[request.__schema__.key].high
                 client.ask(request, version, message_class(name.replace("Request", "Response")))
 
-        kept = WireClient(f"127.0.0.1:{self.port}", client_id="app") if is_kept else None
+        kept = WireClient(f"127.0.0.1:{self.port}", client_id=client_id) if is_kept else None
         for _ in range(rounds):
             for requests in connections:
-                client = kept or WireClient(f"127.0.0.1:{self.port}", client_id="app")
+                client = kept or WireClient(f"127.0.0.1:{self.port}", client_id=client_id)
                 await asyncio.to_thread(talk, client, requests)
                 if kept is None:
                     client.close()
@@ -146,6 +147,16 @@ async def test_health_checks_and_working_clients(
 ) -> None:
     await served.converse(pause_ms, 70, *connections, is_kept=is_kept)
     assert hints(caplog) == []
+
+
+@pytest.mark.parametrize("client_id", [CONTROL_CLIENT_ID, "klamm-node-test", "klamm-console"])
+async def test_klamms_own_clients_that_poll_while_an_application_starts(
+    served: Served, caplog: pytest.LogCaptureFixture, client_id: str
+) -> None:
+    await served.converse(1000, 9, [VERSIONS, TOPIC], client_id=client_id)
+    assert hints(caplog) == []
+    await served.converse(1000, 9, [VERSIONS, TOPIC])
+    assert len(hints(caplog)) == 1
 
 
 async def test_an_address_that_other_clients_of_the_host_reach(

@@ -1,0 +1,74 @@
+"""The table of faults fits the shape of an application, and names what it cannot try."""
+
+from klamm.explore.faults import plan
+from klamm.explore.options import Options
+from tests.explore.examples import BILLING, COMMAND
+
+PRODUCER = BILLING._replace(inputs=[], committed=[], groups={}, commit_count=0, is_member=False)
+AT_WRITES = {"refused-write", "lost-response", "kill-before-write", "kill-after-write", "graceful-stop"}
+OUTAGES = {"broker-down", "broker-restart", "leader-change"}
+
+
+def planned(behaviour=BILLING, options=None, **abilities):
+    """Return the names of the usual and of the deeper faults, and the remedy of each gap."""
+    usual, deeper, gaps = plan(behaviour, COMMAND._replace(**abilities), options or Options())
+    names = [each.name for each in usual + deeper]
+    assert len(names) == len({*names})
+    return {*names[: len(usual)]}, {*names[len(usual) :]}, {each.subject: each.remedy for each in gaps}
+
+
+def at(target, kinds):
+    return {f"{kind}:{target}" for kind in kinds}
+
+
+def test_a_service_keeps_the_fault_names_of_earlier_releases_and_has_no_gap():
+    usual, deeper, gaps = planned(BILLING._replace(is_transactional=True))
+    assert usual >= at("invoices", [*AT_WRITES, "rebalance-at-write"]) | OUTAGES
+    assert usual >= {"kill-before-commit", "kill-after-commit", "rebalance-at-commit", "transaction-timeout"}
+    assert usual >= at("orders", ["tombstone", "garbage", "aborted-record", "markers-and-gaps", "offset-out-of-range"])
+    assert usual >= {"second-member", "refused-write:invoices@later", "kill-after-commit@last"}
+    assert {name.partition("@")[2] for name in deeper} == {"2", "3"}  # it has written and committed three times
+    assert gaps == {}
+
+
+def test_a_producer_with_input_is_killed_and_stopped():
+    usual, _, gaps = planned(PRODUCER, own_inputs=[], later_writes=[])
+    assert (usual, gaps) == (at("invoices", AT_WRITES) | OUTAGES, {})
+
+
+def test_a_producer_without_input_may_pass_a_failure_on_to_its_caller():
+    usual, _, gaps = planned(PRODUCER, own_inputs=[], later_writes=[], can_repeat_input=False)
+    assert usual == {"lost-response:invoices"}
+    assert gaps.keys() == at("invoices", AT_WRITES - {"lost-response"}) | OUTAGES
+    assert all("--input" in remedy for remedy in gaps.values())
+
+
+def test_a_retry_topic_gets_the_faults_at_writes_and_commits_and_a_changelog_only_two():
+    between = ["retries", "shop-sums-changelog"]
+    behaviour = BILLING._replace(written=["invoices", *between], internal=between, committed=["orders", "retries"])
+    usual, _, gaps = planned(behaviour)
+    expected = at("retries", [*AT_WRITES, "rebalance-at-write", "kill-before-commit", "kill-after-commit"])
+    assert {name for name in usual if "retries" in name} == expected
+    assert {name for name in usual if "sums" in name} == at(between[1], ["refused-write", "kill-before-write"])
+    assert "KLAMM_STATE_DIR" in gaps["empty-disk"]
+    assert "empty-disk" in planned(behaviour, has_state=True)[0]
+
+
+def test_a_function_under_pytest_gets_no_signals():
+    usual, deeper, gaps = planned(is_test=True, can_kill=False, holds_back=False, later_writes=[], brokers=1)
+    assert not [name for name in usual | deeper if name.startswith(("kill", "graceful"))]
+    assert usual >= {"refused-write:invoices", "rebalance-at-commit", "garbage:orders", "broker-down"}
+    assert gaps.keys() == {"signals", "second-member", "leader-change"}
+
+
+def test_a_dependency_gets_faults_only_if_the_application_uses_it():
+    options = Options(dependencies={"db": ("localhost", 5432), "cache": ("localhost", 6379)})
+    usual, _, gaps = planned(options=options, requests_per_record={"db": 1, "cache": 0})
+    kinds = ["dependency-down", "dependency-stall", "cut-request", "cut-response"]
+    assert usual - planned()[0] == at("db", [*kinds, "kill-before-request", "kill-after-request"])
+    assert gaps == {"dependency-down:cache": "Give it {cache} as the address."}
+
+
+def test_compaction_needs_keys():
+    usual, _, gaps = planned(BILLING._replace(samples={"orders": {"key": None}}))
+    assert planned()[0] - usual == gaps.keys() == {"compacted-batch:orders"}

@@ -1,0 +1,138 @@
+"""Which runs the search makes, what it reports as untested, and the exit status. The runs are scripted."""
+
+import json
+import math
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from klamm.explore.findings import Outcome
+from klamm.explore.options import ExploreError, Options
+from klamm.explore.outputs import Expectation
+from klamm.explore.search import Baseline, Search
+from tests.explore.examples import BILLING, COMMAND, record, run_command
+
+REFUSED = "refused-write:invoices"
+BASELINE = Baseline(Options(), BILLING, Expectation([{"invoices": [record(1), record(2)]}] * 2), COMMAND)
+
+
+def searched(script, replay=(), deadline_s=0, baseline=BASELINE, others="passed"):
+    """Return a finished search and the faults of its runs. `script` has a fault's verdicts; the last repeats."""
+    runs = []
+
+    def once(fault):
+        verdicts = script.get(fault.name, others).split()
+        verdict = verdicts[min(runs.count(fault.name), len(verdicts) - 1)]
+        runs.append(fault.name)
+        return Outcome(fault.name, verdict, "klamm did it.", f"It was {verdict}.")
+
+    (search := Search(baseline, once, replay, deadline_s)).work()
+    return search, runs
+
+
+def gaps_of(search):
+    return {gap.subject: gap.remedy for gap in search.gaps()}
+
+
+def test_each_usual_fault_runs_once_and_the_deeper_ones_need_a_budget():
+    search, runs = searched({})
+    assert sorted(runs) == sorted(each.name for each in search.plan.usual)
+    assert (search.deeper_count, gaps_of(search)) == (len(search.plan.deeper), {})
+    search, more = searched({}, deadline_s=math.inf)
+    assert more[: len(runs)] == runs and f"{REFUSED}@3" in more and search.deeper_count == 0
+
+
+def test_the_budget_ends_only_the_deeper_faults(monkeypatch):
+    runs, usual = [], len(searched({})[1])
+    monkeypatch.setattr("klamm.explore.search.real_time", SimpleNamespace(monotonic=lambda: len(runs)))  # 1 s a run
+
+    def once(fault):
+        runs.append(fault)
+        return Outcome(fault.name, "passed", "", "")
+
+    for deadline_s, count in (1, usual), (usual + 2, usual + 2):
+        runs.clear()
+        Search(BASELINE, once, (), deadline_s).work()
+        assert len(runs) == count
+
+
+def test_a_finding_is_confirmed_and_its_harder_forms_are_left_out():
+    search, runs = searched({REFUSED: "lost", "kill-before-write:invoices@2": "lost"}, deadline_s=math.inf)
+    assert [name for name in runs if name.startswith(REFUSED)] == [REFUSED] * 2
+    assert "kill-before-write:invoices@2" in runs and "kill-before-write:invoices@3" not in runs
+    assert gaps_of(search) == {f"{REFUSED}@later": "Fix that bug first."}
+
+
+def test_a_duplicate_does_not_hide_a_loss_at_a_later_write():
+    assert f"{REFUSED}@later" in searched({REFUSED: "duplicated"})[1]
+
+
+def test_a_finding_that_does_not_come_again_is_a_gap():
+    search, runs = searched({REFUSED: "lost passed"})
+    assert {each.fault: each.verdict for each in search.outcomes}[REFUSED] == "unconfirmed"
+    assert [*gaps_of(search)] == [REFUSED] and f"{REFUSED}@later" in runs
+
+
+def test_a_replay_runs_exactly_the_named_faults():
+    names = [f"{REFUSED}@3", REFUSED, REFUSED]
+    assert searched({}, names, others="lost")[1] == names
+    with pytest.raises(ExploreError, match=f"--replay: there is no fault typo .* {REFUSED}, "):
+        searched({}, ["typo"])
+    with pytest.raises(ExploreError, match=r"cannot try second-member\. klamm cannot let a part of the input"):
+        searched({}, ["second-member"], baseline=BASELINE._replace(abilities=COMMAND._replace(holds_back=False)))
+
+
+def test_topics_without_faults_and_output_that_cannot_be_judged_are_gaps():
+    behaviour = BILLING._replace(written=["a", "b", "c", "d"], empty_inputs=["refunds"])
+    varying = Expectation([{"a": [record(1)] * count} for count in (1, 2)])
+    baseline = BASELINE._replace(behaviour=behaviour, expectation=varying)
+    assert [*gaps_of(searched({}, baseline=baseline)[0])] == ["input:refunds", "output:a", "output", "topic:d"]
+    assert "topic:d" not in gaps_of(searched({}, deadline_s=math.inf, baseline=baseline)[0])
+
+
+@pytest.fixture
+def status(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def run(script, *arguments, others="passed"):
+        return run_command([*arguments, "--", "app"], lambda _, replay: searched(script, replay, others=others)[0])
+
+    return run
+
+
+@pytest.mark.parametrize("verdict", ["not_reached", "unknown", "unfinished", "lost passed"])
+def test_a_gap_is_reported_and_fails_only_if_it_is_strict_and_not_accepted(status, capsys, verdict):
+    script = {REFUSED: verdict}
+    assert status(script) == 0
+    assert f"Not tested: {REFUSED}\n" in capsys.readouterr().out
+    assert (status({}, "--strict"), status(script, "--strict", "--json", "found.json")) == (0, 1)
+    assert [(gap["subject"], gap["is_failure"]) for gap in json.loads(Path("found.json").read_text())["gaps"]] == [
+        (REFUSED, True)
+    ]
+    Path("accepted").write_text(f"untested {REFUSED}  # a test covers it\n")
+    assert [status(script, "--strict", "--accept", name) for name in ("accepted", "found.json")] == [0, 0]
+    assert status({"broker-down": verdict}, "--strict", "--accept", "accepted") == 1
+    assert status({REFUSED: "lost"}, "--accept", "accepted") == 1
+
+
+def test_an_accepted_finding_covers_its_harder_forms(status):
+    Path("accepted").write_text(f"lost {REFUSED}\n")
+    assert status({REFUSED: "lost"}, "--accept", "accepted") == 0
+    assert status({f"{REFUSED}@later": "lost"}, "--accept", "accepted") == 0
+
+
+def test_it_is_an_error_if_no_fault_has_struck(status, capsys):
+    assert status({REFUSED: "passed"}, others="not_reached") == 0
+    assert status({}, others="not_reached") == 2
+    output, error = capsys.readouterr()
+    assert "Tested: 0 faults have struck." in output and "no fault has struck" in error
+
+
+def test_the_replay_command_has_the_options_but_no_secrets(status):
+    arguments = ["--input", "curl -u ann:hunter2 shop", "--env", "DB_PASSWORD=hunter2", "--dependency", "db=db:5432"]
+    arguments += ["--service", "mailer=mail --token hunter2", "--env", "URL=postgres://ann:hunter2@{db}/shop"]
+    assert status({REFUSED: "lost"}, *arguments, "--json", "found.json", "--html", "found.html") == 1
+    (finding,) = json.loads(Path("found.json").read_text())["findings"]
+    assert "--dependency db=db:5432" in finding["replay"] and finding["replay"].endswith(f"--replay {REFUSED} -- app")
+    assert "hunter2" not in Path("found.json").read_text() + Path("found.html").read_text()
