@@ -1,4 +1,4 @@
-"""Formats the summary of an exploration as one HTML page, with a diagram of each finding."""
+"""Formats the summary of an exploration as one HTML page, with a diagram of each finding. It needs no script."""
 
 from __future__ import annotations
 
@@ -9,47 +9,70 @@ from typing import Any, Final
 
 from klamm.explore.findings import record_text
 from klamm.explore.text import grouped_gaps, headline, remarks, totals
+from klamm.explore.verdicts import DUPLICATED, READ_ABORTED
 
-_LANES: Final = ("input", "application", "dependency", "output")
 _TITLES: Final = {"input": "Input", "application": "Application", "dependency": "Dependencies", "output": "Output"}
-_BEFORE, _AFTER = 4, 3
+"""The lanes, from left to right."""
+_BEFORE, _AFTER = 4, 2
 """How many steps around the fault and the decisive one are shown at first."""
 _HEAD: Final = """<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
 <title>klamm explore</title>
 <style>
-:root { color-scheme: light dark; font: 16px/1.5 system-ui, sans-serif; --line: #8886; --ink: #888;
-  --red: light-dark(#c62828, #ff7b72); --amber: light-dark(#9a6700, #e3b341) }
+:root { color-scheme: light dark; font: 16px/1.5 system-ui, sans-serif; --line: #8886; --time: 4.4rem;
+  --faint: light-dark(#666, #aaa); --red: light-dark(#b71c1c, #ff8a80); --amber: light-dark(#855800, #e3b341) }
 body { max-width: 68rem; margin: 1rem auto; padding: 0 1rem; overflow-wrap: anywhere }
+h1 { font-size: 1.5rem; margin: 0 }
 h2 { font-size: 1.15rem; margin: 1.5rem 0 .25rem }
+h3 { font-size: 1rem; margin: 1rem 0 .25rem }
+p, dl { margin: .5rem 0 }
+dt { font-weight: 600 }
+dd { margin: 0 0 .5rem 1rem }
 a { color: inherit }
-pre { white-space: pre-wrap; background: #8882; padding: .5rem; font-size: .85rem }
-td, th { padding: .1rem .75rem .1rem 0; text-align: left; vertical-align: top; font-size: .9rem }
+pre { white-space: pre-wrap; background: #8882; padding: .5rem; margin: 0; font-size: .82rem; max-height: 16rem;
+  overflow-y: auto }
+td { padding: .15rem .75rem .15rem 0; vertical-align: top; font-size: .9rem }
 td:nth-child(-n+2) { white-space: nowrap }
-summary { cursor: pointer }
-tr.failure, .finding.failure > summary { color: var(--red) }
-.finding { border-top: 1px solid var(--line); padding: .5rem 0 }
+summary, label { cursor: pointer }
+.verdict { padding: 0 .4rem; border-radius: .3rem; background: #8883; font-weight: 600 }
+.verdict.failure { background: #c62828; color: white }
+.finding { border-top: 1px solid var(--line); padding: .75rem 0 }
 .finding > summary { font-size: 1.15rem; font-weight: 600 }
-.scroll { overflow-x: auto }
-.diagram { min-width: 40rem; font-size: .82rem; line-height: 1.3 }
-.row { display: grid; grid-template-columns: 4.2rem repeat(var(--halves), 1fr) }
+.finding > p { scroll-margin-top: 3rem }
+.diagram { margin: .5rem 0 1rem; font-size: .82rem; line-height: 1.3 }
+.row { display: grid; grid-template-columns: var(--time) repeat(var(--halves), minmax(0, 1fr)) }
 .row > * { grid-row: 1 }
-.row > i { border-left: 1px solid var(--line) }
-.row > time { color: var(--ink); font-variant-numeric: tabular-nums; align-self: center }
-.row > b { text-align: center; padding: .3rem; margin: 0 .5rem; background: #8882; border-radius: .3rem }
-.row > div { margin: .25rem 0; padding: .1rem .5rem; text-align: center; position: relative }
+.row > i { grid-row: 1/3; border-left: 1px solid var(--line) }
+.row > time { color: var(--faint); font-variant-numeric: tabular-nums; align-self: center; padding-left: .25rem }
+.row > div { margin: .25rem 0; padding: .1rem .4rem; text-align: center; position: relative }
+.lanes { position: sticky; top: 0; z-index: 1; background: Canvas }
+.lanes > b { text-align: center; padding: .3rem 0; margin: 0 2%; background: #8882; border-radius: .3rem }
+.lanes small { display: block; font-weight: 400; color: var(--faint) }
 .box { background: Canvas; border: 1px solid var(--line); border-radius: .3rem }
 .left, .right { border-bottom: 2px solid currentcolor }
 .left::after, .right::after { content: ""; position: absolute; bottom: -6px; border: 5px solid transparent }
 .left::after { left: -5px; border-right: 9px solid currentcolor }
 .right::after { right: -5px; border-left: 9px solid currentcolor }
 .fault > div { color: var(--amber); border-color: currentcolor; font-weight: 600 }
-.decisive { background: #d332 }
+.decisive { background: #d332; border-radius: .3rem }
 .decisive > div { color: var(--red); border-color: currentcolor; font-weight: 600 }
-.row small { display: block; font-size: 1em; font-weight: 400 }
-.skipped > div { color: var(--ink) }
-.minor, :checked ~ .scroll .skipped { display: none }
-:checked ~ .scroll .minor { display: grid }
+.decisive > strong { grid-area: 2/2/3/-1; margin: .25rem 0 .4rem; padding: .2rem .6rem; justify-self: center;
+  border-radius: .3rem; background: #c62828; color: white; font-size: .9rem }
+.skipped > label { grid-column: 2/-1; justify-self: center; margin: .2rem; padding: 0 .5rem; background: Canvas;
+  color: var(--faint); text-decoration: underline dotted }
+.routine > div { color: var(--faint) }
+.minor, :checked ~ .diagram .skipped { display: none }
+:checked ~ .diagram .minor { display: grid }
+@media (max-width: 40rem) {
+  :root { --time: 0rem }
+  body { padding: 0 .5rem }
+  time { display: none }
+  .diagram { font-size: .7rem }
+  .row > div { padding: .1rem }
+  tr { display: block; margin-bottom: .5rem }
+  td:nth-child(-n+2) { display: inline; white-space: normal }
+  td:nth-child(3) { display: block }
+}
 </style>
 <h1>klamm explore</h1>"""
 
@@ -57,68 +80,91 @@ tr.failure, .finding.failure > summary { color: var(--red) }
 def page(summary: Mapping[str, Any]) -> str:
     findings = summary["findings"]
     parts = [_HEAD, *(f"<p>{escape(text)}</p>" for text in (headline(summary), *remarks(summary)))]
-    parts += [f"<p><b>{escape(totals(summary))}</b></p>", *_overview(summary)]
+    parts += [f"<h2>{escape(totals(summary))}</h2>", *_overview(summary)]
     parts.append(f"<h2>Tested</h2><p>{escape(summary['tested'])}</p>")
     if gaps := grouped_gaps(summary):
         parts.append("<h2>Not tested</h2><dl>")
         parts += [*(f"<dt>{escape(subjects)}<dd>{escape(text)}" for subjects, text in gaps), "</dl>"]
     parts.append("<h2>Findings</h2>" * bool(findings))
+    topics = {"input": ", ".join(summary["inputs"]), "output": ", ".join(summary["outputs"])}
     for number, finding in enumerate(findings):
-        parts += _section(number, finding)
+        parts += _section(number, finding, topics)
     return "\n".join([*parts, "</html>\n"])
 
 
 def _overview(summary: Mapping[str, Any]) -> Iterator[str]:
     """Yield the table of the findings, and the folded one of the other runs."""
-    found = {each["fault"] for each in summary["findings"]}
     yield "<table>"
     for number, each in enumerate(summary["findings"]):
         link = f"<a href=#finding-{number}>{escape(each['fault'])}</a>"
-        yield f"<tr{' class=failure' * each['is_failure']}><td>{each['verdict']}<td>{link}<td>{escape(each['effect'])}"
-    yield "</table><details><summary>The other runs</summary><table>"
-    for run in (each for each in summary["runs"] if each["fault"] not in found):
-        yield "<tr>" + "".join(f"<td>{escape(run[key])}" for key in ("verdict", "fault", "effect"))
-    yield "</table></details>"
+        yield f"<tr><td>{_badge(each)}<td>{link}<td>{escape(each['effect'])}"
+    yield "</table>"
+    found = {(each["verdict"], each["fault"]) for each in summary["findings"]}
+    if others := [each for each in summary["runs"] if (each["verdict"], each["fault"]) not in found]:
+        yield f"<details><summary>{len(others)} run{'s' * (len(others) > 1)} without a finding</summary><table>"
+        yield from (f"<tr><td>{_badge(run)}<td>{escape(run['fault'])}<td>{escape(run['effect'])}" for run in others)
+        yield "</table></details>"
 
 
-def _section(number: int, finding: Mapping[str, Any]) -> Iterator[str]:
-    title = f"{finding['verdict']} {finding['fault']}{' (accepted)' * finding['is_accepted']}"
-    attributes = 'class="finding failure" open' if finding["is_failure"] else "class=finding"
+def _badge(run: Mapping[str, Any]) -> str:
+    text = f"{run['verdict']}{' (accepted)' * run.get('is_accepted', False)}"
+    return f'<span class="verdict{" failure" * run.get("is_failure", False)}">{escape(text)}</span>'
+
+
+def _section(number: int, finding: Mapping[str, Any], topics: Mapping[str, str]) -> Iterator[str]:
+    yield f"<details class=finding{' open' * (finding['is_failure'] or number == 0)}>"
+    yield f"<summary>{_badge(finding)} {escape(finding['fault'])}</summary>"
     # A browser opens the details when a link leads into them.
-    yield f"<details {attributes}><summary>{escape(title)}</summary>"
     yield f"<p id=finding-{number}>{escape(finding['action'])} {escape(finding['effect'])}</p>"
-    if records := "\n".join(map(record_text, finding["records"])):
-        yield f"<pre>{escape(records)}</pre>"
-    yield f"<input type=checkbox id=all-{number}> <label for=all-{number}>Show all events</label>"
-    yield from _diagram(finding["timeline"])
-    if output := "\n".join(finding["output"]):
-        yield f"<p><b>The last output:</b></p><pre>{escape(output)}</pre>"
-    yield f"<p><b>Fix:</b> {escape(finding['advice'])}</p><pre>{escape(finding['replay'])}</pre></details>"
+    yield f"<p><b>Fix:</b> {escape(finding['advice'])}</p>"
+    switch, steps = f"all-{number}", finding["timeline"]
+    yield f"<input type=checkbox id={switch}> <label for={switch}>Show all {len(steps)} events</label>"
+    yield from _diagram(steps, topics, switch)
+    is_surplus = finding["verdict"] in (DUPLICATED, READ_ABORTED)
+    for title, lines in (
+        ("Affected records" if is_surplus else "Expected records", [*map(record_text, finding["records"])]),
+        ("Last output", finding["output"]),
+        ("Replay", [finding["replay"]]),
+    ):
+        if text := "\n".join(lines):
+            yield f"<h3>{title}</h3><pre>{escape(text)}</pre>"
+    yield "</details>"
 
 
-def _diagram(steps: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    """Yield a sequence diagram. Each lane is two columns of a grid, and its line runs between them."""
-    lanes = [lane for lane in _LANES if lane != "dependency" or any(step["lane"] == lane for step in steps)]
-    middles = {lane: 3 + 2 * index for index, lane in enumerate(lanes)}
+def _diagram(steps: Sequence[Mapping[str, Any]], topics: Mapping[str, str], switch: str) -> Iterator[str]:
+    """Yield a sequence diagram. Each lane is two columns of a grid, and its line runs between them.
+
+    `switch` is the id of the checkbox that shows all steps.
+    """
+    used = {"application", *(step["lane"] for step in steps)}
+    middles = {lane: 3 + 2 * index for index, lane in enumerate(each for each in _TITLES if each in used)}
     lines = "".join(f'<i style="grid-column:{middle}"></i>' for middle in middles.values())
-    yield f'<div class=scroll><div class=diagram style="--halves:{2 * len(lanes)}"><div class=row>'
-    yield "".join(f'<b style="grid-column:{at - 1}/{at + 1}">{_TITLES[lane]}</b>' for lane, at in middles.items())
+    yield f'<div class=diagram style="--halves:{2 * len(middles)}"><div class="row lanes">'
+    for lane, middle in middles.items():
+        title = f"{_TITLES[lane]}<small>{escape(topics.get(lane, ''))}</small>"
+        yield f'<b style="grid-column:{middle - 1}/{middle + 1}">{title}</b>'
     yield "</div>"
-    shown = _important(steps)
-    for is_shown, group in groupby(range(len(steps)), shown.__contains__):
+    for is_shown, group in groupby(range(len(steps)), _important(steps).__contains__):
         chosen = [steps[index] for index in group]
         yield from (_row(step, middles, lines, is_shown=is_shown) for step in chosen)
-        if not is_shown and (count := sum(not step["is_routine"] for step in chosen)):
-            text = f"{count} more event{'s' * (count > 1)}"
-            yield f'<div class="row skipped">{lines}<div style="grid-column:2/-1">{text}</div></div>'
-    yield "</div></div>"
+        if not is_shown and not all(step["is_routine"] for step in chosen):
+            text = f"{len(chosen)} more event{'s' * (len(chosen) > 1)}"
+            yield f'<div class="row skipped">{lines}<label for={switch}>{text}</label></div>'
+    yield "</div>"
 
 
 def _important(steps: Sequence[Mapping[str, Any]]) -> set[int]:
-    """Return the indexes of the faults, of the decisive step, and of the steps around these that are not routine."""
-    usual = [index for index, step in enumerate(steps) if not step["is_routine"]]
-    marked = [at for at, index in enumerate(usual) if steps[index]["is_fault"] or steps[index]["decisive"]]
-    return {index for at in marked for index in usual[max(at - _BEFORE, 0) : at + _AFTER + 1]} or {*usual}
+    """Return the indexes of the faults, of the decisive step, and of the steps around these that are not routine.
+
+    A fault that repeats, such as each exit of a crash loop, counts only the first time.
+    """
+    usual = [index for index, step in enumerate(steps) if step["decisive"] or not step["is_routine"]]
+    faults = {steps[index]["text"]: at for at, index in reversed([*enumerate(usual)]) if steps[index]["is_fault"]}
+    marked = [*faults.values(), *(at for at, index in enumerate(usual) if steps[index]["decisive"])]
+    shown = {at for each in marked for at in range(each - _BEFORE, each + _AFTER + 1)}
+    # One hidden step would take as much room as the line that stands for it.
+    alone = {at for at in range(len(usual)) if (at == 0 or at - 1 in shown) and at + 1 in shown}
+    return {index for at, index in enumerate(usual) if at in shown or at in alone or not marked}
 
 
 def _row(step: Mapping[str, Any], middles: Mapping[str, int], lines: str, *, is_shown: bool) -> str:
@@ -127,8 +173,8 @@ def _row(step: Mapping[str, Any], middles: Mapping[str, int], lines: str, *, is_
     if step["direction"]:
         shape = "right" if (own > application) == (step["direction"] == "to") else "left"
         columns, text = f"{min(own, application)}/{max(own, application)}", text.removeprefix("the application ")
-    flags = {"fault": step["is_fault"], "decisive": step["decisive"], "minor": not is_shown}
-    classes = " ".join(["row", *(name for name, is_set in flags.items() if is_set)])
-    reason = f"<small>{escape(step['decisive'])}</small>" * bool(step["decisive"])
-    content = f'<div class={shape} style="grid-column:{columns}">{escape(text)}{reason}</div>'
+    flags = {"fault": step["is_fault"], "decisive": step["decisive"], "routine": step["is_routine"]}
+    classes = " ".join(["row", *(name for name, is_set in flags.items() if is_set), *["minor"] * (not is_shown)])
+    reason = f"<strong>{escape(step['decisive'])}</strong>" * bool(step["decisive"])
+    content = f'<div class={shape} style="grid-column:{columns}">{escape(text)}</div>{reason}'
     return f'<div class="{classes}"><time>{step["seconds"]:.3f} s</time>{lines}{content}</div>'

@@ -5,9 +5,11 @@ import os
 import re
 import shlex
 import shutil
+import socketserver
 import subprocess
 import sys
 import textwrap
+import threading
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -44,6 +46,11 @@ def verdicts(project, *arguments):
     return done.returncode, {each["fault"]: each["verdict"] for each in runs}
 
 
+def decisive(finding):
+    (step,) = (each for each in finding["timeline"] if each["decisive"])
+    return step
+
+
 @pytest.mark.timeout(300)
 def test_the_bugs_are_found_explained_replayed_and_accepted(project):
     seed = project / "orders.toml"
@@ -66,10 +73,14 @@ def test_the_bugs_are_found_explained_replayed_and_accepted(project):
     assert "klamm kills the application" in [row["text"] for row in held["timeline"]]
     page = (project / "found.html").read_text()
     assert "&lt;b&gt;ann" in page and "<b>ann" not in page
-    marked = {text.split(" (")[0] for text in re.findall(r"<tr class=fault><td>.*? s<td>(.*)", page)}
-    assert {"fault 1", "klamm kills the application", "the application has exited with status 1"} <= marked
-    assert "klamm starts the application" in page and "klamm starts the application" not in marked
-    assert "produce topic=orders" in [row["text"] for row in held["timeline"]]
+    faults = [row["text"] for row in held["timeline"] if row["is_fault"]]
+    assert faults == ["klamm holds back the write", "klamm kills the application"]
+    assert decisive(held)["text"].startswith("the application commits offset ")
+    assert decisive(findings["lost-response:invoices"])["decisive"] == "This write repeats a record."
+    assert "exited with status 1: TypeError" in decisive(findings["tombstone:orders"])["text"]
+    texts = [row["text"] for each in findings.values() for row in each["timeline"]]
+    assert "klamm writes a record without a value to orders" in texts
+    assert not [text for text in texts if re.search(r"\w=|\bNone\b", text.partition(": TypeError")[0])]
 
     replay = shlex.split(findings["tombstone:orders"]["replay"])[2:]
     done = explore(project, "--accept", "found.json", *replay)
@@ -108,6 +119,44 @@ def test_a_check_judges_output_that_is_not_in_kafka(project):
     found = verdicts(project, "--check", check, "--jobs", "2", *replays, "--", *command)
     assert "hunter2" not in (project / "found.json").read_text()
     assert found == (1, {"kill-after-commit": "lost", "kill-before-commit": "passed"})
+
+
+def test_a_sink_that_swallows_an_error_of_its_database_is_explored_from_a_settings_file(project):
+    class Database(socketserver.StreamRequestHandler):
+        def handle(self):
+            if row := self.rfile.readline():
+                with (project / "rows").open("ab") as rows:
+                    rows.write(row)
+                self.wfile.write(b"stored")
+
+    with socketserver.TCPServer(("127.0.0.1", 0), Database) as database:
+        (project / "explore.toml").write_text(
+            f'command = [{json.dumps(sys.executable)}, "store.py", "{{db:port}}"]\nseed = "orders.toml"\n'
+            'before = ": > rows"\noutput = "cat rows"\nquiet = 0.5\njson = "found.json"\nhtml = "found.html"\n'
+            f'[dependencies]\ndb = "127.0.0.1:{database.server_address[1]}"\n'
+        )
+        threading.Thread(target=database.serve_forever).start()
+        try:
+            done = explore(project.parent, "--config", "project/explore.toml", "--replay", "cut-request:db")
+        finally:
+            database.shutdown()
+    assert done.returncode == 1, done.stdout + done.stderr
+    (finding,) = json.loads((project / "found.json").read_text())["findings"]
+    (row,) = (each["value"] for each in finding["records"])
+    offset, partition = row["column3"] - 100, row["column4"]
+    assert decisive(finding)["text"] == f"the application commits offset {offset + 1} in {partition}"
+    assert decisive(finding)["decisive"] == f"This commit passes offset {offset} of {partition}, whose output is lost."
+    page = (project / "found.html").read_text()
+    assert "Dependencies" in page and "hunter2" not in page
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="klamm counts a shell's processes in /proc")
+def test_a_process_that_dies_below_its_shell_is_restarted_and_its_exception_is_shown(project):
+    script = f"{shlex.quote(sys.executable)} billing.py fixed & sleep 600; wait"
+    found = verdicts(project, "--quiet", "0.5", "--replay", "refused-write:invoices", "--", "sh", "-c", script)
+    assert found == (0, {"refused-write:invoices": "crashed"})
+    (finding,) = json.loads((project / "found.json").read_text())["findings"]
+    assert "KafkaException" in finding["output"][-1] and "KafkaException" in decisive(finding)["text"]
 
 
 def test_a_partial_batch_that_is_written_at_shutdown_is_not_stuck(project):
