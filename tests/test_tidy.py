@@ -45,8 +45,9 @@ FILES_ALLOWED = (
     "testing/",
     "presets/",
     "server/security/",
+    "explore/command_run.py",
 )
-"""Certificates and login modules are files of the administrator, not of the log."""
+"""Certificates, login modules and the directories of an explored application are no files of the log."""
 # Calls that only some operating systems have. `mypy --platform win32` finds missing names, but not other behaviour.
 SYSTEM_CALLS = re.compile(
     r"\b(?:import|from) (?:fcntl|resource|select|signal|termios|pwd|grp|msvcrt)\b"

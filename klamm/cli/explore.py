@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from klamm.cli.connecting import plain, report
-from klamm.explore.options import APPLICATION, ExploreError, Options
+from klamm.explore.options import APPLICATION, VARIABLES, ExploreError, Options
 from klamm.system.durations import DURATIONS, parse_duration_ms
 
 _EPILOG: Final = """\
@@ -38,7 +38,6 @@ _REPEATED: Final = (
 )  # fmt: skip
 """The options with one value that a replay needs too."""
 _LISTS: Final = ("service", "dependency", "env", "override", "ignore")
-_PLACEHOLDERS: Final = ("bootstrap_servers", "run_dir", "state_dir", "instance", "port", "item", "acknowledged")
 _INTERRUPTED: Final = 130
 
 
@@ -232,7 +231,7 @@ def _dependencies(texts: Sequence[str], services: dict[str, list[str]]) -> dict[
         host = host.strip("[]")
         if not re.fullmatch(r"[^/@\s]+", host) or not (re.fullmatch("[0-9]{1,5}", port) and 0 < int(port) < 65536):
             raise ValueError(f"--dependency {name} needs an address of the form HOST:PORT, such as localhost:5432")
-        if name.lower() in _PLACEHOLDERS or name in services:
+        if name.lower() in ("bootstrap_servers", *VARIABLES) or name in services:
             raise ValueError(f"--dependency {name} needs another name, because {{{name}}} has a meaning already")
         dependencies[name] = host, int(port)
     return dependencies

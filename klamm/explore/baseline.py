@@ -50,8 +50,8 @@ def learn(options: Options, cancelled: threading.Event) -> tuple[Setup, Baseline
         first = _clean_run(setup := setup._replace(moves_java_files=True), None, cancelled)
     if first.run.behaviour.starts_at_latest:  # it has skipped the seed, so write the records once it is reading
         skipped = first.run._replace(output={})
-        behaviour = skipped.behaviour._replace(groups={})
-        first = _clean_run(setup._replace(behaviour=behaviour), skipped, cancelled)
+        behaviour = skipped.behaviour._replace(has_fixed_groups=False)  # that is not known yet
+        first = _clean_run(setup._replace(behaviour=behaviour, services=first.services), skipped, cancelled)
         first = first._replace(run=first.run._replace(behaviour=first.run.behaviour._replace(starts_at_latest=True)))
     if not first.run.behaviour.inputs and not first.run.behaviour.written:
         seeded = ", ".join(options.seed.records) or "none"
@@ -117,9 +117,9 @@ def _repeat(
 def _clean_run(setup: Setup, earlier: CleanRun | None, cancelled: threading.Event) -> _Result:
     with new_run(setup, cancelled) as run:
         if setup.behaviour is None:
-            owned = _start_one_by_one(run)
+            known = _start_one_by_one(run)
         else:
-            owned = {}
+            known = setup.services
             run.begin()
         records = sum(map(len, (run.later if setup.holds_back else setup.options.seed.records).values()))
         records += len(run.later_items if setup.holds_back else run.items)
@@ -128,10 +128,11 @@ def _clean_run(setup: Setup, earlier: CleanRun | None, cancelled: threading.Even
             run.settle(or_until=lambda: run.exits)
         later_ms = real_time.time_ns() // 1_000_000 if setup.holds_back else 0
         run.write_later()
-        services = _services(run, owned, earlier)
+        services = _services(run, known, earlier)
         if unacknowledged := run.doubts().unacknowledged:
             failed = next(each for each in reversed(run.attempts) if each.item in unacknowledged)
             raise ExploreError(f"the command of --input fails without a fault, for item {failed.item}: {failed.error}")
+        run.startup_s = max(run.startup_s, *(each.startup_s for each in services.values()))
         result = clean_runs.conclude(run, earlier)
         written = {name for each in requests_of(run.cluster, "Produce", since=later_ms) for name in each.topics}
         requests = {
@@ -145,11 +146,13 @@ def _clean_run(setup: Setup, earlier: CleanRun | None, cancelled: threading.Even
         return _Result(result, services, run.has_state, sorted(written) if later_ms else [], per_record)
 
 
-def _services(run: CommandRun, owned: Mapping[str, set[str]], earlier: CleanRun | None) -> dict[str, Service]:
+def _services(run: CommandRun, known: Mapping[str, Service], earlier: CleanRun | None) -> dict[str, Service]:
     """Wait until the application is at rest, and return what each service is like."""
     clean_runs.wait(run, lambda: _check_state(run) and clean_runs.is_at_rest(run, earlier))
     return {
-        name: Service(owned.get(name, ()), launch.ended.is_set(), launch.processes.shell_process_count())
+        name: known.get(name, Service())._replace(
+            finishes=launch.ended.is_set(), process_count=launch.processes.shell_child_count()
+        )
         for name, launch in zip(run.options.services, run.launches, strict=True)
     }
 
@@ -160,24 +163,24 @@ def _check_state(run: CommandRun) -> bool:
     return True
 
 
-def _start_one_by_one(run: CommandRun) -> dict[str, set[str]]:
-    """Start the services one after another, and return the groups and transactional ids that each has brought."""
+def _start_one_by_one(run: CommandRun) -> Mapping[str, Service]:
+    """Start the services one after another, and return the startup time, groups and transactional ids of each."""
     run.write_first()
     if len(run.options.services) == 1:
         run.start()
         return {}
-    owned: dict[str, set[str]] = {}
+    services = {}
     for service in run.options.services:
         known = {each.connection for each in requests_of(run.cluster, "*")}
         names = run.groups | transactional_ids(run.cluster)
         run.start_service(service)
-        _await_service(run, service, known, names)
-        owned[service] = (run.groups | transactional_ids(run.cluster)) - names
-    return owned
+        startup_s = _await_service(run, service, known, names)
+        services[service] = Service((run.groups | transactional_ids(run.cluster)) - names, startup_s=startup_s)
+    return services
 
 
-def _await_service(run: CommandRun, service: str, connections: set[tuple[int, int]], names: set[str]) -> None:
-    """Wait until a service that has just been started has joined a group, or has turned out to need none."""
+def _await_service(run: CommandRun, service: str, connections: set[tuple[int, int]], names: set[str]) -> float:
+    """Wait until a new service has joined a group or has turned out to need none, and return its startup time."""
 
     def has_connected() -> bool:
         return any(each.connection not in connections for each in requests_of(run.cluster, "Metadata|ApiVersions"))
@@ -193,8 +196,11 @@ def _await_service(run: CommandRun, service: str, connections: set[tuple[int, in
             "from KAFKA_BOOTSTRAP_SERVERS. List the service that gets the items of --input first. A server that has "
             "no Kafka client is a --dependency"
         )
-    run.until(lambda: run.exits or run.groups - names, AUTO_COMMIT_S)  # a framework connects first, and joins later
+    startup_s = run.running_s
+    if run.until(lambda: run.exits or run.groups - names, AUTO_COMMIT_S):  # a framework connects first, and joins later
+        startup_s = run.running_s
     run.until(lambda: run.exits or run.quiet_s > run.options.quiet_s, AUTO_COMMIT_S)
+    return startup_s
 
 
 def _resumes_its_work(setup: Setup, cancelled: threading.Event) -> bool:

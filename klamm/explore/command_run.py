@@ -22,7 +22,7 @@ from klamm.explore.options import APPLICATION, ExploreError, Options
 from klamm.explore.outputs import Doubts
 from klamm.explore.relay import Relay
 from klamm.explore.rows import records_of_rows
-from klamm.explore.run import Run, exit_of
+from klamm.explore.run import STARTUP_FACTOR, Run, exit_of
 from klamm.system import real_time
 from klamm.system.addresses import address_text
 from klamm.testing import Cluster, ControlError
@@ -47,12 +47,14 @@ class Service(NamedTuple):
 
     - `owned` has its groups and transactional ids.
     - `finishes` says whether it has exited by itself with status 0.
-    - `process_count` is the number of its processes if its command is a shell, and otherwise 0.
+    - `process_count` is the number of its child processes if its command is a shell, and otherwise 0.
+    - `startup_s` is the time until its first request, if there are several services.
     """
 
     owned: Collection[str] = ()
     finishes: bool = False
     process_count: int = 0
+    startup_s: float = 0
 
 
 class Setup(NamedTuple):
@@ -82,9 +84,7 @@ def new_run(
             name: stack.enter_context(contextlib.closing(Relay(*to))) for name, to in options.dependencies.items()
         }
         registry_url = None if options.registry is False else cluster.registry_url
-        launcher = instances.Launcher(
-            options, cluster_variables(cluster.bootstrap_servers, registry_url), cancelled, slow_s
-        )
+        launcher = instances.Launcher(options, cluster_variables(_address_of(cluster), registry_url), cancelled, slow_s)
         stack.callback(launcher.close)
         run = CommandRun(setup, cluster, cancelled, launcher, Path(directory), relays)
         stack.callback(run.sender.close)
@@ -93,6 +93,11 @@ def new_run(
         if setup.behaviour is None:
             _check_dependencies(options)
         yield run
+
+
+def _address_of(cluster: Cluster) -> str:
+    """Return one broker's address. The clean runs have one broker, so the application may not understand a list."""
+    return cluster.bootstrap_servers.partition(",")[0]
 
 
 def _without_records(seed: Seed) -> dict[str, Any]:
@@ -156,7 +161,6 @@ class CommandRun(Run):
         self._launches: dict[str, CommandLaunch] = {}
         self._complete_s: dict[str, float] = {}
         """When a service last had all its processes."""
-        self._counted_s = 0.0
         (directory / "run").mkdir()
 
     # -- the input --
@@ -267,7 +271,7 @@ class CommandRun(Run):
             **{name: f"127.0.0.1:{relay.port}" for name, relay in self.relays.items()},
             **{f"{name}:port": str(relay.port) for name, relay in self.relays.items()},
             **{f"{name}:port": str(self._ports[name, 1]) for name in self.options.services if name != APPLICATION},
-            "bootstrap_servers": self.cluster.bootstrap_servers,
+            "bootstrap_servers": _address_of(self.cluster),
             "run_dir": str(self._directory / "run"),
             "state_dir": str(state),
             "instance": str(instance),
@@ -312,6 +316,14 @@ class CommandRun(Run):
             return self.groups
         return {each for name in others for each in self.setup.services[name].owned}
 
+    @property
+    def quiet_s(self) -> float:
+        """A service that is still starting is silent too, while the others may long have connected."""
+        behaviour = self.behaviour
+        if behaviour is None or len(self.options.services) == 1 or len(self.groups) >= len(behaviour.groups):
+            return super().quiet_s
+        return max(min(super().quiet_s, self.running_s - STARTUP_FACTOR * behaviour.startup_s), 0)
+
     def _has_finished(self, service: str) -> bool:
         """Return whether a service that is meant to exit by itself has done so."""
         launch = self._launches[service]
@@ -347,16 +359,12 @@ class CommandRun(Run):
 
     def _services_that_lack_a_process(self) -> list[str]:
         """Return the services of which a part has exited, as `a` can in `sh -c 'a & b; wait'`."""
-        now_s = real_time.monotonic()
-        if now_s - self._counted_s < _PROCESS_GONE_S / 10:
-            return []
-        self._counted_s, lacking = now_s, []
+        now_s, lacking = real_time.monotonic(), []
         for service, launch in self._launches.items():
-            if count := self.setup.services.get(service, Service()).process_count:
-                # By the time of its first request, the shell has started all that it starts.
-                if launch.processes.shell_process_count() >= count or not self.has_connected:
+            if (count := self.setup.services.get(service, Service()).process_count) > 1:  # or else the shell goes on
+                if launch.processes.shell_child_count() >= count:
                     self._complete_s[service] = now_s
-                elif now_s - self._complete_s.setdefault(service, now_s) > _PROCESS_GONE_S:
+                elif now_s - self._complete_s.get(service, now_s) > _PROCESS_GONE_S:
                     lacking.append(service)
         return lacking
 

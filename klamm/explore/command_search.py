@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor, as_completed
-from typing import TYPE_CHECKING
+from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.explore.baseline import learn
 from klamm.explore.command_run import new_run
@@ -16,6 +16,20 @@ if TYPE_CHECKING:
     from klamm.explore.faults import Fault
     from klamm.explore.findings import Outcome
     from klamm.explore.options import Options
+
+_SIGNAL_S: Final = 0.2
+
+
+def _await(futures: Sequence[Future[Any]]) -> None:
+    """Wait for all futures, and raise the first error.
+
+    The system may deliver a signal to another thread, which would not wake this one from a wait without a timeout.
+    """
+    pending = {*futures}
+    while pending:
+        done, pending = wait(pending, _SIGNAL_S, FIRST_EXCEPTION)
+        for each in done:
+            each.result()
 
 
 def explore(options: Options, replay: Sequence[str], on_progress: Callable[[int, int], None]) -> Search:
@@ -35,14 +49,14 @@ def explore(options: Options, replay: Sequence[str], on_progress: Callable[[int,
         on_progress(done := len(search.outcomes), done + len(search.untried))
 
     try:
-        setup, baseline = pool.submit(learn, options, cancelled).result()
+        _await([learning := pool.submit(learn, options, cancelled)])
+        setup, baseline = learning.result()
         search = Search(baseline, once, replay, deadline_s)
         pool.shutdown()
         pool = ThreadPoolExecutor(baseline.jobs)
         show_progress()
         try:
-            for done in as_completed([pool.submit(search.work, show_progress) for _ in range(baseline.jobs)]):
-                done.result()
+            _await([pool.submit(search.work, show_progress) for _ in range(baseline.jobs)])
         except KeyboardInterrupt:
             if not search.outcomes:
                 raise

@@ -33,6 +33,7 @@ class Outcome(NamedTuple):
     - `action` says what klamm did, `effect` what the application did, and `advice` what usually fixes that.
     - `records` are the affected output records, and `output` the last lines that the application or the check printed.
     - `timeline` counts its seconds from the beginning of the run.
+    - `new_topics` are the output topics that the clean runs have not written, such as one for dead letters.
     """
 
     fault: str
@@ -43,6 +44,7 @@ class Outcome(NamedTuple):
     records: Sequence[dict[str, Any]] = ()
     output: Sequence[str] = ()
     timeline: Sequence[Step] = ()
+    new_topics: Sequence[str] = ()
 
 
 def outcome_of(run: Run, fault: Fault, verdict: verdicts.Verdict, expectation: Expectation) -> Outcome:
@@ -76,6 +78,7 @@ def outcome_of(run: Run, fault: Fault, verdict: verdicts.Verdict, expectation: E
         records=[_shown(record) for record in records[:_RECORDS_MAX]],
         output=verdict.check_output or output,
         timeline=steps_of(run, name, [] if wrong else records, expectation),
+        new_topics=sorted({each.topic for each in difference.unknown}.difference(expectation.topics)),
     )
 
 

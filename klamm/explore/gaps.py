@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from klamm.explore.outputs import ROWS
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -14,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Gap(NamedTuple):
-    """`subject` is one word: a fault, `signals`, `topic:NAME`, `input:TOPIC`, `output:TOPIC` or `output`."""
+    """`subject` is one word, such as a fault's name or `input:TOPIC`. `remedy` says how to close the gap."""
 
     subject: str
     reason: str
@@ -39,7 +40,9 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
             "Not each record has the number of its item, so klamm can judge them only if all items are acknowledged.",
             "Put $KLAMM_ITEM into a field of the input that reaches the output.",
         )
-    if not expectation.topics and options.check is None:
+    if options.output and ROWS not in (*expectation.topics, *expectation.varying):
+        yield Gap("output", "The command of --output has printed no rows in the clean runs.", "Check its query.")
+    elif not expectation.topics and options.check is None:
         yield Gap(
             "output",
             "klamm has no output to compare, so it cannot tell whether records are lost.",
@@ -48,4 +51,4 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
 
 
 def _output(topic: str) -> str:
-    return "output" if " " in topic else f"output:{topic}"  # the rows of --output have no name
+    return "output" if topic == ROWS else f"output:{topic}"  # the rows of --output have no name

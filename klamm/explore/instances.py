@@ -10,15 +10,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from klamm.explore.options import Cancelled, ExploreError, Options
+from klamm.explore.options import VARIABLES, Cancelled, ExploreError, Options
 from klamm.system import real_time
 from klamm.testing.applications.launches import CommandLaunch, Launch
 
 STOP_S: Final = 30.0
 """How long an application may take to exit after SIGTERM. This is the default of Kubernetes."""
 _POLL_S: Final = 0.1
-_VARIABLES: Final = ("run_dir", "state_dir", "instance", "port", "item", "acknowledged")
-"""The placeholders that are also variables: `{run_dir}` is `KLAMM_RUN_DIR`."""
 
 
 class Launcher:
@@ -60,11 +58,12 @@ class Launcher:
         return launch
 
     def _filled(self, text: str, places: Mapping[str, str]) -> str:
-        values = {name: each for name, each in places.items() if name != "port" or self._options.has_all_placeholders}
+        left = () if self._options.has_all_placeholders else ("port", "state_dir")
+        values = {name: each for name, each in places.items() if name not in left}
         return re.sub(r"(?<!\$)\{([\w:.-]+)\}", lambda match: values.get(match[1], match[0]), text)
 
     def _launch(self, words: Sequence[str], places: Mapping[str, str], own: Mapping[str, str]) -> CommandLaunch:
-        variables = {f"KLAMM_{name.upper()}": places[name] for name in _VARIABLES if name in places}
+        variables = {f"KLAMM_{name.upper()}": places[name] for name in VARIABLES if name in places}
         variables |= {**own, **{name: self._filled(value, places) for name, value in self._options.variables.items()}}
         with self._lock:  # the items of --input are sent from another thread
             if self._is_closed:

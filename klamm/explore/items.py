@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 _FIRST_NUMBER: Final = 900_001
 """Large enough to be unlike the amounts and counters in an output record, and small enough for an int column."""
 _RETRY_S: Final = 0.3
+"""Short enough to notice a restart soon, and long enough to leave the processor to a service that is starting."""
 
 
 def item_numbers(options: Options) -> list[str]:
@@ -62,7 +63,7 @@ class Sender:
         return [each.item for each in self.attempts if not each.error]
 
     def doubts(self, items: list[str], first_write_ms: float) -> Doubts:
-        """Return which items may be missing or repeated. An attempt that failed before any success had no effect."""
+        """Return which items may be missing or repeated. An attempt before any success or write had no effect."""
         working_ms = min([first_write_ms, *(each.time_ms for each in self.attempts if not each.error)])
         failed = {each.item for each in self.attempts if each.error and each.time_ms >= working_ms}
         return Doubts({*items}.difference(self.acknowledged), failed)

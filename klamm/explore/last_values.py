@@ -45,7 +45,9 @@ class LastValues:
         self._earlier = {
             key: {self._content(record) for history in histories for record in history[key][:-1]} for key in self._last
         }
-        self._growing = self._fields & _growing_fields(histories) - _sequence_fields(runs[0])
+        self._growing = self._fields & _growing_fields(histories) - _sequence_fields(
+            runs[0], is_alone=len(self._fields) == 1
+        )
 
     @staticmethod
     def apply_to(runs: Sequence[Sequence[DecodedRecord]]) -> bool:
@@ -71,7 +73,7 @@ class LastValues:
         """Return the last record of each key that no clean run has."""
         return [each[-1] for key, each in _by_key(records).items() if key not in self._last]
 
-    def wrong(self, records: Sequence[DecodedRecord]) -> Iterator[WrongValue]:
+    def wrong(self, records: Sequence[DecodedRecord], *, is_merged: bool) -> Iterator[WrongValue]:
         for key, history in _by_key(records).items():
             if (expected := self._last.get(key)) is None:
                 continue
@@ -79,15 +81,21 @@ class LastValues:
             if contents[-1] == right:
                 continue
             if contents[-1] not in self._earlier[key]:
-                yield WrongValue(expected, history[-1], self._direction(expected, history[-1]))
+                yield WrongValue(expected, history[-1], self._direction(expected, history, is_merged=is_merged))
             elif right not in contents:  # otherwise two input partitions may just have been read in another order
                 yield WrongValue(expected, history[-1], "low")
 
-    def _direction(self, expected: DecodedRecord, actual: DecodedRecord) -> Literal["low", "high", "other"]:
+    def _direction(
+        self, expected: DecodedRecord, history: Sequence[DecodedRecord], *, is_merged: bool
+    ) -> Literal["low", "high", "other"]:
         """Compare the numbers that only grow. A balance that also falls can be low because an update counts twice."""
-        right, found = _numbers(expected), _numbers(actual)
+        right, found = _numbers(expected), _numbers(history[-1])
         fields = self._growing & right.keys() & found.keys()
-        is_low, is_high = any(found[f] < right[f] for f in fields), any(found[f] > right[f] for f in fields)
+        # A number such as the latest order id also grows, but ends lower if two partitions are read in another order.
+        # An earlier record has the right number then. If that may have been merged, all numbers must be low.
+        low = [f for f in fields if found[f] < right[f] and all(_numbers(each).get(f) != right[f] for each in history)]
+        is_low = bool(low) and (not is_merged or len(low) == len(fields))
+        is_high = any(found[f] > right[f] for f in fields)
         return "other" if is_low == is_high else "low" if is_low else "high"
 
     def _content(self, record: DecodedRecord) -> frozenset[Word]:
@@ -113,14 +121,20 @@ def _growing_fields(histories: Sequence[dict[str, list[DecodedRecord]]]) -> set[
     return {field for field, step in steps if step > 0} - {field for field, step in steps if step < 0}
 
 
-def _sequence_fields(records: Sequence[DecodedRecord]) -> set[str]:
-    """Return the fields that number the records of several keys. Such a counter may begin anew after a restart."""
-    rows = [_numbers(record) for record in records]
+def _sequence_fields(records: Sequence[DecodedRecord], *, is_alone: bool) -> set[str]:
+    """Return the fields that count up across all keys. Such a counter may begin anew after a restart.
+
+    Totals can rise across all keys by chance. So a number with uneven steps is a total if records have nothing else.
+    """
+    rows = [_numbers(record) for record in sorted(records, key=lambda each: (each.timestamp, each.offset))]
     return {
         field
         for field in (rows[0] if len(_by_key(records)) > 1 else ())
         if all(field in row for row in rows)
-        and all(later - earlier == 1 for earlier, later in pairwise(sorted(row[field] for row in rows)))
+        and (
+            all(later - earlier == 1 for earlier, later in pairwise(sorted(row[field] for row in rows)))
+            or (not is_alone and all(earlier[field] < later[field] for earlier, later in pairwise(rows)))
+        )
     }
 
 

@@ -10,6 +10,8 @@ from klamm.tuples import NamedTuple
 
 APPLICATION: Final = "application"
 """The name of the service whose command follows `--`."""
+VARIABLES: Final = ("run_dir", "state_dir", "instance", "port", "item", "acknowledged")
+"""The placeholders that are also environment variables: `{run_dir}` is `KLAMM_RUN_DIR`."""
 AUTO_COMMIT_S: Final = 6.5
 """A little more than the interval at which common clients commit by default."""
 STREAMS_COMMIT_S: Final = 35.0

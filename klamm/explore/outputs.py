@@ -102,6 +102,9 @@ class Expectation:
         whole = sum(len(records) for groups in self._records.values() for records in groups.values())
         return whole + sum(self._last_values[name].count for name in self.merged)
 
+    def may_merge(self, topic: str) -> bool:
+        return self._may_merge or topic in self.merged
+
     def items_in(self, record: DecodedRecord) -> frozenset[str]:
         """Return the items whose number is in a record, also as part of a word such as `order-900001`."""
         words = (word for _, word in words_of(record) if self._items)
@@ -131,7 +134,9 @@ class Expectation:
 
     def _by_last_values(self, name: str, records: Sequence[DecodedRecord]) -> Difference:
         values = self._last_values[name]
-        return Difference(values.missing(records), [], values.unknown(records), [*values.wrong(records)], [])
+        return Difference(
+            values.missing(records), [], values.unknown(records), [*values.wrong(records, is_merged=True)], []
+        )
 
     def _by_records(self, name: str, records: Sequence[DecodedRecord]) -> Difference:
         difference, actual = Difference([], [], [], [], []), self._grouped(name, records)
@@ -149,10 +154,11 @@ class Expectation:
             return last._replace(repeated=difference.repeated, unjudged=[name] * is_doubtful)
         # Each record counts in this topic, so the last values only add what the records cannot tell: whether an
         # unknown record is a total that is too low or too high.
-        wrong = self._last_values[name].wrong(records)
-        difference.wrong.extend(
-            each for each in wrong if each.direction != "other" and each.actual in difference.unknown
-        )
+        for each in self._last_values[name].wrong(records, is_merged=False):
+            if name in self._by_items:  # no record is unknown then. A high number may be an id from a database.
+                difference.wrong.extend([each] * (each.direction == "low" and not difference.missing))
+            elif each.direction != "other" and each.actual in difference.unknown:
+                difference.wrong.append(each)
         return difference
 
     def _count_reworded(self, difference: Difference) -> int:

@@ -45,7 +45,7 @@ Writer: TypeAlias = Callable[[Sequence[Any]], object]
 _POLL_S: Final = 0.1
 CRASHES_MAX: Final = 3
 """A service that exits this often without making progress is in a crash loop."""
-_STARTUP_FACTOR: Final = 4
+STARTUP_FACTOR: Final = 4
 """How much slower than in the clean run a start may be. Several JVMs that start on two cores need that."""
 _PAUSE_FACTOR: Final = 2.5
 """How many of its usual pauses an application may need for any progress. A fault can cost it a whole cycle."""
@@ -382,7 +382,7 @@ class Run(ABC):
         behaviour, options = self.behaviour, self.options
         if self.is_crash_looping:
             return True
-        start_s = _STARTUP_FACTOR * behaviour.startup_s if behaviour else 0
+        start_s = STARTUP_FACTOR * behaviour.startup_s if behaviour else 0
         if not self.has_connected or (behaviour is None and not self.has_fetched and not self.has_written):
             return self.running_s > max(options.start_timeout_s, start_s)
         pause_s = behaviour.pause_s + behaviour.commit_delay_s if behaviour else 0

@@ -11,6 +11,7 @@ from klamm.explore.findings import Outcome, outcome_of
 from klamm.explore.gaps import Gap, gaps_of_clean_runs
 from klamm.explore.options import ExploreError, Options
 from klamm.system import real_time
+from klamm.testing import ClusterError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -35,7 +36,11 @@ class Baseline(NamedTuple):
 def judge_run(run: Run, fault: faults.Fault, baseline: Baseline) -> Outcome:
     """Inject a fault into a run that has not begun, and return the explained verdict."""
     judge = verdicts.Judge(run, baseline.behaviour, baseline.expectation, fault)
-    return outcome_of(run, fault, judge.verdict(has_struck=fault.strike(run)), baseline.expectation)
+    try:
+        return outcome_of(run, fault, judge.verdict(has_struck=fault.strike(run)), baseline.expectation)
+    except (ExploreError, ClusterError) as error:  # for example, the topic does not allow large records
+        reason = str(error).partition("\n")[0].rstrip(".")
+        return Outcome(fault.name, verdicts.NOT_REACHED, "", f"klamm could not complete the run: {reason}.")
 
 
 class Search:
@@ -83,7 +88,8 @@ class Search:
                 outcome = self._once(fault) if self.is_replay else self._confirmed(fault)
                 with self._changed:
                     self._outcomes[index] = outcome
-                    self._failed.update([fault.name, fault.base] if outcome.verdict in verdicts.FAILURES else ())
+                    if outcome.verdict in verdicts.FAILURES:
+                        self._failed.update(filter(None, (fault.name, fault.base)))
             finally:
                 with self._changed:
                     self._running.remove(fault.name)
@@ -103,7 +109,7 @@ class Search:
                     self._changed.wait()
                     continue
                 self._waiting.remove(ready)
-                if self.is_replay or not ready[1].base or ready[1].base not in self._failed:
+                if self.is_replay or ready[1].base not in self._failed:
                     self._running.append(ready[1].name)
                     return ready
                 if ready[0] < len(self.faults):
@@ -153,6 +159,9 @@ class Search:
             yield Gap(fault.name, "A simpler form of the fault has found a bug already.", "Fix that bug first.")
         if not self.is_replay:
             yield from self.plan.gaps
+            for topic in sorted({topic for each in outcomes.values() for topic in each.new_topics}):
+                reason = "The application writes this topic only after a fault, so no fault has aimed at it."
+                yield Gap(f"topic:{topic}", reason, "Add an input record that leads there, such as an invalid one.")
             done = {each.fault for each in outcomes.values()}
             left_out = (each for each in self.plan.deeper if not each.moment and each.name not in done)
             for topic in dict.fromkeys(each.target for each in left_out if each.base not in self._failed):

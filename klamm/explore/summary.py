@@ -67,9 +67,10 @@ def summarize(
         is_accepted = any((outcome.verdict, name) in accepted for name in (outcome.fault, bases[outcome.fault]))
         flags = {"is_accepted": is_accepted, "is_failure": outcome.verdict in failing and not is_accepted}
         timeline = [step._asdict() for step in outcome.timeline]
-        findings.append(outcome._asdict() | flags | {"replay": replay_of(outcome.fault), "timeline": timeline})
+        fields = {name: each for name, each in outcome._asdict().items() if name != "new_topics"}
+        findings.append(fields | flags | {"replay": replay_of(outcome.fault), "timeline": timeline})
     known = {each["fault"] for each in findings if each["is_accepted"] and each["verdict"] in FAILURES}
-    gaps = []
+    gaps: list[dict[str, Any]] = []
     for gap in search.gaps():  # a harder form that is skipped because of an accepted finding is accepted too
         is_accepted = (UNTESTED, gap.subject) in accepted or bases.get(gap.subject) in known
         gaps.append(gap._asdict() | {"is_accepted": is_accepted, "is_failure": is_strict and not is_accepted})

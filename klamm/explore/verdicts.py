@@ -58,7 +58,8 @@ class Judge:
         """Write the remaining input, wait for the application, stop it, and judge its output."""
         run = self._run
         run.judged_ms = real_time.time_ns() / 1e6
-        if not has_struck and not run.is_crash_looping:  # an odd record can cause a crash loop before klamm notices
+        # A fault in the log can cause a crash loop before klamm has seen it strike. Any other fault cannot be to blame.
+        if not has_struck and not (run.is_crash_looping and self._fault.shifts_offsets):
             return Verdict(NOT_REACHED, self._difference())
         run.write_later()  # this shows whether the application still works
         has_rested = run.until(self._is_at_rest) or run.has_finished
@@ -75,6 +76,7 @@ class Judge:
         if not has_rested:
             # If all output is there, an unread marker or odd record does no harm. Without output, only the lag tells.
             only_lag_tells = run.is_crash_looping or not (run.options.check or self._expectation.topics)
+            only_lag_tells |= verdict.name == READ_ABORTED and verdict.check_output is not None  # that was a guess
             if is_short or (only_lag_tells and self._lags()):
                 return Verdict(STUCK if run.can_tell_stuck else UNFINISHED, verdict.difference)
         elif is_short and not run.can_restart:
@@ -151,7 +153,7 @@ def by_output(difference: Difference, expectation: Expectation, fault: Fault, *,
         return UNKNOWN if is_diverted else LOST  # one dead letter may stand for several outputs
     # A number that is too high may be an offset that the fault has shifted. In merged updates it is a total.
     high = [
-        e for e in difference.wrong_values("high") if not fault.shifts_offsets or e.actual.topic in expectation.merged
+        e for e in difference.wrong_values("high") if not fault.shifts_offsets or expectation.may_merge(e.actual.topic)
     ]
     # Output for the copy in an aborted transaction is surplus, whether or not it equals that for the original.
     if fault.is_abort and (high or len(repeated) + len(unknown) > len(missing)):
@@ -165,4 +167,6 @@ def by_output(difference: Difference, expectation: Expectation, fault: Fault, *,
         return CRASHED
     # Other records stand in place of the missing ones. They may be right or wrong.
     has_dead_letters = any(record.topic not in expectation.topics for record in unknown)
+    if not fault.odd_records and len(unknown) > len(missing) and not has_dead_letters:  # such as a repeated total
+        return UNKNOWN
     return UNKNOWN if (missing and not has_dead_letters) or difference.unjudged else PASSED

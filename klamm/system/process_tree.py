@@ -57,8 +57,8 @@ class ProcessTree:
         """Return whether a process of the group still exists, for example the child of a shell that has exited."""
         return sys.platform != "win32" and self._signal(0)
 
-    def shell_process_count(self) -> int:
-        """Return the number of processes in the group if the program is a shell, and otherwise 0. Needs /proc."""
+    def shell_child_count(self) -> int:
+        """Return the number of running child processes if the program is a shell, and otherwise 0. Needs /proc."""
         try:
             program = os.path.basename(os.readlink(f"/proc/{self.pid}/exe"))
         except OSError:
@@ -66,7 +66,7 @@ class ProcessTree:
         if program not in _SHELLS:
             return 0
         statuses = (_status_of(name) for name in os.listdir("/proc") if name.isdigit())
-        return sum(state != "Z" and group == self.pid for state, group in statuses)
+        return sum(state != "Z" and parent == self.pid for state, parent in statuses)
 
     def close(self) -> None:
         """Kill the processes that are left."""
@@ -85,13 +85,13 @@ class ProcessTree:
 
 
 def _status_of(pid: str) -> tuple[str, int]:
-    """Return a process's state and process group, or empty values if they are unknown."""
+    """Return a process's state and the id of its parent, or empty values if they are unknown."""
     try:
         with open(f"/proc/{pid}/stat", errors="replace") as file:
-            state, _, group = file.read().rpartition(")")[2].split()[:3]
+            state, parent = file.read().rpartition(")")[2].split()[:2]
     except (OSError, ValueError):
         return "", 0
-    return state, int(group)
+    return state, int(parent)
 
 
 def start_watchdog(pid: int) -> subprocess.Popen[bytes]:

@@ -251,3 +251,25 @@ def test_no_process_outlives_a_killed_exploration(project):
         finally:
             exploring.kill()
     wait_until(lambda: not is_alive(shell) and not is_alive(child))
+
+
+def test_a_topic_with_limits_leaves_a_gap_and_the_other_faults_still_run(project):
+    seed = project / "orders.toml"
+    limits = 'config = { "max.message.bytes" = "100000", "min.compaction.lag.ms" = "3600000" }'
+    seed.write_text(seed.read_text().replace('name = "orders"', f'name = "orders"\n{limits}'))
+    faults = ["--replay", "large-records:orders", "--replay", "compacted-batch:orders"]
+    expected = {"large-records:orders": "not_reached", "compacted-batch:orders": "passed"}
+    assert verdicts(project, *faults, *BILLING, "fixed") == (0, expected)
+
+
+def test_a_second_broker_does_not_give_the_application_a_list_of_addresses(project):
+    script = 'case "$KAFKA_BOOTSTRAP_SERVERS" in *,*) exit 1;; esac; exec "$0" billing.py fixed'
+    status, found = verdicts(project, "--replay", "leader-change", "--", "sh", "-c", script, sys.executable)
+    assert status == 0 and found["leader-change"] in ("passed", "duplicated")
+
+
+def test_a_service_that_starts_slowly_beside_a_fast_one_is_not_stuck(project):
+    fast = f"{CONNECT}producer.list_topics()\ntime.sleep(600)"
+    slow = shlex.join(["sh", "-c", 'sleep 5; exec "$0" billing.py fixed', sys.executable])
+    options = ["--patience", "2s", "--quiet", "1s", "--service", f"slow={slow}", "--replay", "garbage:orders"]
+    assert verdicts(project, *options, "--", sys.executable, "-c", fast) == (0, {"garbage:orders": "passed"})

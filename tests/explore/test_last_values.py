@@ -88,3 +88,42 @@ def test_heartbeats_are_no_totals():
 
     expectation = Expectation([heartbeats(3), heartbeats(4)])
     assert (expectation.merged, expectation.varying) == ([], ["ticks"])
+
+
+def keyed(*rows):
+    return {"totals": [record(value, "totals", key.encode()) for key, value in rows]}
+
+
+@pytest.mark.parametrize("may_merge", [False, True])
+def test_a_latest_id_that_ends_lower_in_another_order_is_no_loss(may_merge):
+    def counted(*ids):
+        return keyed(*(("all", {"count": count, "last_order": each}) for count, each in enumerate(ids, 1)))
+
+    expectation = Expectation([counted(11, 12, 13, 14)] * 2, may_merge=may_merge)
+    assert verdict(expectation, counted(11, 12, 14, 13)) == ("wrong_value" if may_merge else "unknown")
+
+
+def test_a_counter_of_the_process_that_begins_anew_is_no_loss():
+    def sent(*counts):
+        return keyed(*(("ab"[n % 2], {"order": f"o{n}", "bytes_sent": each}) for n, each in enumerate(counts)))
+
+    assert verdict(Expectation([sent(30, 61, 95, 120)] * 2), sent(30, 61, 34, 59)) == "unknown"
+
+
+def test_a_forgotten_total_is_lost_although_all_items_have_arrived():
+    items = ["900001", "900002", "900003", "900004"]
+
+    def summed(*sums):
+        return keyed(*(("all", {"item": int(item), "total": each}) for item, each in zip(items, sums, strict=True)))
+
+    assert verdict(Expectation([summed(1, 2, 3, 4)] * 2, items), summed(1, 2, 1, 2)) == "lost"
+
+
+def test_a_surplus_record_does_not_pass():
+    def unkeyed(count):
+        return {"totals": [record({"total": each}, "totals") for each in range(count)]}
+
+    assert (
+        verdict(Expectation([unkeyed(4)] * 2), {"totals": [*unkeyed(4)["totals"], record({"total": 9}, "totals")]})
+        == "unknown"
+    )

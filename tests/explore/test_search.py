@@ -136,3 +136,19 @@ def test_the_replay_command_has_the_options_but_no_secrets(status):
     (finding,) = json.loads(Path("found.json").read_text())["findings"]
     assert "--dependency db=db:5432" in finding["replay"] and finding["replay"].endswith(f"--replay {REFUSED} -- app")
     assert "hunter2" not in Path("found.json").read_text() + Path("found.html").read_text()
+
+
+def test_a_finding_does_not_hide_the_topics_that_got_no_fault():
+    baseline = BASELINE._replace(behaviour=BILLING._replace(written=["a", "b", "c", "d"]))
+    assert "topic:d" in gaps_of(searched({"garbage:orders": "stuck"}, baseline=baseline)[0])
+
+
+def test_an_output_command_without_rows_is_a_gap():
+    baseline = BASELINE._replace(options=Options(output="true"))
+    assert gaps_of(searched({}, baseline=baseline)[0])["output"] == "Check its query."
+
+
+def test_a_topic_that_only_faults_lead_to_is_a_gap():
+    search = Search(BASELINE, lambda fault: Outcome(fault.name, "passed", "", "", new_topics=["dead"]), ())
+    search.work()
+    assert "topic:dead" in gaps_of(search)

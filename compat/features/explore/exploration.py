@@ -90,7 +90,7 @@ def find_bugs(application: Application) -> Result:
 def find_alarms(application: Application) -> Result:
     """Explore the corrected version. `alarms` has the findings that would fail a user's build.
 
-    These are `lost` and `stuck`, and with `--exactly-once` also `duplicated` and `read_aborted`.
+    These are `lost` and `stuck`, and with `--exactly-once` also `duplicated`, `read_aborted` and `wrong_value`.
     """
     result = explore(application.arguments(fixed=True))
     alarms = [finding for finding in result["report"]["findings"] if finding["is_failure"]]

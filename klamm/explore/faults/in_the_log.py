@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client.producing import NewRecord
 from klamm.explore.command_run import CommandRun
 from klamm.explore.history import configure_topic
+from klamm.explore.options import ExploreError
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
@@ -24,6 +25,8 @@ _SEGMENT_S: Final = 0.005
 """With `segment.ms=1`, a batch that comes this much later begins a new segment. A fetch reads only one segment."""
 _REMOVED: Final = 10
 """The number of records that compaction removes from the end of a batch."""
+_PASSES_MAX: Final = 5
+"""Compaction needs two passes, because the first leaves the tombstone."""
 PADDING_BYTES: Final = 400_000
 """Three records of this size exceed the megabyte that common clients fetch from a partition, and one can be written."""
 
@@ -120,16 +123,19 @@ def write_compacted_batch(topic: str, run: Run) -> bool:
 
 def _write_and_compact(run: Run, topic: str, record: Any) -> int:
     """Return the partition of the compacted batch."""
-    former = _configure(run, topic, {"cleanup.policy": "compact", "delete.retention.ms": "0"})
+    settings = {"cleanup.policy": "compact", "delete.retention.ms": "0", "min.compaction.lag.ms": "0"}
+    former = _configure(run, topic, settings)
     run.produce(topic, records=[record])  # this shows where the record belongs, and compaction removes it too
     name, partition = run.actual(topic), run.last_partitions[topic]
     removed = [{"key": ODD_KEY, "value": "removed", "partition": partition}] * (_REMOVED - 1)
     run.produce(topic, records=[record, *removed, {"key": ODD_KEY, "value": None, "partition": partition}])
-    while any(each.key == ODD_KEY.encode() for each in run.cluster.records(name)):
-        run.cluster.compact(name)  # the first pass leaves the tombstone
+    for _ in range(_PASSES_MAX):
+        run.cluster.compact(name)
+        if all(each.key != ODD_KEY.encode() for each in run.cluster.records(name)):
+            configure_topic(run.cluster, name, former)
+            return partition
         run.sleep(_SEGMENT_S)
-    configure_topic(run.cluster, name, former)
-    return partition
+    raise ExploreError(f"compaction has not removed any records from {topic}")
 
 
 def delete_at_committed_offset(topic: str, run: Run) -> bool:

@@ -8,6 +8,7 @@ from klamm.control.tracking.timeline import Event
 from klamm.explore.command_run import CommandRun
 from klamm.explore.faults.at_requests import Aim, await_early_commit, await_hit, hold
 from klamm.explore.history import add_event, partition_counts
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.explore.relay import Hold
@@ -75,9 +76,16 @@ def empty_the_disk(run: Run) -> bool:
 # -- dependencies --
 
 
+class Moment(NamedTuple):
+    """The number of a request to a dependency, counted from the later input or from the request that has its item."""
+
+    nth: int
+    nth_with_item: int = 1
+
+
 def take_dependency_down(name: str, run: Run) -> bool:
     relay = run.relays[name]
-    if _hold(run, name, "request", 1) is None:
+    if _hold(run, name, "request", Moment(1)) is None:
         return False
     with run.outage():
         add_event(run.cluster, Event.DEPENDENCY, f"klamm cuts all connections to {name}, and refuses new ones")
@@ -88,8 +96,8 @@ def take_dependency_down(name: str, run: Run) -> bool:
     return True
 
 
-def stall(name: str, nth: int, run: Run) -> bool:
-    if (held := _hold(run, name, "request", nth)) is None:
+def stall(name: str, moment: Moment, run: Run) -> bool:
+    if (held := _hold(run, name, "request", moment)) is None:
         return False
     with run.outage():
         run.sleep(run.options.outage_s)
@@ -98,16 +106,16 @@ def stall(name: str, nth: int, run: Run) -> bool:
     return True
 
 
-def cut(side: Literal["request", "response"], name: str, nth: int, run: Run) -> bool:
-    if (held := _hold(run, name, side, nth)) is None:
+def cut(side: Literal["request", "response"], name: str, moment: Moment, run: Run) -> bool:
+    if (held := _hold(run, name, side, moment)) is None:
         return False
     add_event(run.cluster, Event.DEPENDENCY, f"klamm cuts that connection to {name}")
     held.cut()
     return True
 
 
-def kill(side: Literal["request", "response"], name: str, nth: int, run: Run) -> bool:
-    if (held := _hold(run, name, side, nth)) is None:
+def kill(side: Literal["request", "response"], name: str, moment: Moment, run: Run) -> bool:
+    if (held := _hold(run, name, side, moment)) is None:
         return False
     if side == "request":
         await_early_commit(run)
@@ -118,8 +126,8 @@ def kill(side: Literal["request", "response"], name: str, nth: int, run: Run) ->
     return True
 
 
-def _hold(run: Run, name: str, side: Literal["request", "response"], nth: int) -> Hold | None:
-    """Begin the run, and hold the `nth` request to a dependency that the later input causes, or its response.
+def _hold(run: Run, name: str, side: Literal["request", "response"], moment: Moment) -> Hold | None:
+    """Begin the run, and hold a request to a dependency that the later input causes, or its response.
 
     By then the application has opened its connections and created its tables, so the request is about a record.
     """
@@ -130,7 +138,7 @@ def _hold(run: Run, name: str, side: Literal["request", "response"], nth: int) -
         run.settle()
     if run.later_items and any(run.items[0].encode() in each.request for each in relay.exchanges()):
         after = run.later_items[0].encode()  # an outbox is polled all the time, so only the item shows its write
-    held = relay.hold(side, nth=1 if after else nth, after=after)
+    held = relay.hold(side, nth=moment.nth_with_item if after else moment.nth, after=after)
     if not run.holds_back:
         run.begin()
     if not await_hit(run, lambda: held.is_hit, is_settled=run.holds_back):

@@ -22,6 +22,7 @@ _TOPICS_MAX: Final = 3
 _NTH_MAX: Final = 50
 """The last request at which a deeper search strikes. Later ones hardly differ."""
 _USE_THE_COMMAND: Final = "`klamm explore` can test that."
+_ACCEPT_IT: Final = "Test them with your own fault rules, and accept this gap."
 _NO_SIGNALS: Final = "Only a command can be killed or get SIGTERM.", "Start the application with cluster.run([...])."
 
 
@@ -107,6 +108,8 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
         deeper += table.at_later_requests(nth, outputs + between)
     subjects = {"signals" if each.obstacle == _NO_SIGNALS else each.name: each.obstacle for each in usual}
     gaps = [Gap(subject, *obstacle) for subject, obstacle in subjects.items() if obstacle]
+    if behaviour.is_share_member:
+        gaps.append(Gap("commits", "klamm has no faults for the acknowledgements of a share group.", _ACCEPT_IT))
     return Plan([each for each in usual if not each.obstacle], [each for each in deeper if not each.obstacle], gaps)
 
 
@@ -279,7 +282,8 @@ class _Table:
             ),
         ):
             base = f"{kind}:{name}" if moment else ""
-            yield Fault(kind, name, text, partial(strike, name, nth), moment=moment, base=base, obstacle=self._caller)
+            at = outages.Moment(nth, nth if moment else 1)
+            yield Fault(kind, name, text, partial(strike, name, at), moment=moment, base=base, obstacle=self._caller)
 
     # -- the input --
 

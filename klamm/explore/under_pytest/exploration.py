@@ -14,13 +14,13 @@ from klamm.explore.options import ExploreError, Options
 from klamm.explore.search import Baseline, judge_run
 from klamm.explore.under_pytest.repetition import Repetition
 from klamm.explore.verdicts import NOT_REACHED
-from klamm.testing import ClusterError
 
 if TYPE_CHECKING:
     from klamm.explore.under_pytest.first_run import Follower, Script
     from klamm.explore.under_pytest.run_in_test import RunInTest
 
 _CLEAN_RUNS: Final = 2
+"""Two runs show which words of the output and which topic names change."""
 _LATER_WRITES_MIN: Final = 3
 """With fewer writes in the clean runs, batching may leave a run without a second one."""
 
@@ -64,10 +64,7 @@ class Exploration:
         self._repeat(repetition)
         if not repetition.result.done():
             return Outcome(fault.name, NOT_REACHED, "", "A fixture of the test has failed.")
-        try:
-            return repetition.result.result()
-        except (ExploreError, ClusterError) as error:  # for example, the test has stopped a node
-            return Outcome(fault.name, NOT_REACHED, "", f"klamm could not complete the fault in this test: {error}.")
+        return repetition.result.result()
 
 
 def _clean_run(run: RunInTest, earlier: Sequence[CleanRun]) -> tuple[CleanRun, Sequence[str]]:

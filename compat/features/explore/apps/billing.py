@@ -7,6 +7,7 @@ import asyncio
 import os
 import sys
 
+from aiokafka.errors import KafkaError
 from faststream import AckPolicy, FastStream
 from faststream.kafka import KafkaBroker, KafkaMessage
 from pydantic import BaseModel, ValidationError
@@ -22,6 +23,15 @@ class Order(BaseModel):
     cups: int
 
 
+async def publish(value: object, topic: str, key: bytes | None) -> None:
+    try:
+        await broker.publish(value, topic, key=key)
+    except KafkaError:
+        if FIXED:  # after a refused write, aiokafka's idempotent producer only gets OUT_OF_ORDER_SEQUENCE_NUMBER
+            os._exit(1)
+        raise
+
+
 @broker.subscriber(
     "orders",
     group_id="billing",
@@ -33,9 +43,9 @@ async def bill(message: KafkaMessage) -> None:
     try:
         order = Order.model_validate_json(message.body)
     except ValidationError:
-        await broker.publish(message.body, "dead-orders", key=message.raw_message.key)
+        await publish(message.body, "dead-orders", key=message.raw_message.key)
         return
-    await broker.publish({"order": order.id, "cents": 350 * order.cups}, "invoices", key=order.customer.encode())
+    await publish({"order": order.id, "cents": 350 * order.cups}, "invoices", key=order.customer.encode())
 
 
 if __name__ == "__main__":
