@@ -200,13 +200,12 @@ def _options(args: argparse.Namespace) -> Options:
 
 def _pairs(option: str, texts: Sequence[str], form: str, name_pattern: str = r"[A-Za-z][\w-]*") -> dict[str, str]:
     """Parse the values of an option that has the form NAME=VALUE. A later value replaces an earlier one."""
-    from klamm.proxy.secrets import redact
-
     pairs = {}
     for text in texts:
         name, equals, value = text.partition("=")
         if not equals or not re.fullmatch(name_pattern, name, re.ASCII):
-            raise ValueError(f"{option} must have the form {form}, but begins with {redact(name)[:40]!r}")
+            shown = name.partition(":")[0][:40]  # a password may follow
+            raise ValueError(f"{option} must have the form {form}, but begins with {shown!r}")
         pairs[name] = value
     return pairs
 

@@ -320,7 +320,11 @@ class CommandRun(Run):
     def quiet_s(self) -> float:
         """A service that is still starting is silent too, while the others may long have connected."""
         behaviour = self.behaviour
-        if behaviour is None or len(self.options.services) == 1 or len(self.groups) >= len(behaviour.groups):
+        if behaviour is None or len(self.options.services) == 1:
+            return super().quiet_s
+        # A service without a group, such as the relay of an outbox, shows only by its writes that it has started.
+        is_shown = self.has_written or not behaviour.written or all(each.owned for each in self.setup.services.values())
+        if is_shown and len(self.groups) >= len(behaviour.groups):
             return super().quiet_s
         return max(min(super().quiet_s, self.running_s - STARTUP_FACTOR * behaviour.startup_s), 0)
 
@@ -361,7 +365,8 @@ class CommandRun(Run):
         """Return the services of which a part has exited, as `a` can in `sh -c 'a & b; wait'`."""
         now_s, lacking = real_time.monotonic(), []
         for service, launch in self._launches.items():
-            if (count := self.setup.services.get(service, Service()).process_count) > 1:  # or else the shell goes on
+            # A shell notices by itself when its only child exits.
+            if (count := self.setup.services.get(service, Service()).process_count) > 1:
                 if launch.processes.shell_child_count() >= count:
                     self._complete_s[service] = now_s
                 elif now_s - self._complete_s.get(service, now_s) > _PROCESS_GONE_S:

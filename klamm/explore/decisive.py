@@ -55,6 +55,12 @@ def passing_request(requests: Sequence[Request], record: DecodedRecord) -> Reque
     A request does not count if the consumer comes back to the record later.
     """
     found, is_starting, partition = None, True, (record.topic, record.partition)
+    readers = (
+        each for each in requests if any((row.topic, row.partition) == partition for row in each.content.offsets)
+    )
+    if len({group for each in readers for group in each.groups}) > 1:  # any of them may have lost the record
+        return None
+    positions: dict[tuple[int, int], int] = {}
     for index, request in enumerate(requests):
         for row in request.content.offsets:
             if (row.topic, row.partition) != partition or row.error_code:
@@ -69,9 +75,9 @@ def passing_request(requests: Sequence[Request], record: DecodedRecord) -> Reque
                 continue
             if fetch.offset <= record.offset < fetch.end:
                 found = None
-            elif is_starting and fetch.offset > record.offset:
+            elif is_starting and record.offset < fetch.offset != positions.get(request.connection):
                 found = found or request
-            is_starting = False
+            is_starting, positions[request.connection] = False, max(fetch.end, fetch.offset)
     return found
 
 

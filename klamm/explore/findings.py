@@ -10,6 +10,7 @@ from klamm.control.names import partition_names
 from klamm.explore import verdicts
 from klamm.explore.advice import advice_for
 from klamm.explore.behaviour import has_jumped_to_the_end
+from klamm.explore.outputs import ROWS
 from klamm.explore.run import last_output
 from klamm.explore.steps import Step, steps_of
 from klamm.proxy.secrets import redact_data
@@ -78,7 +79,7 @@ def outcome_of(run: Run, fault: Fault, verdict: verdicts.Verdict, expectation: E
         records=[_shown(record) for record in records[:_RECORDS_MAX]],
         output=verdict.check_output or output,
         timeline=steps_of(run, name, [] if wrong else records, expectation),
-        new_topics=sorted({each.topic for each in difference.unknown}.difference(expectation.topics)),
+        new_topics=sorted({each.topic for each in difference.unknown}.difference(expectation.topics, [ROWS])),
     )
 
 

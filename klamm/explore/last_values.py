@@ -92,7 +92,8 @@ class LastValues:
         right, found = _numbers(expected), _numbers(history[-1])
         fields = self._growing & right.keys() & found.keys()
         # A number such as the latest order id also grows, but ends lower if two partitions are read in another order.
-        # An earlier record has the right number then. If that may have been merged, all numbers must be low.
+        # An earlier record has the right id then. Merging can drop that record, so merged updates count as low only if
+        # every growing number is too low.
         low = [f for f in fields if found[f] < right[f] and all(_numbers(each).get(f) != right[f] for each in history)]
         is_low = bool(low) and (not is_merged or len(low) == len(fields))
         is_high = any(found[f] > right[f] for f in fields)
@@ -124,7 +125,8 @@ def _growing_fields(histories: Sequence[dict[str, list[DecodedRecord]]]) -> set[
 def _sequence_fields(records: Sequence[DecodedRecord], *, is_alone: bool) -> set[str]:
     """Return the fields that count up across all keys. Such a counter may begin anew after a restart.
 
-    Totals can rise across all keys by chance. So a number with uneven steps is a total if records have nothing else.
+    Totals can also rise across all keys, by chance. So if the records have only one changing field (`is_alone`), it
+    counts as a counter only if each step is 1.
     """
     rows = [_numbers(record) for record in sorted(records, key=lambda each: (each.timestamp, each.offset))]
     return {

@@ -105,6 +105,10 @@ class Expectation:
     def may_merge(self, topic: str) -> bool:
         return self._may_merge or topic in self.merged
 
+    def copies_of(self, record: DecodedRecord, records: Sequence[DecodedRecord]) -> list[DecodedRecord]:
+        """Return the records of a topic that count as equal to one of them."""
+        return next((each for each in self._grouped(record.topic, records).values() if record in each), [])
+
     def items_in(self, record: DecodedRecord) -> frozenset[str]:
         """Return the items whose number is in a record, also as part of a word such as `order-900001`."""
         words = (word for _, word in words_of(record) if self._items)

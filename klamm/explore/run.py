@@ -87,6 +87,8 @@ class Run(ABC):
     """Whether the last part of the input comes only with `write_later`, to show that the application still works."""
     can_tell_stuck = True
     """Whether the application is to blame if it makes no progress."""
+    ends_with_odd_record = False
+    """Whether no input follows a fault's record. An application that skips it may rightly never commit it."""
     relays: Mapping[str, Relay] = {}
 
     def __init__(

@@ -37,10 +37,15 @@ def judge_run(run: Run, fault: faults.Fault, baseline: Baseline) -> Outcome:
     """Inject a fault into a run that has not begun, and return the explained verdict."""
     judge = verdicts.Judge(run, baseline.behaviour, baseline.expectation, fault)
     try:
-        return outcome_of(run, fault, judge.verdict(has_struck=fault.strike(run)), baseline.expectation)
+        has_struck = fault.strike(run)
     except (ExploreError, ClusterError) as error:  # for example, the topic does not allow large records
-        reason = str(error).partition("\n")[0].rstrip(".")
-        return Outcome(fault.name, verdicts.NOT_REACHED, "", f"klamm could not complete the run: {reason}.")
+        return incomplete(fault, error)
+    return outcome_of(run, fault, judge.verdict(has_struck=has_struck), baseline.expectation)
+
+
+def incomplete(fault: faults.Fault, error: Exception) -> Outcome:
+    reason = str(error).partition("\n")[0].rstrip(".")
+    return Outcome(fault.name, verdicts.NOT_REACHED, "", f"klamm could not complete the run: {reason}.")
 
 
 class Search:

@@ -76,7 +76,7 @@ def steps_of(run: Run, verdict: str, records: Sequence[DecodedRecord], expectati
     """Return the timeline of a run whose verdict concerns these output records."""
     requests = requests_of(run.cluster, "|".join([*_REQUESTS, "OffsetFetch"]))
     lost_items = {item for each in records if verdict == verdicts.LOST for item in expectation.items_in(each)}
-    cause, reason = (None, "") if lost_items else _decisive_request(run, verdict, records, requests)
+    cause, reason = (None, "") if lost_items else _decisive_request(run, verdict, records, requests, expectation)
     # Until `_shortened`, `seconds` holds the wall time in milliseconds.
     steps = [
         _request_step(request)._replace(decisive=reason * (request is cause))
@@ -85,14 +85,11 @@ def steps_of(run: Run, verdict: str, records: Sequence[DecodedRecord], expectati
     ]
     steps += [*_item_steps(run, lost_items), *_dependency_steps(run), *_entry_steps(run, verdict)]
     steps.sort(key=lambda step: int(step.seconds))
-    if verdict in verdicts.FINDINGS and not any(step.decisive for step in steps):  # name no cause without evidence
-        first = next((step for step in steps if step.is_fault), None)
-        steps = [step._replace(decisive="The fault strikes here." * (step is first)) for step in steps]
     return _shortened(steps)
 
 
 def _decisive_request(
-    run: Run, verdict: str, records: Sequence[DecodedRecord], requests: Sequence[Request]
+    run: Run, verdict: str, records: Sequence[DecodedRecord], requests: Sequence[Request], expectation: Expectation
 ) -> tuple[Request | None, str]:
     """Return the request that explains a verdict, and how it does so."""
     assert run.behaviour is not None
@@ -100,8 +97,10 @@ def _decisive_request(
         fetch = decisive.uncommitted_fetch(requests, [*map(run.actual, run.behaviour.inputs)])
         return fetch, "The consumer fetches with read_uncommitted, so it also gets aborted records."
     if verdict == verdicts.DUPLICATED and records:
-        surplus = records[0]._replace(topic=run.actual(records[0].topic))
-        return decisive.storing_request(requests, surplus), "This write repeats a record."
+        copies = expectation.copies_of(records[0], run.output.get(records[0].topic, ()))
+        writes = (decisive.storing_request(requests, each._replace(topic=run.actual(each.topic))) for each in copies)
+        # A write without a known offset has had no response, so it was the earlier one.
+        return max(filter(None, writes), key=lambda each: each.time, default=None), "This write repeats a record."
     if verdict != verdicts.LOST or not records:
         return None, ""
     inputs, between = (

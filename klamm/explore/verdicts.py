@@ -76,7 +76,8 @@ class Judge:
         if not has_rested:
             # If all output is there, an unread marker or odd record does no harm. Without output, only the lag tells.
             only_lag_tells = run.is_crash_looping or not (run.options.check or self._expectation.topics)
-            only_lag_tells |= verdict.name == READ_ABORTED and verdict.check_output is not None  # that was a guess
+            # A check that fails after an abort does not show whether the application has read too much or too little.
+            only_lag_tells |= verdict.name == READ_ABORTED and verdict.check_output is not None
             if is_short or (only_lag_tells and self._lags()):
                 return Verdict(STUCK if run.can_tell_stuck else UNFINISHED, verdict.difference)
         elif is_short and not run.can_restart:
@@ -104,7 +105,7 @@ class Judge:
         return Verdict(by_output(difference, self._expectation, self._fault, has_crashed=bool(run.exits)), difference)
 
     def _lags(self) -> bool:
-        return self._behaviour.commits_promptly and self._run.is_behind
+        return self._behaviour.commits_promptly and self._run.is_behind and not self._run.ends_with_odd_record
 
     def _difference(self, doubts: Doubts | None = None) -> Difference:
         return self._expectation.compare({**self._run.output, ROWS: self._rows}, doubts or Doubts())

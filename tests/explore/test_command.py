@@ -268,6 +268,7 @@ def test_a_second_broker_does_not_give_the_application_a_list_of_addresses(proje
     assert status == 0 and found["leader-change"] in ("passed", "duplicated")
 
 
+@pytest.mark.soak
 def test_a_service_that_starts_slowly_beside_a_fast_one_is_not_stuck(project):
     fast = f"{CONNECT}producer.list_topics()\ntime.sleep(600)"
     slow = shlex.join(["sh", "-c", 'sleep 5; exec "$0" billing.py fixed', sys.executable])

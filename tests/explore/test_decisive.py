@@ -27,6 +27,10 @@ def fetch(offset, end=0, error_code=0):
     return request("Fetch", fetches=[FetchRow("orders", 0, offset, end > 0, error_code, end)])
 
 
+def anew(request):
+    return request._replace(connection=(1, 2))
+
+
 def end(is_commit, *errors, producer="tx"):
     return request("EndTxn", errors, commits_transaction=is_commit, transactional_id=producer)
 
@@ -43,7 +47,9 @@ HISTORIES = {
         fetch(0, 6), commit(4, TXN), end(True, producer="other"), end(True, "INVALID_TXN_STATE"), end(False),
         [commit(5, TXN)], end(True),
     ],
-    "a start at the end of the log": [resume(-1), fetch(0, 6), resume(-1), [fetch(6)], commit(7)],
+    "a start at the end of the log": [resume(-1), fetch(0, 6), resume(-1), [anew(fetch(6))], commit(7)],
+    "a look at the committed offset": [fetch(0, 6), resume(0), fetch(6), [commit(6)]],
+    "two groups": [fetch(0, 6), commit(6)._replace(groups=["audit"]), commit(6)._replace(groups=["billing"])],
     "a reset after an error": [resume(0), fetch(0, error_code=1), [fetch(6)], commit(7)],
     "a start that is one too high": [fetch(0, 6), commit(3), resume(3), [fetch(4, 6)], commit(6)],
     "only reading on": [fetch(0, 6), fetch(6), commit(3)],

@@ -10,7 +10,7 @@ import pytest
 pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM"), pytest.mark.timeout(300)]
 
 TESTS = """
-import json, sys, time, uuid
+import json, sys, threading, time, uuid
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 
@@ -90,6 +90,32 @@ def test_late_output(klamm_cluster):
         klamm_cluster.records("invoices", count=3, timeout=60)
 
 
+def test_takeover(klamm_cluster):
+    klamm_cluster.produce("orders", values=ORDERS)
+    first = klamm_cluster.run([sys.executable, "-c", "import time; time.sleep(600)"])
+    with klamm_cluster.run([sys.executable, "billing.py", "fixed"]):
+        first.stop()
+        klamm_cluster.records("invoices", count=3)
+
+
+def beat(config, has_begun):
+    while not has_begun.is_set():
+        time.sleep(0.05)
+    producer = Producer(config)
+    while True:
+        producer.produce("heartbeats", "alive")
+        time.sleep(0.2)
+
+
+def test_heartbeats(klamm_cluster):
+    klamm_cluster.produce("orders", values=ORDERS)
+    config, has_begun = klamm_cluster.client_config, threading.Event()
+    with klamm_cluster.run(bill, config), klamm_cluster.run(beat, config, has_begun):
+        klamm_cluster.records("invoices", count=1)
+        has_begun.set()
+        klamm_cluster.records("invoices", count=3)
+
+
 def test_expected_crash(klamm_cluster):
     klamm_cluster.produce("orders", "not JSON")
     with pytest.raises(ValueError), klamm_cluster.run(bill, klamm_cluster.client_config) as billing:
@@ -160,6 +186,18 @@ def test_a_session_in_which_no_fault_strikes_fails(tmp_path, arguments, totals):
     status, output = run_pytest(tmp_path, "--klamm-explore", "-k", "test_without", *arguments)
     assert status == 1
     assert "no fault has struck, so nothing was tested" in output and f"= {totals}, " in output
+
+
+def test_a_test_may_stop_one_application_and_wait_for_another(tmp_path):
+    status, output = run_pytest(tmp_path, "-k", "test_takeover", "--klamm-replay", "tombstone:orders")
+    assert status == 0 and "1 fault: 1 passed" in output, output
+
+
+@pytest.mark.soak
+def test_a_topic_with_heartbeats_is_ignored(tmp_path):
+    status, output = run_pytest(tmp_path, "-k", "test_heartbeats", "--klamm-replay", "refused-write:invoices")
+    assert status == 1 and "\nlost refused-write:invoices\n" in output, output
+    assert "The application keeps writing to heartbeats, so klamm ignores that topic." in output
 
 
 def test_other_tests_keep_their_result(tmp_path):

@@ -24,7 +24,7 @@ LATER: Final = 0
 _STALL_S, _STALL_MAX_S = 1.5, 10.0
 """How much longer than in the clean run a held write gives the application time to commit, and the longest wait."""
 _STOPPING_S: Final = 1.0
-"""How long an application gets to react to a signal or a rebalance. One that does not wait for its write needs less."""
+"""How long an application gets to react to a signal or a rebalance before klamm lets its held request pass."""
 _HEARTBEAT_S: Final = 4.0
 """A little more than the interval at which common clients send heartbeats."""
 _HAND_OVER_S: Final = 0.2

@@ -10,10 +10,11 @@ from klamm.explore.clean_runs import CleanRun
 from klamm.explore.faults import Abilities, Fault
 from klamm.explore.findings import Outcome
 from klamm.explore.names import Names
-from klamm.explore.options import ExploreError, Options
-from klamm.explore.search import Baseline, judge_run
+from klamm.explore.options import AUTO_COMMIT_S, ExploreError, Options
+from klamm.explore.search import Baseline, incomplete, judge_run
 from klamm.explore.under_pytest.repetition import Repetition
 from klamm.explore.verdicts import NOT_REACHED
+from klamm.testing import ClusterError
 
 if TYPE_CHECKING:
     from klamm.explore.under_pytest.first_run import Follower, Script
@@ -23,6 +24,10 @@ _CLEAN_RUNS: Final = 2
 """Two runs show which words of the output and which topic names change."""
 _LATER_WRITES_MIN: Final = 3
 """With fewer writes in the clean runs, batching may leave a run without a second one."""
+
+
+class _KeepsWriting(Exception):
+    """The application writes to these topics although it has finished its input, as with heartbeats."""
 
 
 class Exploration:
@@ -37,9 +42,13 @@ class Exploration:
         """Make the clean runs. Raises ExploreError."""
         runs: list[CleanRun] = []
         own_inputs: Sequence[str] = ()
-        for _ in range(_CLEAN_RUNS):
+        while len(runs) < _CLEAN_RUNS:
             repetition = Repetition(self._options, None, self._script, lambda run: _clean_run(run, runs))
-            if not self._repeat(repetition) or not repetition.result.done():
+            has_passed = self._repeat(repetition)
+            if repetition.result.done() and isinstance(error := repetition.result.exception(), _KeepsWriting):
+                self._options = self._options._replace(ignored=error.args)
+                continue
+            if not has_passed or not repetition.result.done():
                 raise ExploreError("it fails when it is repeated without a fault")
             run, own_inputs = repetition.result.result()
             runs.append(run)
@@ -54,7 +63,10 @@ class Exploration:
             later_writes=[topic for topic, count in behaviour.write_counts.items() if count >= _LATER_WRITES_MIN],
             brokers=self._script.brokers,
         )
-        return Baseline(self._options, behaviour, expectation, abilities)
+        notes = [
+            f"The application keeps writing to {each}, so klamm ignores that topic." for each in self._options.ignored
+        ]
+        return Baseline(self._options, behaviour, expectation, abilities, notes)
 
     def once(self, baseline: Baseline, fault: Fault) -> Outcome:
         """Repeat the test with a fault."""
@@ -64,7 +76,10 @@ class Exploration:
         self._repeat(repetition)
         if not repetition.result.done():
             return Outcome(fault.name, NOT_REACHED, "", "A fixture of the test has failed.")
-        return repetition.result.result()
+        try:
+            return repetition.result.result()
+        except ClusterError as error:  # for example, the test has stopped a node
+            return incomplete(fault, error)
 
 
 def _clean_run(run: RunInTest, earlier: Sequence[CleanRun]) -> tuple[CleanRun, Sequence[str]]:
@@ -74,5 +89,21 @@ def _clean_run(run: RunInTest, earlier: Sequence[CleanRun]) -> tuple[CleanRun, S
     while not run.is_test_waiting:
         run.until(lambda: run.is_test_waiting, 1)
         run.sleep(0)
+    if first is None and not run.options.ignored and (topics := _endless_topics(run)):
+        raise _KeepsWriting(*topics)
     clean_runs.wait(run, lambda: clean_runs.is_at_rest(run, first))
     return clean_runs.conclude(run, first), [*run.own_inputs]
+
+
+def _endless_topics(run: RunInTest) -> list[str]:
+    """Return the topics that still grow long after the test. A test has no `--ignore` to name them."""
+
+    def has_ended() -> bool:
+        return bool(run.exits) or clean_runs.is_at_rest(run, None)
+
+    if run.until(has_ended, AUTO_COMMIT_S) or run.unread([row["topic"] for row in run.positions]):
+        return []
+    earlier = run.output
+    if run.until(has_ended, AUTO_COMMIT_S):
+        return []
+    return [topic for topic, records in run.output.items() if len(records) > len(earlier.get(topic, ()))]

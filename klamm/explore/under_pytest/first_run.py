@@ -22,6 +22,7 @@ class Script(NamedTuple):
 
     - `has_application` says whether a client reads what the test writes, or writes an output.
     - `input_count` is the number of its input records, and `starts` says how often it starts an application.
+    - `waits` is the number of its calls of controls that wait.
     - `expects_timeout` says whether a wait has timed out although the test has passed.
     - `has_crashed` says whether the application has crashed, which a passing test must have expected.
     - `has_own_faults` says whether the test or its fixtures have added fault rules.
@@ -30,6 +31,7 @@ class Script(NamedTuple):
     has_application: bool
     input_count: int
     starts: int
+    waits: int
     engine: str
     brokers: int
     has_command: bool
@@ -45,7 +47,7 @@ class Follower(Watcher):
     def __init__(self) -> None:
         self.cluster: Cluster | None = None
         self.applications: list[Application] = []
-        self.starts = 0
+        self.starts = self.waits = 0
 
     def started(self, cluster: Cluster) -> None:
         self.cluster = self.cluster or cluster
@@ -81,6 +83,7 @@ class FirstRun(Follower):
 
     def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
         self._has_own_faults |= name == "fault"
+        self.waits += is_wait
 
     def restarts(self, crashed: Launch) -> bool:
         self._has_crashed = True
@@ -102,6 +105,7 @@ class FirstRun(Follower):
             has_application=bool(behaviour.inputs or behaviour.written),
             input_count=input_count(cluster, behaviour.inputs),
             starts=self.starts,
+            waits=self.waits,
             engine=cluster.engine,
             brokers=sum("broker" in node.roles for node in cluster.nodes.values()),
             has_command=any(application._is_command for application in self.applications),

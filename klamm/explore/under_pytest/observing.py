@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING
 
 from klamm.explore.behaviour import FETCHES, GROUP_APIS, Behaviour, delivered_topics, internal_topics, observe
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from klamm.testing import Cluster
 
 
-def observe_test(cluster: Cluster, *, is_batch: bool = False) -> Behaviour:
+def observe_test(cluster: Cluster, *, is_batch: bool = False, ignored: Collection[str] = ()) -> Behaviour:
     """Return the behaviour of the application in a test, without that of the test's own producers and consumers.
 
     A topic is an input if a consumer has got records from it that were written before any consumer got a record. The
@@ -36,7 +36,10 @@ def observe_test(cluster: Cluster, *, is_batch: bool = False) -> Behaviour:
     read = inputs.union(*(topics_by_group[group] for group in groups))
     arranging = {each.connection for each in writes if not inputs.isdisjoint(each.topics)}
     arranged = {topic for each in writes if each.connection in arranging for topic in each.topics}
-    behaviour, written = observe(cluster, inputs, is_batch=is_batch), late - arranged
+    behaviour, written = (
+        observe(cluster, inputs, is_batch=is_batch, ignored=ignored),
+        late.difference(arranged, ignored),
+    )
     return behaviour._replace(
         written=sorted(written),
         internal=internal_topics(written, read),

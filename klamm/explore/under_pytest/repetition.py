@@ -8,6 +8,7 @@ not count in a run with a fault.
 from __future__ import annotations
 
 import contextlib
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
@@ -88,6 +89,7 @@ class Repetition(Follower, Generic[R]):
     def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
         if (run := self._active) is None or cluster is not self.cluster:
             return
+        self.waits += is_wait
         if is_wait and self._behaviour is not None and not self._script.expects_timeout:
             arguments["timeout"] = _TIMEOUT_FACTOR * self._options.patience_s  # recovering takes longer than usual
         run.is_available.wait()
@@ -117,9 +119,14 @@ class Repetition(Follower, Generic[R]):
         if (run := self._active) is not None and application._launch.can_wait():
             run.is_available.wait()
             with self._as_the_search(), contextlib.suppress(ClusterError):  # the test has stopped a node
-                if run.has_test_done_its_part:
+                if run.has_test_done_its_part and not self._goes_on_without(application):
                     self._wait_for_the_search()
             run.stopped_by_test.add(application)
+
+    def _goes_on_without(self, application: Application) -> bool:
+        """Return whether the test will still wait for another application, such as one that takes over."""
+        has_others = any(each.is_running for each in self.applications if each is not application)
+        return has_others and self.waits < self._script.waits and sys.exception() is None
 
     def restarts(self, crashed: Launch) -> bool:
         run = self._active

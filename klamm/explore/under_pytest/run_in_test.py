@@ -8,6 +8,8 @@ import traceback
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.control.tracking.timeline import Event
+from klamm.explore.history import add_event
 from klamm.explore.names import topics_in_order
 from klamm.explore.options import APPLICATION, Options
 from klamm.explore.run import Run, exit_of
@@ -59,7 +61,7 @@ class RunInTest(Run):
     def insert(self, topic: str, write: Callable[[], object]) -> bool:
         """Call `write` just before the test writes to the topic, or at once if its fixtures have done that already."""
         if self._is_input_complete():
-            self._learn_names()
+            self.ends_with_odd_record = True
             write()
             self.begin()
             return True
@@ -69,6 +71,7 @@ class RunInTest(Run):
 
         def has_inserted() -> bool:
             if topic in self._insertions and (rule.is_hit or self._is_input_complete()):
+                self.ends_with_odd_record = not rule.is_hit
                 self._insertions.pop(topic)()
             return topic not in self._insertions
 
@@ -153,6 +156,7 @@ class RunInTest(Run):
                 # Unlike a process, it may still have left a consumer behind that keeps its partitions.
                 self.can_tell_stuck = False
             with contextlib.suppress(ClusterError):
+                add_event(self.cluster, Event.EXITED, f"the application has exited with {self.exits[-1].how}")
                 self.clean_up()
                 self.look()
             if self.behaviour is None or self.is_crash_looping:
@@ -191,7 +195,7 @@ class RunInTest(Run):
 
     def _is_output(self, topic: str) -> bool:
         """A topic that the clean runs lack counts too, because it may have dead letters."""
-        if self._seen is None or topic in self._seen.internal:
+        if self._seen is None or topic in (*self._seen.internal, *self.options.ignored):
             return False
         naming = self.behaviour and self.behaviour.naming
         return topic in self._seen.written or bool(naming and topic not in (*naming.fixed, *naming.changing))
@@ -211,7 +215,7 @@ class RunInTest(Run):
 
     def observe(self) -> Behaviour:
         has_ended = all(each.ended.is_set() and not each.is_stopping for each in self.launches)
-        return observe_test(self.cluster, is_batch=has_ended and bool(self.launches))
+        return observe_test(self.cluster, is_batch=has_ended and bool(self.launches), ignored=self.options.ignored)
 
 
 def _is_restartable(application: Application) -> bool:
