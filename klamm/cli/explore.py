@@ -97,13 +97,13 @@ def run(given: argparse.Namespace) -> int:
     from klamm.explore import html, text
     from klamm.explore.command_search import explore
     from klamm.explore.summary import has_failed, has_struck, read_accepted, summarize
-    from klamm.system.processes import interrupt_on_stop
+    from klamm.system.processes import interrupt_once_on_stop
     from klamm.testing import ClusterError
 
     try:
         args = _with_settings_file(given)
         options, accepted = _options(args), read_accepted("--accept", args.accept)
-        interrupt_on_stop()
+        interrupt_once_on_stop()
         with _progress_bar() as on_progress:
             search = explore(options, args.replay or (), on_progress)
         summary = summarize(

@@ -76,7 +76,10 @@ _KEEP_STATE: Final = (
     "Keep the state where it survives a restart on another machine, such as in a changelog topic or a database, and "
     "store it before the offsets."
 )
-_ACKNOWLEDGE_LAST: Final = "Respond to the caller, or mark a row as sent, only after Kafka has acknowledged the write."
+_ACKNOWLEDGE_LAST: Final = (
+    "Respond to the caller, or mark a row as sent, only after Kafka has acknowledged the write. If the service also "
+    "writes to a database, store the event in an outbox table in the same transaction."
+)
 _AT_A_DEPENDENCY: Final = {
     **dict.fromkeys(
         ("dependency-down", "dependency-stall", "cut-request", "cut-response"),

@@ -209,7 +209,7 @@ def _item_steps(run: Run, lost_items: set[str]) -> Iterator[Step]:
     for time_ms, item, error in run.attempts:
         has_worked |= not error
         if error:  # the first attempts only wait for the service to start
-            text = f"the application does not acknowledge item {item}"
+            text = f"the application does not acknowledge item {item}{'' if has_worked else ' yet'}"
             yield Step(time_ms, text, "input", "to", is_routine=not has_worked)
             continue
         text = f"the application acknowledges item {item}"

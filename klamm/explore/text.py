@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from klamm.explore.findings import record_text
+from klamm.explore.outputs import ROWS
 from klamm.explore.verdicts import CRASHED, FINDINGS, PASSED
 
 _WIDTH: Final = 100
@@ -60,7 +61,7 @@ def _last_error(finding: Mapping[str, Any]) -> list[str]:
 
 
 def headline(summary: Mapping[str, Any]) -> str:
-    reads, writes = (", ".join(summary[key]) for key in ("inputs", "outputs"))
+    reads, writes = (", ".join(summary[key]).replace(f", {ROWS}", f" and {ROWS}") for key in ("inputs", "outputs"))
     return f"The application reads {reads or 'no topic'}{writes and ', and klamm compares its output in '}{writes}."
 
 

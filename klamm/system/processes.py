@@ -18,6 +18,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import IO, Final, TextIO
 
+from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 
 log = logging.getLogger(__name__)
@@ -40,6 +41,23 @@ def interrupt_on_stop() -> None:
     """Make stop signals raise KeyboardInterrupt like Ctrl-C, for programs without an event loop."""
     for number in SYSTEM.STOP_SIGNALS:
         signal.signal(number, signal.default_int_handler)
+
+
+def interrupt_once_on_stop() -> None:
+    """Like `interrupt_on_stop`, but ignore a signal that follows another within a second.
+
+    `timeout` signals both its child and the child's process group, and the second signal would abort the clean-up.
+    """
+    ignored_until_s = 0.0
+
+    def interrupt(*_: object) -> None:
+        nonlocal ignored_until_s
+        if real_time.monotonic() >= ignored_until_s:
+            ignored_until_s = real_time.monotonic() + 1
+            raise KeyboardInterrupt
+
+    for number in SYSTEM.STOP_SIGNALS:
+        signal.signal(number, interrupt)
 
 
 def on_user_signal(callback: Callable[[], object]) -> None:

@@ -274,3 +274,17 @@ def test_a_service_that_starts_slowly_beside_a_fast_one_is_not_stuck(project):
     slow = shlex.join(["sh", "-c", 'sleep 5; exec "$0" billing.py fixed', sys.executable])
     options = ["--patience", "2s", "--quiet", "1s", "--service", f"slow={slow}", "--replay", "garbage:orders"]
     assert verdicts(project, *options, "--", sys.executable, "-c", fast) == (0, {"garbage:orders": "passed"})
+
+
+def test_a_second_stop_signal_does_not_abort_the_clean_up():
+    script = """
+import signal
+from klamm.system.processes import interrupt_once_on_stop
+interrupt_once_on_stop()
+try:
+    signal.raise_signal(signal.SIGTERM)
+except KeyboardInterrupt:
+    signal.raise_signal(signal.SIGTERM)
+    print("cleaned up")
+"""
+    assert subprocess.check_output([sys.executable, "-c", script], text=True) == "cleaned up\n"

@@ -72,3 +72,12 @@ def test_a_dependency_gets_faults_only_if_the_application_uses_it():
 def test_compaction_needs_keys():
     usual, _, gaps = planned(BILLING._replace(samples={"orders": {"key": None}}))
     assert planned()[0] - usual == gaps.keys() == {"compacted-batch:orders"}
+
+
+def test_each_write_and_request_of_one_record_fails_by_default():
+    options = Options(input="send", items=3, dependencies={"db": ("localhost", 5432)})
+    behaviour = BILLING._replace(write_counts={"invoices": 6})
+    faults = plan(behaviour, COMMAND._replace(requests_per_record={"db": 3}), options)
+    usual, deeper = ({each.name for each in part} for part in (faults.usual, faults.deeper))
+    assert {"refused-write:invoices@2", "cut-request:db@2", "cut-request:db@3"} <= usual - deeper
+    assert {"refused-write:invoices@3", "cut-request:db@4"} <= deeper - usual

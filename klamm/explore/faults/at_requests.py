@@ -54,7 +54,7 @@ def begin_with(run: Run, aim: Aim, action: str, name: str, **keys: Any) -> Rule 
         rule.clear()
         return None
     assert rule.added is not None
-    run.cluster.wait(fault=rule.added)  # the fault has taken effect only now
+    run.cluster.wait(fault=rule.added, timeout=run.options.start_timeout_s)  # the fault has taken effect only now
     return rule
 
 

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 _TOPICS_MAX: Final = 3
 """How many inputs, outputs and topics in between get faults by default. Each costs about ten runs."""
+_WRITES_MAX: Final = 4
+"""How many writes for one record are refused by default. More than that probably come from one loop."""
 _NTH_MAX: Final = 50
 """The last request at which a deeper search strikes. Later ones hardly differ."""
 _USE_THE_COMMAND: Final = "`klamm explore` can test that."
@@ -106,6 +108,7 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
     deeper = [fault for faults in left_out.values() for fault in faults]
     for nth in range(2, _NTH_MAX + 1):
         deeper += table.at_later_requests(nth, outputs + between)
+    deeper = [fault for fault in deeper if all(fault.name != each.name for each in usual)]
     subjects = {"signals" if each.obstacle == _NO_SIGNALS else each.name: each.obstacle for each in usual}
     gaps = [Gap(subject, *obstacle) for subject, obstacle in subjects.items() if obstacle]
     if behaviour.is_share_member:
@@ -142,6 +145,11 @@ class _Table:
             # Much code differs once it has committed, such as a producer with an id or a table with rows.
             later = self._at_a_write(topic, LATER)
             yield from (fault for fault in later if fault.kind in ("refused-write", "kill-before-write"))
+        # A record's second write may have other error handling than its first.
+        records = self._options.items * bool(self._options.input) + sum(map(len, self._options.seed.records.values()))
+        per_record = self._behaviour.write_counts.get(topic, 0) // records if records and not is_generated(topic) else 0
+        for nth in range(2, min(per_record, _WRITES_MAX) + 1):
+            yield from (fault for fault in self._at_a_write(topic, nth) if fault.kind == "refused-write")
 
     def _at_a_write(self, topic: str, nth: int) -> Iterator[Fault]:
         aim, write = Aim({"api": "Produce", "topic": topic}, nth), f"{_ordinal(nth)} write to {topic}"
@@ -255,6 +263,8 @@ class _Table:
         yield Fault("dependency-down", name, text, strike, obstacle=obstacle)
         if count:  # the last request for a record is the one that makes its write durable, such as COMMIT
             yield from self._at_a_request_to(name, count, "")
+        for nth in range(1, count + 1) if count > 1 else ():  # each statement may have its own error handling
+            yield from (fault for fault in self._at_a_request_to(name, nth, str(nth)) if fault.kind == "cut-request")
 
     def _at_a_request_to(self, name: str, nth: int, moment: str) -> Iterator[Fault]:
         request = f"{f'request {moment}' if moment else 'a request'} to {name}"
