@@ -9,6 +9,7 @@ import os
 import re
 import shlex
 import sys
+import warnings
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -98,12 +99,13 @@ def run(given: argparse.Namespace) -> int:
     from klamm.explore.command_search import explore
     from klamm.explore.summary import has_failed, has_struck, read_accepted, summarize
     from klamm.system.processes import interrupt_once_on_stop
-    from klamm.testing import ClusterError
+    from klamm.testing import ClusterError, KlammWarning
 
     try:
         args = _with_settings_file(given)
         options, accepted = _options(args), read_accepted("--accept", args.accept)
         interrupt_once_on_stop()
+        warnings.simplefilter("ignore", KlammWarning)  # they are about klamm's own calls of controls
         with _progress_bar() as on_progress:
             search = explore(options, args.replay or (), on_progress)
         summary = summarize(

@@ -28,6 +28,9 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
         yield Gap(f"input:{topic}", "The application reads this topic, but it has no records.", remedy)
     for topic in sorted(options.seed.records.keys() - {*behaviour.inputs, *options.ignored}):
         yield Gap(f"input:{topic}", "The application has not read this topic of the seed.", "Check the topic's name.")
+    for topic in () if options.services else options.ignored:  # under pytest, klamm has chosen these itself
+        reason = f"The application keeps writing to {topic}, so klamm ignores that topic."
+        yield Gap(_output(topic), reason, "If it has only heartbeats or metrics, accept this gap.")
     for topic in expectation.varying:
         yield Gap(
             _output(topic),

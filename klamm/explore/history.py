@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from klamm.client import configs, topics
+from klamm.client.routing import send_to_coordinator
 from klamm.control.reporting.report import timeline_entries
 from klamm.control.requests.listing import request_facts
 from klamm.control.tracking.timeline import Entry, Event, note
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
 
 if TYPE_CHECKING:
     from klamm.control.requests.decoding import Request
     from klamm.testing import Cluster
+
+_GROUP: Final = "klamm-explore"
 
 
 def timeline_of(cluster: Cluster) -> list[Entry]:
@@ -42,3 +48,10 @@ def configure_topic(cluster: Cluster, topic: str, settings: Mapping[str, str]) -
         former = client.run(configs.describe_configs(configs.TOPIC, [topic], keys=settings))[topic]
         client.run(configs.alter_configs(configs.TOPIC, topic, settings.items()))
     return {row.name: row.value or "" for row in former}
+
+
+def load_coordinator(cluster: Cluster) -> None:
+    """Make the cluster create and load its offsets topic, which it otherwise does when the first group is used."""
+    with cluster._client() as client, contextlib.suppress(KafkaError):  # the group does not exist
+        request = DescribeGroupsRequest(groups=[_GROUP])
+        client.run(send_to_coordinator(_GROUP, request, lambda response: response.groups, is_creating=True))

@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import threading
 import traceback
 from abc import ABC, abstractmethod
@@ -51,6 +52,10 @@ _PAUSE_FACTOR: Final = 2.5
 """How many of its usual pauses an application may need for any progress. A fault can cost it a whole cycle."""
 _SETTLED_S: Final = 0.3
 """How long an application that has committed its input gets for its last write, between two parts of the input."""
+_SESSION_S: Final = 45.0
+"""The default session timeout. A client that joins anew after an outage waits until its old session expires."""
+_LONG_JOIN_MS: Final = 5000
+"""A rebalance takes less if all members are alive, because they send a heartbeat every 3 s."""
 _OVERLAP_MS: Final = 200
 """The times in the request log can be off by a tenth of a second."""
 _OUTPUT_LINES: Final = 20
@@ -358,6 +363,19 @@ class Run(ABC):
         offsets = first_fetch_offsets(self.fetches())
         return {(self.names.stable(topic), index): offset for (topic, index), offset in offsets.items()}
 
+    @property
+    def has_unfetched_input(self) -> bool:
+        """Whether the fetches since the latest start have stopped before the last record of an input partition."""
+        assert self.behaviour is not None
+        ends = Counter[tuple[str, int]]()
+        for row in (
+            row for each in self.fetches() for row in each.content.fetches if row.offset is not None or row.end
+        ):
+            partition = self.names.stable(row.topic), row.partition
+            ends[partition] = max(ends[partition], row.offset or 0, row.end)
+        records = (record for topic in self.behaviour.inputs for record in self.records_of(topic))
+        return any(each.offset >= ends.get((each.topic, each.partition), math.inf) for each in records)
+
     def _positions(self) -> Iterator[PartitionOffset]:
         for group in sorted(self.groups):
             with contextlib.suppress(ControlError):  # the group does not exist yet
@@ -390,7 +408,19 @@ class Run(ABC):
         pause_s = behaviour.pause_s + behaviour.commit_delay_s if behaviour else 0
         # Twice the quiet time, so that an application that is merely at rest is recognized first.
         patience_s = max(options.patience_s, _PAUSE_FACTOR * pause_s, 2 * options.quiet_s)
-        return self.running_s > start_s and real_time.monotonic() - self._progressed_s > patience_s
+        idle_s = real_time.monotonic() - self._progressed_s
+        if self.running_s <= start_s or idle_s <= patience_s:
+            return False
+        return idle_s > patience_s + _SESSION_S or not self._has_waited_to_join()
+
+    def _has_waited_to_join(self) -> bool:
+        """Return whether the group's coordinator has kept the application waiting since its latest progress."""
+        since_ms = real_time.time_ns() / 1e6 - 1000 * (real_time.monotonic() - self._progressed_s)
+        joins = requests_of(self.cluster, "JoinGroup", since=self._started_ms)[-1:]
+        return any(
+            not each.has_response or (each.response_time or 0) - max(each.time, since_ms) > _LONG_JOIN_MS
+            for each in joins
+        )
 
     @property
     def is_behind(self) -> bool:

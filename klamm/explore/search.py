@@ -39,11 +39,14 @@ def judge_run(run: Run, fault: faults.Fault, baseline: Baseline) -> Outcome:
     try:
         has_struck = fault.strike(run)
     except (ExploreError, ClusterError) as error:  # for example, the topic does not allow large records
-        return incomplete(fault, error)
-    return outcome_of(run, fault, judge.verdict(has_struck=has_struck), baseline.expectation)
+        return _incomplete(fault, error)
+    try:
+        return outcome_of(run, fault, judge.verdict(has_struck=has_struck), baseline.expectation)
+    except ClusterError as error:  # for example, a test has stopped a node. A failed --output ends the exploration.
+        return _incomplete(fault, error)
 
 
-def incomplete(fault: faults.Fault, error: Exception) -> Outcome:
+def _incomplete(fault: faults.Fault, error: Exception) -> Outcome:
     reason = str(error).partition("\n")[0].rstrip(".")
     return Outcome(fault.name, verdicts.NOT_REACHED, "", f"klamm could not complete the run: {reason}.")
 

@@ -71,7 +71,7 @@ class Judge:
         if not has_input:
             # The output is bound to be short, so only other signs count: the service keeps failing its callers, or a
             # test waits in vain while the application leaves records unread.
-            is_stuck = refuses_input or (not has_rested and run.can_tell_stuck and self._lags())
+            is_stuck = refuses_input or (not has_rested and self._lag_means_stuck and self._lags())
             return Verdict(STUCK if is_stuck else UNFINISHED, verdict.difference)
         if not has_rested:
             # If all output is there, an unread marker or odd record does no harm. Without output, only the lag tells.
@@ -79,7 +79,8 @@ class Judge:
             # A check that fails after an abort does not show whether the application has read too much or too little.
             only_lag_tells |= verdict.name == READ_ABORTED and verdict.check_output is not None
             if is_short or (only_lag_tells and self._lags()):
-                return Verdict(STUCK if run.can_tell_stuck else UNFINISHED, verdict.difference)
+                is_stuck = run.can_tell_stuck if is_short else self._lag_means_stuck
+                return Verdict(STUCK if is_stuck else UNFINISHED, verdict.difference)
         elif is_short and not run.can_restart:
             # Only commits can show that the missing records would not come after a restart.
             if run.is_behind or not self._behaviour.committed:
@@ -87,7 +88,10 @@ class Judge:
         elif is_short and (not has_finished or run.is_behind):  # it may have left work for its next start
             run.start()
             run.until(lambda: self._is_at_rest() and run.quiet_s >= self._quiet_s)
-            return self._after_a_stop()
+            has_finished, verdict = run.has_finished, self._after_a_stop()
+            # An application that commits rarely seems at rest when it hangs. Nothing is lost while it is still unread.
+            if verdict.name == LOST and not has_finished and run.can_tell_stuck and run.has_unfetched_input:
+                return Verdict(STUCK, verdict.difference)
         return verdict
 
     def _after_a_stop(self) -> Verdict:
@@ -104,8 +108,13 @@ class Judge:
             return Verdict(name, difference, check.last_lines())
         return Verdict(by_output(difference, self._expectation, self._fault, has_crashed=bool(run.exits)), difference)
 
+    @property
+    def _lag_means_stuck(self) -> bool:
+        """Whether unread input alone shows that the application is stuck."""
+        return self._run.can_tell_stuck and not self._run.ends_with_odd_record
+
     def _lags(self) -> bool:
-        return self._behaviour.commits_promptly and self._run.is_behind and not self._run.ends_with_odd_record
+        return self._behaviour.commits_promptly and self._run.is_behind
 
     def _difference(self, doubts: Doubts | None = None) -> Difference:
         return self._expectation.compare({**self._run.output, ROWS: self._rows}, doubts or Doubts())

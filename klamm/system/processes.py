@@ -44,7 +44,7 @@ def interrupt_on_stop() -> None:
 
 
 def interrupt_once_on_stop() -> None:
-    """Like `interrupt_on_stop`, but ignore a signal that follows another within a second.
+    """Like `interrupt_on_stop`, but ignore a stop signal that follows another within a second.
 
     `timeout` signals both its child and the child's process group, and the second signal would abort the clean-up.
     """

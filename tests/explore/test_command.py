@@ -14,8 +14,15 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
+from confluent_kafka import Consumer, TopicPartition
 
 from compat.harness.waiting import wait_until
+from klamm.explore.command_run import Setup, new_run
+from klamm.explore.history import load_coordinator, requests_of
+from klamm.explore.options import Options
+from klamm.launch.seed_file import read_seed
+from klamm.testing import Cluster
+from tests.explore import examples
 from tools.docs.explore_picture import GUIDE, PICTURE, write_example
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM and a shell")]
@@ -288,3 +295,45 @@ except KeyboardInterrupt:
     print("cleaned up")
 """
     assert subprocess.check_output([sys.executable, "-c", script], text=True) == "cleaned up\n"
+
+
+@pytest.mark.soak
+def test_a_consumer_that_never_commits_and_stops_fetching_is_stuck(project):
+    script = """
+from confluent_kafka import Consumer, TopicPartition
+config = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], "group.id": "none", "enable.auto.commit": False}
+consumer = Consumer(config | {"queued.min.messages": 1, "queued.max.messages.kbytes": 1, "fetch.queue.backoff.ms": 1})
+consumer.assign([TopicPartition("orders", index, 0) for index in range(2)])
+while True:
+    if (record := consumer.poll(0.1)) is not None:
+        if record.headers():
+            consumer.pause(consumer.assignment())
+        else:
+            producer.produce("copies", record.value())
+            producer.flush()
+"""
+    found = verdicts(project, "--replay", "large-records:orders", "--", sys.executable, "-c", CONNECT + script)
+    assert found == (1, {"large-records:orders": "stuck"})
+
+
+def test_the_coordinator_is_loaded_before_an_application_meets_a_strict_cluster():
+    with Cluster(config={"klamm.lenient": "false"}) as cluster:
+        load_coordinator(cluster)
+        consumer = Consumer(cluster.client_config | {"group.id": "billing"})
+        consumer.committed([TopicPartition("orders", 0)], timeout=30)
+        consumer.close()
+        lookups = [each for each in requests_of(cluster, "FindCoordinator") if each.client_id == "rdkafka"]
+    assert lookups and not any(each.errors for each in lookups)
+
+
+@pytest.mark.parametrize(("api", "is_stuck"), [("JoinGroup", False), ("Fetch", True)])
+def test_an_application_that_waits_for_a_rebalance_gets_more_time(project, api, is_stuck):
+    command = [sys.executable, str(project / "billing.py"), "fixed"]
+    options = Options({"billing": command}, read_seed(str(project / "orders.toml")), patience_s=0.2, quiet_s=0.1)
+    behaviour = examples.BILLING._replace(startup_s=0, pause_s=0, commit_delay_s=0)
+    with new_run(Setup(options, behaviour), threading.Event()) as run:
+        held = run.cluster.fault("hold", api=api, side="request", times=0)
+        run.begin()
+        run.cluster.wait(fault=held, timeout=60)
+        run.until(bool, 1)
+        assert run.is_stuck == is_stuck

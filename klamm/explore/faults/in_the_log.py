@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.producing import NewRecord
 from klamm.explore.command_run import CommandRun
-from klamm.explore.history import configure_topic
+from klamm.explore.history import configure_topic, load_coordinator
 from klamm.explore.options import ExploreError
 from klamm.kproto.errors import KafkaError
 
@@ -89,6 +89,7 @@ def write_large_records(topic: str, run: Run) -> bool:
         for record in records:
             run.produce(topic, records=[_padded(record)])
 
+    load_coordinator(run.cluster)  # this fault's cluster is as slow as Kafka at that, unlike those of the clean runs
     return _begin_with_writer(run, topic, write, is_at_once=True)
 
 

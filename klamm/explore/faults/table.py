@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -10,6 +11,7 @@ from klamm.explore.behaviour import is_generated
 from klamm.explore.faults import at_requests, in_the_log, outages
 from klamm.explore.faults.at_requests import LATER, REFUSAL, Aim
 from klamm.explore.gaps import Gap
+from klamm.explore.items import item_numbers
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -108,7 +110,7 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
     deeper = [fault for faults in left_out.values() for fault in faults]
     for nth in range(2, _NTH_MAX + 1):
         deeper += table.at_later_requests(nth, outputs + between)
-    deeper = [fault for fault in deeper if all(fault.name != each.name for each in usual)]
+    deeper = [*{fault.name: fault for fault in deeper if all(fault.name != each.name for each in usual)}.values()]
     subjects = {"signals" if each.obstacle == _NO_SIGNALS else each.name: each.obstacle for each in usual}
     gaps = [Gap(subject, *obstacle) for subject, obstacle in subjects.items() if obstacle]
     if behaviour.is_share_member:
@@ -146,8 +148,9 @@ class _Table:
             later = self._at_a_write(topic, LATER)
             yield from (fault for fault in later if fault.kind in ("refused-write", "kill-before-write"))
         # A record's second write may have other error handling than its first.
-        records = self._options.items * bool(self._options.input) + sum(map(len, self._options.seed.records.values()))
-        per_record = self._behaviour.write_counts.get(topic, 0) // records if records and not is_generated(topic) else 0
+        options, writes = self._options, self._behaviour.write_counts.get(topic, 0)
+        records = len(item_numbers(options)) + sum(len(options.seed.records.get(e, ())) for e in self._behaviour.inputs)
+        per_record = math.ceil(writes / records) if records and not is_generated(topic) else 0
         for nth in range(2, min(per_record, _WRITES_MAX) + 1):
             yield from (fault for fault in self._at_a_write(topic, nth) if fault.kind == "refused-write")
 
@@ -263,7 +266,8 @@ class _Table:
         yield Fault("dependency-down", name, text, strike, obstacle=obstacle)
         if count:  # the last request for a record is the one that makes its write durable, such as COMMIT
             yield from self._at_a_request_to(name, count, "")
-        for nth in range(1, count + 1) if count > 1 else ():  # each statement may have its own error handling
+        # Each statement may have its own error handling. Without items, the last one has been cut above.
+        for nth in range(1, count + bool(self._options.input and count > 1)):
             yield from (fault for fault in self._at_a_request_to(name, nth, str(nth)) if fault.kind == "cut-request")
 
     def _at_a_request_to(self, name: str, nth: int, moment: str) -> Iterator[Fault]:

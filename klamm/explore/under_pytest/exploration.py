@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
+from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from klamm.explore import clean_runs
@@ -11,10 +13,9 @@ from klamm.explore.faults import Abilities, Fault
 from klamm.explore.findings import Outcome
 from klamm.explore.names import Names
 from klamm.explore.options import AUTO_COMMIT_S, ExploreError, Options
-from klamm.explore.search import Baseline, incomplete, judge_run
+from klamm.explore.search import Baseline, judge_run
 from klamm.explore.under_pytest.repetition import Repetition
 from klamm.explore.verdicts import NOT_REACHED
-from klamm.testing import ClusterError
 
 if TYPE_CHECKING:
     from klamm.explore.under_pytest.first_run import Follower, Script
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
 _CLEAN_RUNS: Final = 2
 """Two runs show which words of the output and which topic names change."""
+_LOOKS: Final = 3
+"""A topic with heartbeats grows between each two looks, unlike one that gets a late result."""
 _LATER_WRITES_MIN: Final = 3
 """With fewer writes in the clean runs, batching may leave a run without a second one."""
 
@@ -63,10 +66,7 @@ class Exploration:
             later_writes=[topic for topic, count in behaviour.write_counts.items() if count >= _LATER_WRITES_MIN],
             brokers=self._script.brokers,
         )
-        notes = [
-            f"The application keeps writing to {each}, so klamm ignores that topic." for each in self._options.ignored
-        ]
-        return Baseline(self._options, behaviour, expectation, abilities, notes)
+        return Baseline(self._options, behaviour, expectation, abilities)
 
     def once(self, baseline: Baseline, fault: Fault) -> Outcome:
         """Repeat the test with a fault."""
@@ -76,10 +76,7 @@ class Exploration:
         self._repeat(repetition)
         if not repetition.result.done():
             return Outcome(fault.name, NOT_REACHED, "", "A fixture of the test has failed.")
-        try:
-            return repetition.result.result()
-        except ClusterError as error:  # for example, the test has stopped a node
-            return incomplete(fault, error)
+        return repetition.result.result()
 
 
 def _clean_run(run: RunInTest, earlier: Sequence[CleanRun]) -> tuple[CleanRun, Sequence[str]]:
@@ -99,11 +96,11 @@ def _endless_topics(run: RunInTest) -> list[str]:
     """Return the topics that still grow long after the test. A test has no `--ignore` to name them."""
 
     def has_ended() -> bool:
-        return bool(run.exits) or clean_runs.is_at_rest(run, None)
+        return bool(run.exits) or run.has_finished or clean_runs.is_at_rest(run, None)
 
-    if run.until(has_ended, AUTO_COMMIT_S) or run.unread([row["topic"] for row in run.positions]):
-        return []
-    earlier = run.output
-    if run.until(has_ended, AUTO_COMMIT_S):
-        return []
-    return [topic for topic, records in run.output.items() if len(records) > len(earlier.get(topic, ()))]
+    counts = []
+    for _ in range(_LOOKS):
+        if run.until(has_ended, AUTO_COMMIT_S) or run.unread([row["topic"] for row in run.positions]):
+            return []
+        counts.append(Counter({topic: len(records) for topic, records in run.output.items()}))
+    return [topic for topic in run.output if all(one[topic] < other[topic] for one, other in pairwise(counts))]

@@ -22,7 +22,7 @@ class Script(NamedTuple):
 
     - `has_application` says whether a client reads what the test writes, or writes an output.
     - `input_count` is the number of its input records, and `starts` says how often it starts an application.
-    - `waits` is the number of its calls of controls that wait.
+    - `waits` says how often the test function waits with a control while an application runs.
     - `expects_timeout` says whether a wait has timed out although the test has passed.
     - `has_crashed` says whether the application has crashed, which a passing test must have expected.
     - `has_own_faults` says whether the test or its fixtures have added fault rules.
@@ -83,7 +83,7 @@ class FirstRun(Follower):
 
     def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
         self._has_own_faults |= name == "fault"
-        self.waits += is_wait
+        self.waits += is_wait and self._began_s is not None and any(each.is_running for each in self.applications)
 
     def restarts(self, crashed: Launch) -> bool:
         self._has_crashed = True

@@ -89,7 +89,7 @@ class Repetition(Follower, Generic[R]):
     def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
         if (run := self._active) is None or cluster is not self.cluster:
             return
-        self.waits += is_wait
+        self.waits += is_wait and bool(self.applications)
         if is_wait and self._behaviour is not None and not self._script.expects_timeout:
             arguments["timeout"] = _TIMEOUT_FACTOR * self._options.patience_s  # recovering takes longer than usual
         run.is_available.wait()
@@ -124,7 +124,10 @@ class Repetition(Follower, Generic[R]):
             run.stopped_by_test.add(application)
 
     def _goes_on_without(self, application: Application) -> bool:
-        """Return whether the test will still wait for another application, such as one that takes over."""
+        """Return whether the test will still wait for another application, such as one that takes over.
+
+        A test that is failing will not reach its later waits.
+        """
         has_others = any(each.is_running for each in self.applications if each is not application)
         return has_others and self.waits < self._script.waits and sys.exception() is None
 
