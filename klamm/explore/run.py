@@ -55,7 +55,7 @@ _SETTLED_S: Final = 0.3
 _SESSION_S: Final = 45.0
 """The default session timeout. A client that joins anew after an outage waits until its old session expires."""
 _LONG_JOIN_MS: Final = 5000
-"""A rebalance takes less if all members are alive, because they send a heartbeat every 3 s."""
+"""A longer JoinGroup waits for a dead member: live ones rejoin at their next heartbeat, within 3 s."""
 _OVERLAP_MS: Final = 200
 """The times in the request log can be off by a tenth of a second."""
 _OUTPUT_LINES: Final = 20
@@ -416,7 +416,7 @@ class Run(ABC):
     def _has_waited_to_join(self) -> bool:
         """Return whether the group's coordinator has kept the application waiting since its latest progress."""
         since_ms = real_time.time_ns() / 1e6 - 1000 * (real_time.monotonic() - self._progressed_s)
-        joins = requests_of(self.cluster, "JoinGroup", since=self._started_ms)[-1:]
+        joins = requests_of(self.cluster, "JoinGroup", since=self._started_ms)
         return any(
             not each.has_response or (each.response_time or 0) - max(each.time, since_ms) > _LONG_JOIN_MS
             for each in joins

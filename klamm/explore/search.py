@@ -42,7 +42,7 @@ def judge_run(run: Run, fault: faults.Fault, baseline: Baseline) -> Outcome:
         return _incomplete(fault, error)
     try:
         return outcome_of(run, fault, judge.verdict(has_struck=has_struck), baseline.expectation)
-    except ClusterError as error:  # for example, a test has stopped a node. A failed --output ends the exploration.
+    except ClusterError as error:  # for example, a test has stopped a node. An ExploreError ends the exploration.
         return _incomplete(fault, error)
 
 

@@ -335,5 +335,5 @@ def test_an_application_that_waits_for_a_rebalance_gets_more_time(project, api, 
         held = run.cluster.fault("hold", api=api, side="request", times=0)
         run.begin()
         run.cluster.wait(fault=held, timeout=60)
-        run.until(bool, 1)
+        run.until(bool, 30 if is_stuck else 1)
         assert run.is_stuck == is_stuck

@@ -89,7 +89,8 @@ def write_large_records(topic: str, run: Run) -> bool:
         for record in records:
             run.produce(topic, records=[_padded(record)])
 
-    load_coordinator(run.cluster)  # this fault's cluster is as slow as Kafka at that, unlike those of the clean runs
+    # This fault's cluster is strict, so it would load the coordinator late and delay the application.
+    load_coordinator(run.cluster)
     return _begin_with_writer(run, topic, write, is_at_once=True)
 
 

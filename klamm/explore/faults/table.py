@@ -266,8 +266,10 @@ class _Table:
         yield Fault("dependency-down", name, text, strike, obstacle=obstacle)
         if count:  # the last request for a record is the one that makes its write durable, such as COMMIT
             yield from self._at_a_request_to(name, count, "")
-        # Each statement may have its own error handling. Without items, the last one has been cut above.
-        for nth in range(1, count + bool(self._options.input and count > 1)):
+        # Each statement may have its own error handling. The plain `cut-request` strikes at the last request, except
+        # with --input, where it strikes at the one that has the item.
+        last = count if self._options.input and count > 1 else count - 1
+        for nth in range(1, last + 1):
             yield from (fault for fault in self._at_a_request_to(name, nth, str(nth)) if fault.kind == "cut-request")
 
     def _at_a_request_to(self, name: str, nth: int, moment: str) -> Iterator[Fault]:

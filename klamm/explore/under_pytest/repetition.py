@@ -89,7 +89,7 @@ class Repetition(Follower, Generic[R]):
     def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
         if (run := self._active) is None or cluster is not self.cluster:
             return
-        self.waits += is_wait and bool(self.applications)
+        self.waits += is_wait and any(each not in run.stopped_by_test for each in self.applications)
         if is_wait and self._behaviour is not None and not self._script.expects_timeout:
             arguments["timeout"] = _TIMEOUT_FACTOR * self._options.patience_s  # recovering takes longer than usual
         run.is_available.wait()
