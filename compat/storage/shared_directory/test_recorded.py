@@ -27,7 +27,8 @@ def test_recorded_directory(name: str, tmp_path: Path) -> None:
     place = SharedDirectory(tmp_path)
     recorded = unpack(name, place)
     assert len(recorded) > 1000
-    broker = place.start("klamm")
+    # Once a recording is a week old, the first write rolls its segments, and compaction would change the offsets topic.
+    broker = place.start("klamm", **{"log.cleaner.enable": "false"})
     try:
         assert differences(recorded, lasting(read_all(place.bootstrap, GROUPS))) == []
         Builder(place, seed=6).fill()
