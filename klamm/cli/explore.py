@@ -32,13 +32,18 @@ _TIMES: Final = {
     "start_timeout": "how long the application may take to start",
     "quiet": "how long it must write nothing to count as at rest",
     "patience": "how long it may make no progress before it counts as stuck",
-    "outage": "how long a broker or a dependency is down",
+    "outage": "how long a broker, the replicas or a dependency are down",
 }
 _REPEATED: Final = (
     "config", "seed", "input", "items", "output", "check", "before", "jobs", "port", "registry", "engine", *_TIMES,
 )  # fmt: skip
 """The options with one value that a replay needs too."""
 _LISTS: Final = ("service", "dependency", "env", "override", "ignore")
+_ABBREVIATIONS: Final = {
+    "--se": "seed", "--st": "start_timeout", "--c": "check", "--b": "before", "--i": "ignore", "--o": "override",
+    "--en": "engine",
+}  # fmt: skip
+"""The abbreviations that klamm 0.2 accepted, and that newer options would make ambiguous."""
 _INTERRUPTED: Final = 130
 
 
@@ -87,6 +92,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--budget", metavar="DURATION", help="go on with faults at later requests until this much time has passed")
     for name, text in _TIMES.items():
         add(_option(name), metavar="DURATION", help=f"{text} (default: {defaults[f'{name}_s']:g} s)")
+    for short, name in _ABBREVIATIONS.items():
+        parser.add_argument(short, dest=name, action="append" if name in _LISTS else "store", help=argparse.SUPPRESS)
     parser.add_argument("words", nargs="*", metavar="COMMAND", help="the application's command, after --")
 
 
@@ -97,7 +104,7 @@ def _option(name: str) -> str:
 def run(given: argparse.Namespace) -> int:
     from klamm.explore import html, text
     from klamm.explore.command_search import explore
-    from klamm.explore.summary import has_failed, has_struck, read_accepted, summarize
+    from klamm.explore.summary import NOTHING_TESTED, has_failed, has_struck, read_accepted, summarize
     from klamm.system.processes import interrupt_once_on_stop
     from klamm.testing import ClusterError, KlammWarning
 
@@ -105,7 +112,7 @@ def run(given: argparse.Namespace) -> int:
         args = _with_settings_file(given)
         options, accepted = _options(args), read_accepted("--accept", args.accept)
         interrupt_once_on_stop()
-        warnings.simplefilter("ignore", KlammWarning)  # they are about klamm's own calls of controls
+        warnings.simplefilter("ignore", KlammWarning)  # these warnings concern klamm's own control calls
         with _progress_bar() as on_progress:
             search = explore(options, args.replay or (), on_progress)
         summary = summarize(
@@ -132,7 +139,9 @@ def run(given: argparse.Namespace) -> int:
         return report("interrupted", _INTERRUPTED)
     if search.is_interrupted:
         return report("interrupted", _INTERRUPTED)
-    return int(has_failed(summary)) if has_struck(summary) else report("no fault has struck, so nothing was tested", 2)
+    if not has_struck(summary) and NOTHING_TESTED not in accepted:
+        return report("no fault has struck, so nothing was tested", 2)
+    return int(has_failed(summary))
 
 
 def _with_settings_file(given: argparse.Namespace) -> argparse.Namespace:
@@ -180,7 +189,8 @@ def _options(args: argparse.Namespace) -> Options:
         others = args.accept, args.seed, args.config
         if any(other is not None and path.resolve() == Path(other).resolve() for other in others):
             raise ValueError(f"the findings would overwrite {path}; write them to another file")
-    if args.json and args.html and args.json.resolve() == args.html.resolve():
+    is_shared = args.json and args.html and args.json.resolve() == args.html.resolve()
+    if is_shared and (args.json.is_file() or not args.json.exists()):  # a device or a pipe takes both
         raise ValueError("--json and --html need different files")
     seed = Seed() if args.seed is None else read_seed(args.seed)
     values: dict[str, Any] = {name: getattr(args, name) for name in ("input", "items", "output", "check", "before")}

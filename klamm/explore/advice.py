@@ -94,13 +94,18 @@ _GAPS: Final = (
     "Do not assume that offsets are consecutive, or that each fetch has a record. If the client library stops here, "
     "update it."
 )
+_OUTAGES: Final = "broker-down", "broker-restart", "leader-change", "broker-removed"
+_CONCURRENT: Final = "Protect what the handlers share, including the producer if its library is not made for that."
 _RECONNECT: Final = "Keep retrying while a broker is unreachable, or exit, so that the application is restarted."
 _BY_KIND: Final = {
     "tombstone": "Handle a record whose value is null: skip it, or treat it as a deletion.",
     "garbage": "Catch errors of parsing, and skip the record or write it to a dead-letter topic.",
     **dict.fromkeys(("markers-and-gaps", "lone-markers", "compacted-batch"), _GAPS),
     **dict.fromkeys(("aborted-record", "repeated-aborts", "lone-abort"), _GAPS),
-    **dict.fromkeys(("broker-down", "broker-restart", "leader-change"), _RECONNECT),
+    **dict.fromkeys(_OUTAGES, _RECONNECT),
+    "fenced-member": "Join the group again after an error in a heartbeat. If the client library stops here, update it.",
+    "concurrent-items": _CONCURRENT,
+    "refused-write-and-commit": "After a failed write, go back to its record or exit, also if the commit fails.",
     "backlog": "Keep polling until the end of the log: one fetch may return only a part of it.",
     "large-records": "Let the fetch size and the producer's request size allow for the largest record of the topic.",
     "empty-disk": _KEEP_STATE,
@@ -152,6 +157,6 @@ def _with_details(kind: str, verdict: str, behaviour: Behaviour, *, has_jumped: 
         return None
     if kind == "offset-out-of-range" or has_jumped:
         return _EARLIEST
-    if kind in ("refused-write", "lost-response", "broker-down", "broker-restart", "leader-change"):
+    if kind in ("refused-write", "lost-response", "replicas-down", *_OUTAGES):
         return _CHECK_WRITES if behaviour.inputs else (_ACKNOWLEDGE_LAST, _CHECK_WRITES[1])
     return _COMMIT_LAST if kind.startswith(("kill", "graceful")) else None

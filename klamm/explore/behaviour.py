@@ -48,6 +48,8 @@ class Behaviour(NamedTuple):
     """The number of its Produce requests, by topic."""
     commit_count: int
     is_member: bool
+    is_classic_member: bool
+    """Whether it joins a group with the classic protocol."""
     is_share_member: bool
     is_transactional: bool
     commits_in_transaction: bool
@@ -114,6 +116,7 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
         write_counts=Counter(topic for each in writes for topic in each.topics),
         commit_count=len(commits),
         is_member=bool(requests_of(cluster, _JOINS)),
+        is_classic_member=bool(requests_of(cluster, "JoinGroup")),
         is_share_member=bool(shared),
         is_transactional=bool(requests_of(cluster, "EndTxn")),
         commits_in_transaction=any(each.api == "TxnOffsetCommit" for each in commits),

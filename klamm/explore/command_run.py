@@ -155,7 +155,7 @@ class CommandRun(Run):
             is_split = self.holds_back and self.behaviour is not None and topic in self.behaviour.inputs
             self.first[topic], self.later[topic] = _split(records, holds_back=is_split)
         self.items = item_numbers(self.options)
-        self._first_items, self._later_items = _split(self.items, holds_back=self.holds_back and bool(self.items))
+        self.first_items, self.later_items = _split(self.items, holds_back=self.holds_back and bool(self.items))
         self.sender = Sender(lambda item: self.run_shell("--input", self.options.input or "", item=item))
         self._ports = {(name, instance): _free_port() for name in self.options.services for instance in (1, 2)}
         self._launches: dict[str, CommandLaunch] = {}
@@ -195,20 +195,16 @@ class CommandRun(Run):
 
     def write_first(self) -> None:
         self._write(self.first)
-        self.sender.add([*self._first_items])
-        self._first_items = ()
+        self.sender.add([*self.first_items])
+        self.first_items = ()
 
     def write_later(self, share: float = 1) -> None:
         counts = {topic: math.ceil(share * len(records)) for topic, records in self.later.items()}
         self._write({topic: records[: counts[topic]] for topic, records in self.later.items()})
         self.later = {topic: records[counts[topic] :] for topic, records in self.later.items()}
-        count, self.sender.keeps_order = math.ceil(share * len(self._later_items)), False
-        self.sender.add([*self._later_items[:count]])
-        self._later_items = self._later_items[count:]
-
-    @property
-    def later_items(self) -> Sequence[str]:
-        return self._later_items
+        count, self.sender.keeps_order = math.ceil(share * len(self.later_items)), False
+        self.sender.add([*self.later_items[:count]])
+        self.later_items = self.later_items[count:]
 
     def _write(self, part: dict[str, Sequence[Any]]) -> None:
         """Write the records of `part`, and remove them from it."""

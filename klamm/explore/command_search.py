@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
@@ -9,8 +10,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.explore.baseline import learn
 from klamm.explore.command_run import new_run
-from klamm.explore.search import Search, judge_run
+from klamm.explore.search import Search, incomplete, judge_run
 from klamm.system import real_time
+from klamm.testing import ClusterError
 
 if TYPE_CHECKING:
     from klamm.explore.faults import Fault
@@ -42,7 +44,13 @@ def explore(options: Options, replay: Sequence[str], on_progress: Callable[[int,
     pool = ThreadPoolExecutor(1)  # so that Ctrl-C interrupts only the waiting, and each run can clean up
 
     def once(fault: Fault) -> Outcome:
-        with new_run(setup, cancelled, brokers=fault.brokers, settings=fault.settings) as run:
+        with contextlib.ExitStack() as stack:
+            try:
+                run = stack.enter_context(new_run(setup, cancelled, brokers=fault.brokers, settings=fault.settings))
+            except ClusterError as error:
+                if fault.brokers == 1:
+                    raise
+                return incomplete(fault, error)  # the user's settings, such as `listeners`, may suit only one broker
             return judge_run(run, fault, baseline)
 
     def show_progress() -> None:

@@ -35,6 +35,7 @@ class Outcome(NamedTuple):
     - `records` are the affected output records, and `output` the last lines that the application or the check printed.
     - `timeline` counts its seconds from the beginning of the run.
     - `new_topics` are the output topics that the clean runs have not written, such as one for dead letters.
+    - `former_verdict` is another verdict under which the finding can be accepted.
     """
 
     fault: str
@@ -46,6 +47,7 @@ class Outcome(NamedTuple):
     output: Sequence[str] = ()
     timeline: Sequence[Step] = ()
     new_topics: Sequence[str] = ()
+    former_verdict: str = ""
 
 
 def outcome_of(run: Run, fault: Fault, verdict: verdicts.Verdict, expectation: Expectation) -> Outcome:
@@ -80,6 +82,7 @@ def outcome_of(run: Run, fault: Fault, verdict: verdicts.Verdict, expectation: E
         output=verdict.check_output or output,
         timeline=steps_of(run, name, [] if wrong else records, expectation),
         new_topics=sorted({each.topic for each in difference.unknown}.difference(expectation.topics, [ROWS])),
+        former_verdict=verdict.former_name,
     )
 
 

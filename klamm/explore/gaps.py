@@ -43,6 +43,12 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
             "Not each record has the number of its item, so klamm can judge them only if all items are acknowledged.",
             "Put $KLAMM_ITEM into a field of the input that reaches the output.",
         )
+    if options.has_outside_output and not options.dependencies:
+        yield Gap(
+            "dependencies",
+            "The application has output outside Kafka, and klamm has not made any of those writes fail.",
+            "If they go to a server, pass it as --dependency. If they go to a local file, accept this gap.",
+        )
     if options.output and ROWS not in (*expectation.topics, *expectation.varying):
         yield Gap("output", "The command of --output has printed no rows in the clean runs.", "Check its query.")
     elif not expectation.topics and options.check is None:

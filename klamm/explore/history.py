@@ -42,6 +42,18 @@ def partition_counts(cluster: Cluster) -> dict[str, int]:
         return {topic.name: len(topic.partitions) for topic in client.run(topics.list_topics())}
 
 
+def topics_that_need(cluster: Cluster, broker: int) -> list[str]:
+    """Return the topics that would have too few in-sync replicas for a write without this broker."""
+    with cluster._client() as client:
+        found = {topic.name: topic.partitions for topic in client.run(topics.list_topics())}
+        rows = client.run(configs.describe_configs(configs.TOPIC, [*found], keys=["min.insync.replicas"]))
+    return [
+        name
+        for name, partitions in found.items()
+        if any(broker in each.isr and len(each.isr) <= int(rows[name][0].value or 1) for each in partitions)
+    ]
+
+
 def configure_topic(cluster: Cluster, topic: str, settings: Mapping[str, str]) -> dict[str, str]:
     """Change some settings of a topic, and return their former values."""
     with cluster._client() as client:

@@ -30,6 +30,8 @@ class Launcher:
     ) -> None:
         self._options, self._cancelled, self._shell_s = options, cancelled, shell_s
         self._environment = {"PYTHONUNBUFFERED": "1", **os.environ, **variables}
+        self._left_to_the_user = () if options.has_all_placeholders else ("port", "state_dir")
+        """klamm 0.2 lacked these placeholders, so a command may use their names and variables for something else."""
         self._launches: list[CommandLaunch] = []
         self._lock, self._is_closed = threading.Lock(), False
 
@@ -58,12 +60,13 @@ class Launcher:
         return launch
 
     def _filled(self, text: str, places: Mapping[str, str]) -> str:
-        left = () if self._options.has_all_placeholders else ("port", "state_dir")
-        values = {name: each for name, each in places.items() if name not in left}
+        values = {name: each for name, each in places.items() if name not in self._left_to_the_user}
         return re.sub(r"(?<!\$)\{([\w:.-]+)\}", lambda match: values.get(match[1], match[0]), text)
 
     def _launch(self, words: Sequence[str], places: Mapping[str, str], own: Mapping[str, str]) -> CommandLaunch:
+        kept = {f"KLAMM_{name.upper()}" for name in self._left_to_the_user}.intersection(os.environ)
         variables = {f"KLAMM_{name.upper()}": places[name] for name in VARIABLES if name in places}
+        variables = {name: value for name, value in variables.items() if name not in kept}
         variables |= {**own, **{name: self._filled(value, places) for name, value in self._options.variables.items()}}
         with self._lock:  # the items of --input are sent from another thread
             if self._is_closed:

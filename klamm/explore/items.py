@@ -6,6 +6,7 @@ import contextlib
 import threading
 from collections import deque
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from typing import TYPE_CHECKING, Final
 
 from klamm.explore.options import Cancelled, ExploreError, Options
@@ -20,6 +21,8 @@ _FIRST_NUMBER: Final = 900_001
 """Large enough to be unlike the amounts and counters in an output record, and small enough for an int column."""
 _RETRY_S: Final = 0.3
 """Short enough to notice a restart soon, and long enough to leave the processor to a service that is starting."""
+_AT_ONCE_MAX: Final = 20
+"""Each item that is on its way has its own process."""
 
 
 def item_numbers(options: Options) -> list[str]:
@@ -47,12 +50,18 @@ class Sender:
         """The items that are still to be acknowledged. The first one may be on its way."""
         self.keeps_order = True
         """Whether a failed item is repeated before the next one. That keeps the runs alike while the service starts."""
+        self._at_once: list[str] = []
         self._has_work, self._is_closed = threading.Event(), threading.Event()
         threading.Thread(target=self._work, name="klamm-explore", daemon=True).start()
 
     def add(self, items: list[str]) -> None:
         self.pending.extend(items)
         self._has_work.set()
+
+    def send_at_once(self, items: list[str]) -> None:
+        """Send the items side by side, and then repeat those that have failed. No other item may be pending."""
+        self._at_once = items
+        self.add(items)
 
     def close(self) -> None:
         self._is_closed.set()
@@ -73,17 +82,32 @@ class Sender:
             while self._has_work.wait() and not self._is_closed.is_set():
                 self._has_work.clear()
                 while self.pending and not self._is_closed.is_set():
-                    self._attempt(self.pending[0])
+                    if self._at_once:
+                        self._attempt_at_once()
+                    else:
+                        self._attempt(self.pending[0])
 
-    def _attempt(self, item: str) -> None:
+    def _call(self, item: str) -> Attempt:
         try:
             error = str(self._send(item).error or "")
         except ExploreError as problem:  # the command has not ended
             error = str(problem)
+        return Attempt(real_time.time_ns() / 1e6, item, error)
+
+    def _attempt_at_once(self) -> None:
+        items, self._at_once = self._at_once, []
+        with ThreadPoolExecutor(min(len(items), _AT_ONCE_MAX)) as pool:
+            for call in as_completed([pool.submit(self._call, item) for item in items]):
+                self.attempts.append(attempt := call.result())
+                if not attempt.error:
+                    self.pending.remove(attempt.item)
+
+    def _attempt(self, item: str) -> None:
+        error = (attempt := self._call(item)).error
         # The service works, but has refused this item twice, for example with "409 Conflict". A caller gives up then.
         earlier = [each.item for each in self.attempts if each.item == item or not each.error]
         is_refused = item in earlier and earlier[-1] != item
-        self.attempts.append(Attempt(real_time.time_ns() / 1e6, item, error))
+        self.attempts.append(attempt)
         if not error or is_refused:
             self.pending.popleft()
         elif not self.keeps_order or self.acknowledged:

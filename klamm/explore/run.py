@@ -417,9 +417,9 @@ class Run(ABC):
         """Return whether the group's coordinator has kept the application waiting since its latest progress."""
         since_ms = real_time.time_ns() / 1e6 - 1000 * (real_time.monotonic() - self._progressed_s)
         joins = requests_of(self.cluster, "JoinGroup", since=self._started_ms)
-        return any(
-            not each.has_response or (each.response_time or 0) - max(each.time, since_ms) > _LONG_JOIN_MS
-            for each in joins
+        latest = {each.client_id: each for each in joins}  # an earlier one without a response has been given up
+        return any(not each.has_response for each in latest.values()) or any(
+            (each.response_time or 0) - max(each.time, since_ms) > _LONG_JOIN_MS for each in joins
         )
 
     @property

@@ -39,14 +39,14 @@ def judge_run(run: Run, fault: faults.Fault, baseline: Baseline) -> Outcome:
     try:
         has_struck = fault.strike(run)
     except (ExploreError, ClusterError) as error:  # for example, the topic does not allow large records
-        return _incomplete(fault, error)
+        return incomplete(fault, error)
     try:
         return outcome_of(run, fault, judge.verdict(has_struck=has_struck), baseline.expectation)
     except ClusterError as error:  # for example, a test has stopped a node. An ExploreError ends the exploration.
-        return _incomplete(fault, error)
+        return incomplete(fault, error)
 
 
-def _incomplete(fault: faults.Fault, error: Exception) -> Outcome:
+def incomplete(fault: faults.Fault, error: Exception) -> Outcome:
     reason = str(error).partition("\n")[0].rstrip(".")
     return Outcome(fault.name, verdicts.NOT_REACHED, "", f"klamm could not complete the run: {reason}.")
 
@@ -78,9 +78,8 @@ class Search:
         self._changed = threading.Condition()
 
     def _named(self, name: str) -> faults.Fault:
-        for fault in self.plan.usual + self.plan.deeper:
-            if fault.name == name:
-                return fault
+        if (fault := self.plan.by_name.get(name)) is not None:
+            return fault
         option, subject = ("--klamm-replay", "test") if self.baseline.abilities.is_test else ("--replay", "application")
         for gap in self.plan.gaps:
             if gap.subject == name:
@@ -161,6 +160,7 @@ class Search:
             # How many writes a run has depends on batching, so a deeper fault is not expected to strike each time.
             if outcome.verdict in _REMEDIES and (index < len(self.faults) or outcome.verdict != verdicts.NOT_REACHED):
                 yield Gap(outcome.fault, outcome.effect, _REMEDIES[outcome.verdict])
+        yield from (Gap(fault.name, *fault.obstacle) for fault in self.faults if fault.obstacle)
         for fault in self.untried:
             yield Gap(fault.name, "The search was interrupted.", "Let it run to its end.")
         for fault in self._skipped:

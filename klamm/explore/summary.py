@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection, Mapping, Sequence
+from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
 Accepted = Collection[tuple[str, str]]
 """Known findings as (verdict, fault) pairs, and known gaps as ("untested", subject) pairs."""
 UNTESTED: Final = "untested"
+NOTHING_TESTED: Final = UNTESTED, "everything"
+"""Accepts an exploration in which no fault has struck. klamm 0.2 let that pass."""
 
 
 def read_accepted(option: str, path: Path | None) -> Accepted:
@@ -60,14 +63,17 @@ def summarize(
     """Return the findings, worst first, all runs and the gaps. `replay_of` returns the command that repeats a fault."""
     baseline, outcomes = search.baseline, search.outcomes
     failing = {*FINDINGS} - {CRASHED} if is_exactly_once else FAILURES
-    bases = {fault.name: fault.base for fault in search.plan.usual + search.plan.deeper}
+    bases = {name: fault.base for name, fault in search.plan.by_name.items()}
     findings = []
     for outcome in findings_in(outcomes):
         # A finding that is accepted for a fault is the same one in its harder forms.
-        is_accepted = any((outcome.verdict, name) in accepted for name in (outcome.fault, bases[outcome.fault]))
+        names = product((outcome.verdict, outcome.former_verdict), (outcome.fault, bases[outcome.fault]))
+        is_accepted = any(each in accepted for each in names)
         flags = {"is_accepted": is_accepted, "is_failure": outcome.verdict in failing and not is_accepted}
         timeline = [step._asdict() for step in outcome.timeline]
-        fields = {name: each for name, each in outcome._asdict().items() if name != "new_topics"}
+        fields = {
+            name: each for name, each in outcome._asdict().items() if name not in ("new_topics", "former_verdict")
+        }
         findings.append(fields | flags | {"replay": replay_of(outcome.fault), "timeline": timeline})
     known = {each["fault"] for each in findings if each["is_accepted"] and each["verdict"] in FAILURES}
     gaps: list[dict[str, Any]] = []
@@ -99,7 +105,7 @@ def _run(outcome: Outcome, *, has_timeline: bool) -> dict[str, Any]:
 
 def _tested(search: Search, struck: Sequence[str]) -> str:
     """Return what the faults with these names have tested, in a few sentences."""
-    baseline, faults = search.baseline, {each.name: each for each in search.plan.usual + search.plan.deeper}
+    baseline, faults = search.baseline, search.plan.by_name
     targets = ", ".join(sorted({faults[name].target for name in struck} - {""}))
     text = f"{len(struck)} fault{' has' if len(struck) == 1 else 's have'} struck{targets and ', aimed at '}{targets}."
     if merged := ", ".join(baseline.expectation.merged):

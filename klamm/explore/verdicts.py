@@ -37,11 +37,16 @@ _LAST_WRITE_S: Final = 0.2
 
 
 class Verdict(NamedTuple):
-    """The outcome of a run. `check_output` has the last lines of a `--check` command that has failed."""
+    """The outcome of a run.
+
+    `check_output` has the last lines of a `--check` command that has failed. `former_name` is the verdict that klamm
+    0.2 gave, if that was another one. Accept files may still have it.
+    """
 
     name: str
     difference: Difference
     check_output: list[str] | None = None
+    former_name: str = ""
 
 
 class Judge:
@@ -91,7 +96,7 @@ class Judge:
             has_finished, verdict = run.has_finished, self._after_a_stop()
             # An application that commits rarely seems at rest when it hangs. Nothing is lost while it is still unread.
             if verdict.name == LOST and not has_finished and run.can_tell_stuck and run.has_unfetched_input:
-                return Verdict(STUCK, verdict.difference)
+                return Verdict(STUCK, verdict.difference, former_name=LOST)
         return verdict
 
     def _after_a_stop(self) -> Verdict:

@@ -114,6 +114,58 @@ def test_the_example_of_the_manual_prints_what_the_manual_and_the_readme_show(tm
     assert printed in re.sub(r'{"order".*', '{"order": 1, "cents": 350}', pictured)
 
 
+def test_the_harder_failures_find_bugs_that_one_refused_write_does_not(project):
+    seed = project / "orders.toml"
+    seed.write_text(seed.read_text().replace("partitions = 2", "partitions = 1"))
+    expected = {
+        "refused-write:invoices": "passed",
+        "refused-write-and-commit:invoices": "lost",
+        "replicas-down:invoices": "lost",
+        "fenced-member": "stuck",
+        "broker-removed": "stuck",
+    }
+    replays = [f"--replay={fault}" for fault in expected]
+    assert verdicts(project, "--outage", "1", "--patience", "5", *replays, "--", sys.executable, "fragile.py") == (
+        1,
+        expected,
+    )
+
+
+SHOP = """
+import http.server
+class Shop(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        holder = Shop if os.environ["SHARES"] else self
+        holder.item = self.path
+        producer.produce("visits", "begun")
+        producer.flush()
+        producer.produce("bookings", holder.item)
+        producer.flush()
+        self.send_response(200)
+        self.end_headers()
+http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["KLAMM_PORT"])), Shop).serve_forever()
+"""
+
+
+@pytest.mark.parametrize(("shares", "expected"), [("yes", (1, "lost")), ("", (0, "passed"))])
+def test_concurrent_items_find_a_variable_that_the_handlers_share(project, shares, expected):
+    send = "import http.client; (c := http.client.HTTPConnection('127.0.0.1', {port})).request('GET', '/{item}')"
+    arguments = ["--input", shlex.join([sys.executable, "-S", "-c", f"{send}; c.getresponse()"]), "--quiet", "0.5"]
+    arguments += ["--patience", "5"]
+    arguments += [
+        "--env",
+        f"SHARES={shares}",
+        "--replay",
+        "concurrent-items",
+        "--",
+        sys.executable,
+        "-c",
+        CONNECT + SHOP,
+    ]
+    status, found = verdicts(project, *arguments)
+    assert (status, found["concurrent-items"]) == expected
+
+
 def test_duplicates_fail_with_exactly_once(project):
     arguments = ["--exactly-once", "--replay", "kill-after-write:invoices", *BILLING, "fixed"]
     assert verdicts(project, *arguments) == (1, {"kill-after-write:invoices": "duplicated"})
@@ -262,11 +314,23 @@ def test_no_process_outlives_a_killed_exploration(project):
 
 def test_a_topic_with_limits_leaves_a_gap_and_the_other_faults_still_run(project):
     seed = project / "orders.toml"
-    limits = 'config = { "max.message.bytes" = "100000", "min.compaction.lag.ms" = "3600000" }'
+    limits = 'config = { "max.message.bytes" = "100000", "min.compaction.lag.ms" = "3600000" }\nreplication_factor = 1'
     seed.write_text(seed.read_text().replace('name = "orders"', f'name = "orders"\n{limits}'))
-    faults = ["--replay", "large-records:orders", "--replay", "compacted-batch:orders"]
     expected = {"large-records:orders": "not_reached", "compacted-batch:orders": "passed"}
-    assert verdicts(project, *faults, *BILLING, "fixed") == (0, expected)
+    expected["broker-removed"] = "not_reached"
+    assert verdicts(project, *(f"--replay={fault}" for fault in expected), *BILLING, "fixed") == (0, expected)
+    assert "orders has too few replicas" in (project / "found.json").read_text()
+
+
+def test_settings_that_suit_only_one_broker_leave_a_gap(project):
+    expected = {"leader-change": "not_reached", "lost-response:invoices": "duplicated"}
+    replays = [f"--replay={fault}" for fault in expected]
+    assert verdicts(project, "--override", "node.id=5", *replays, *BILLING, "fixed") == (0, expected)
+
+
+def test_a_command_for_an_earlier_release_keeps_its_own_port_variable(project, monkeypatch):
+    monkeypatch.setenv("KLAMM_PORT", "1234")
+    assert "port 1234." in explore(project, "--before", 'echo "port $KLAMM_PORT."; false', "--", "true").stderr
 
 
 def test_a_second_broker_does_not_give_the_application_a_list_of_addresses(project):
@@ -314,6 +378,9 @@ while True:
 """
     found = verdicts(project, "--replay", "large-records:orders", "--", sys.executable, "-c", CONNECT + script)
     assert found == (1, {"large-records:orders": "stuck"})
+    (project / "known.txt").write_text("lost large-records:orders")  # the verdict of klamm 0.2
+    arguments = ["--accept", "known.txt", "--replay", "large-records:orders", "--", sys.executable, "-c"]
+    assert verdicts(project, *arguments, CONNECT + script)[0] == 0
 
 
 def test_the_coordinator_is_loaded_before_an_application_meets_a_strict_cluster():

@@ -5,13 +5,20 @@ from klamm.explore.options import Options
 from tests.explore.examples import BILLING, COMMAND
 
 PRODUCER = BILLING._replace(inputs=[], committed=[], groups={}, commit_count=0, is_member=False)
-AT_WRITES = {"refused-write", "lost-response", "kill-before-write", "kill-after-write", "graceful-stop"}
-OUTAGES = {"broker-down", "broker-restart", "leader-change"}
+AT_WRITES = {
+    "refused-write",
+    "lost-response",
+    "kill-before-write",
+    "kill-after-write",
+    "graceful-stop",
+    "replicas-down",
+}
+OUTAGES = {"broker-down", "broker-restart", "leader-change", "broker-removed"}
 
 
 def planned(behaviour=BILLING, options=None, **abilities):
     """Return the names of the usual and of the deeper faults, and the remedy of each gap."""
-    usual, deeper, gaps = plan(behaviour, COMMAND._replace(**abilities), options or Options())
+    usual, deeper, _, gaps = plan(behaviour, COMMAND._replace(**abilities), options or Options())
     names = [each.name for each in usual + deeper]
     assert len(names) == len({*names})
     return {*names[: len(usual)]}, {*names[len(usual) :]}, {each.subject: each.remedy for each in gaps}
@@ -48,6 +55,7 @@ def test_a_retry_topic_gets_the_faults_at_writes_and_commits_and_a_changelog_onl
     behaviour = BILLING._replace(written=["invoices", *between], internal=between, committed=["orders", "retries"])
     usual, _, gaps = planned(behaviour)
     expected = at("retries", [*AT_WRITES, "rebalance-at-write", "kill-before-commit", "kill-after-commit"])
+    expected |= {"refused-write-and-commit:retries"}
     assert {name for name in usual if "retries" in name} == expected
     assert {name for name in usual if "sums" in name} == at(between[1], ["refused-write", "kill-before-write"])
     assert "KLAMM_STATE_DIR" in gaps["empty-disk"]
@@ -58,7 +66,7 @@ def test_a_function_under_pytest_gets_no_signals():
     usual, deeper, gaps = planned(is_test=True, can_kill=False, holds_back=False, later_writes=[], brokers=1)
     assert not [name for name in usual | deeper if name.startswith(("kill", "graceful"))]
     assert usual >= {"refused-write:invoices", "rebalance-at-commit", "garbage:orders", "broker-down"}
-    assert gaps.keys() == {"signals", "second-member", "leader-change"}
+    assert gaps.keys() == {"signals", "second-member", "fenced-member", "leader-change", "broker-removed"}
 
 
 def test_a_dependency_gets_faults_only_if_the_application_uses_it():
@@ -81,3 +89,14 @@ def test_each_write_and_request_of_one_record_fails_by_default():
     usual, deeper = ({each.name for each in part} for part in (faults.usual, faults.deeper))
     assert {"refused-write:invoices@2", "cut-request:db@2", "cut-request:db@3"} <= usual - deeper
     assert {"refused-write:invoices@3", "cut-request:db@4"} <= deeper - usual
+
+
+def test_concurrent_items_need_a_command_that_sends_several():
+    assert "concurrent-items" in planned(options=Options(input="send"))[0] - planned()[0]
+    assert planned(options=Options(input="send", items=2))[2]["concurrent-items"] == "Raise --items."
+
+
+def test_under_pytest_an_endless_topic_gets_faults_if_it_is_the_only_output():
+    options = Options(ignored=["ticks"])
+    assert "lost-response:ticks" in planned(PRODUCER._replace(written=[]), options, is_test=True)[0]
+    assert "lost-response:ticks" not in planned(PRODUCER, options, is_test=True)[0]

@@ -148,3 +148,12 @@ def test_a_bad_value_is_explained(capsys, arguments, message):
 def test_a_command_is_needed(capsys):
     assert run_command([], begin) == 2
     assert "give the application's command after --" in capsys.readouterr().err
+
+
+def test_the_abbreviations_of_earlier_releases_work():
+    Path("seed.toml").write_text('[[topics]]\nname = "orders"\n')
+    values = ["seed.toml", "9", "check", "clear", "ticks", "num.partitions=3", "kafka"]
+    short = ["--se", "--st", "--c", "--b", "--i", "--o", "--en"]
+    long = ["--seed", "--start-timeout", "--check", "--before", "--ignore", "--override", "--engine"]
+    first, second = (options_of(*map("{}={}".format, names, values), "--", "app") for names in (short, long))
+    assert first == second and first.start_timeout_s == 9

@@ -61,7 +61,9 @@ def test_a_finding_is_confirmed_and_its_harder_forms_are_left_out():
     search, runs = searched({REFUSED: "lost", "kill-before-write:invoices@2": "lost"}, deadline_s=math.inf)
     assert [name for name in runs if name.startswith(REFUSED)] == [REFUSED] * 2
     assert "kill-before-write:invoices@2" in runs and "kill-before-write:invoices@3" not in runs
-    assert gaps_of(search) == {f"{REFUSED}@later": "Fix that bug first."}
+    assert gaps_of(search) == dict.fromkeys(
+        [f"{REFUSED}@later", "refused-write-and-commit:invoices"], "Fix that bug first."
+    )
 
 
 def test_a_duplicate_does_not_hide_a_loss_at_a_later_write():
@@ -81,6 +83,23 @@ def test_a_replay_runs_exactly_the_named_faults():
         searched({}, ["typo"])
     with pytest.raises(ExploreError, match=r"cannot try second-member\. klamm cannot let a part of the input"):
         searched({}, ["second-member"], baseline=BASELINE._replace(abilities=COMMAND._replace(holds_back=False)))
+
+
+@pytest.mark.parametrize(
+    ("name", "behaviour", "abilities", "has_gap"),
+    [
+        (REFUSED, {}, {"can_repeat_input": False}, True),
+        ("transaction-timeout", {"is_transactional": True}, {"can_repeat_input": False}, True),
+        ("transaction-timeout", {"is_transactional": True}, {"is_test": True}, True),
+        ("offset-out-of-range:orders", {"has_fixed_groups": False}, {}, True),
+        ("lost-response:a-changelog", {"internal": ["a-changelog"]}, {"is_test": True}, False),
+    ],
+)
+def test_a_fault_that_an_earlier_release_tried_can_still_be_replayed(name, behaviour, abilities, has_gap):
+    baseline = BASELINE._replace(behaviour=BILLING._replace(**behaviour), abilities=COMMAND._replace(**abilities))
+    assert name not in searched({}, deadline_s=math.inf, baseline=baseline)[1]
+    search, runs = searched({}, [name], baseline=baseline)
+    assert (runs, name in gaps_of(search)) == ([name], has_gap)
 
 
 def test_topics_without_faults_and_output_that_cannot_be_judged_are_gaps():
@@ -127,6 +146,8 @@ def test_it_is_an_error_if_no_fault_has_struck(status, capsys):
     assert status({}, others="not_reached") == 2
     output, error = capsys.readouterr()
     assert "Tested: 0 faults have struck." in output and "no fault has struck" in error
+    Path("accepted").write_text("untested everything\n")
+    assert status({}, "--accept", "accepted", others="not_reached") == 0
 
 
 def test_the_replay_command_has_the_options_but_no_secrets(status):
@@ -146,6 +167,15 @@ def test_a_finding_does_not_hide_the_topics_that_got_no_fault():
 def test_an_output_command_without_rows_is_a_gap():
     baseline = BASELINE._replace(options=Options(output="true"))
     assert gaps_of(searched({}, baseline=baseline)[0])["output"] == "Check its query."
+
+
+def test_output_outside_kafka_without_a_dependency_is_a_gap():
+    def gaps(**options):
+        abilities = COMMAND._replace(requests_per_record={"db": 1})
+        return gaps_of(searched({}, baseline=BASELINE._replace(options=Options(**options), abilities=abilities))[0])
+
+    assert [*gaps(check="true")] == ["dependencies"]
+    assert not gaps(check="true", dependencies={"db": ("localhost", 5432)})
 
 
 def test_a_topic_that_only_faults_lead_to_is_a_gap():

@@ -116,6 +116,12 @@ def test_heartbeats(klamm_cluster):
         klamm_cluster.records("invoices", count=3)
 
 
+def test_ticker(klamm_cluster):
+    (has_begun := threading.Event()).set()
+    with klamm_cluster.run(beat, klamm_cluster.client_config, has_begun):
+        klamm_cluster.records("heartbeats", count=3)
+
+
 def test_expected_crash(klamm_cluster):
     klamm_cluster.produce("orders", "not JSON")
     with pytest.raises(ValueError), klamm_cluster.run(bill, klamm_cluster.client_config) as billing:
@@ -188,6 +194,11 @@ def test_a_session_in_which_no_fault_strikes_fails(tmp_path, arguments, totals):
     assert "no fault has struck, so nothing was tested" in output and f"= {totals}, " in output
 
 
+def test_a_session_in_which_no_fault_strikes_can_be_accepted(tmp_path):
+    (tmp_path / "known.txt").write_text("untested everything")
+    assert run_pytest(tmp_path, "--klamm-explore", "-k", "test_without", "--klamm-accept", "known.txt")[0] == 0
+
+
 def test_a_test_may_stop_one_application_and_wait_for_another(tmp_path):
     status, output = run_pytest(tmp_path, "-k", "test_takeover", "--klamm-replay", "tombstone:orders")
     assert status == 0 and "1 fault: 1 passed" in output, output
@@ -198,6 +209,12 @@ def test_a_topic_with_heartbeats_is_ignored(tmp_path):
     status, output = run_pytest(tmp_path, "-k", "test_heartbeats", "--klamm-replay", "refused-write:invoices")
     assert status == 1 and "\nlost refused-write:invoices\n" in output, output
     assert "The application keeps writing to heartbeats, so klamm ignores that topic." in output
+
+
+@pytest.mark.soak
+def test_an_application_whose_only_output_never_stops_gets_faults(tmp_path):
+    status, output = run_pytest(tmp_path, "-k", "test_ticker", "--klamm-explore")
+    assert status == 0 and "1 fault has struck, aimed at heartbeats." in output, output
 
 
 def test_other_tests_keep_their_result(tmp_path):

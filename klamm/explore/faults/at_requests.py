@@ -19,12 +19,13 @@ if TYPE_CHECKING:
 
 REFUSAL: Final = "INVALID_RECORD"
 """An error that no client retries by itself."""
+REBALANCING: Final = "REBALANCE_IN_PROGRESS"
 LATER: Final = 0
 """Stands for the number of a request that comes after the application has finished a first part of its work."""
 _STALL_S, _STALL_MAX_S = 1.5, 10.0
 """How much longer than in the clean run a held write gives the application time to commit, and the longest wait."""
 _STOPPING_S: Final = 1.0
-"""How long an application gets to react to a signal or a rebalance before klamm lets its held request pass."""
+"""How long an application gets to react to a signal, a rebalance or items before klamm lets its held request pass."""
 _HEARTBEAT_S: Final = 4.0
 """A little more than the interval at which common clients send heartbeats."""
 _HAND_OVER_S: Final = 0.2
@@ -69,6 +70,12 @@ def await_hit(run: Run, is_hit: Callable[[], bool], *, is_settled: bool) -> bool
 
 def refuse(aim: Aim, run: Run) -> bool:
     return begin_with(run, aim, "error", f"refuse with {REFUSAL}", error=REFUSAL) is not None
+
+
+def refuse_with_commit(write: Aim, commit: Aim, run: Run) -> bool:
+    """Refuse a write and fail a commit, as when the handling of an error meets a rebalance."""
+    rule = run.rules.add("error", name=f"refuse with {REBALANCING}", error=REBALANCING, **commit.keys)
+    return refuse(write, run) and await_hit(run, lambda: rule.is_hit, is_settled=False)
 
 
 def lose_response(aim: Aim, run: Run) -> bool:
@@ -127,6 +134,30 @@ def expel(aim: Aim, run: Run) -> bool:
     run.expel()
     rule.clear()
     run.until(lambda: _member_count(run))  # records that come before it has noticed would not show whether it recovers
+    return True
+
+
+def fence_member(api: str, error: str, run: Run) -> bool:
+    """Fail a heartbeat between the two parts of the input, so that the second shows whether the member rejoins."""
+    run.begin()
+    run.settle()
+    rule = run.rules.add("error", name=f"refuse with {error}", api=api, error=error)
+    return run.until(lambda: rule.is_hit)
+
+
+def send_items_at_once(run: Run) -> bool:
+    """Send items while the application waits for the response to a write, so that their handling overlaps."""
+    assert isinstance(run, CommandRun)
+    run.first_items, run.later_items = run.items[:1], ()
+    run.begin()
+    if not run.until(lambda: run.has_input):
+        return False
+    rule = run.rules.add("hold", api="Produce", side="response", name="hold the response")
+    add_event(run.cluster, Event.SIGNALLED, f"klamm sends {len(run.items) - 1} items at the same time")
+    run.sender.send_at_once(run.items[1:])
+    if run.until(lambda: rule.is_hit or run.has_input):
+        run.until(lambda: run.has_input, _STOPPING_S)
+    rule.clear()
     return True
 
 

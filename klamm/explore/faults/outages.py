@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final, Literal
 
 from klamm.control.tracking.timeline import Event
 from klamm.explore.command_run import CommandRun
-from klamm.explore.faults.at_requests import Aim, await_early_commit, await_hit, hold
-from klamm.explore.history import add_event, partition_counts
+from klamm.explore.faults.at_requests import Aim, await_early_commit, await_hit, begin_with, hold
+from klamm.explore.history import add_event, partition_counts, topics_that_need
+from klamm.explore.options import ExploreError
+from klamm.explore.run import transactional_ids
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.explore.relay import Hold
     from klamm.explore.run import Run
 
+NO_REPLICAS: Final = "NOT_ENOUGH_REPLICAS"
 _CLOSE_S: Final = 0.2
 """How long a dependency gets to notice that its connection is closed, and to roll back."""
 
@@ -44,20 +48,57 @@ def restart_brokers(aim: Aim, run: Run) -> bool:
     return True
 
 
+def take_replicas_down(aim: Aim, run: Run) -> bool:
+    """Refuse writes as Kafka does while too few replicas are in sync. Clients retry that, but not all do so forever."""
+    rule = begin_with(run, aim, "error", f"refuse with {NO_REPLICAS}", error=NO_REPLICAS, nth=None, times=0)
+    if rule is None:
+        return False
+    run.write_later(share=0.5)
+    with run.outage():
+        run.sleep(run.options.outage_s)
+        rule.clear()
+    return True
+
+
 def change_leaders(aim: Aim, run: Run) -> bool:
     """Move the application's partitions and coordinators, while a request is on its way to the former leader."""
-    assert run.behaviour is not None
     if (rule := hold(run, aim)) is None:
         return False
+    _move_everything(run)
+    rule.clear()
+    return True
+
+
+def remove_broker(run: Run) -> bool:
+    """Stop a broker for good, after the application has learned to use it for everything.
+
+    It is not the broker whose address the application was given, because a restarted application needs that one.
+    """
+    run.begin()
+    run.settle()
+    _move_everything(run, to := max(run.cluster.nodes))
+    run.write_later(share=0.5)
+    run.settle()
+    if topics := topics_that_need(run.cluster, to):
+        raise ExploreError(f"the topic {run.names.stable(topics[0])} has too few replicas to do without a broker")
+    with run.outage():
+        add_event(run.cluster, Event.SIGNALLED, "klamm stops that broker")
+        run.cluster.node(to, "stop", timeout=run.options.start_timeout_s)
+    return True
+
+
+def _move_everything(run: Run, to: int | None = None) -> None:
+    assert run.behaviour is not None
     add_event(run.cluster, Event.SIGNALLED, "klamm moves the partitions and groups to another broker")
+    move = partial(run.cluster.move, to=to, timeout=run.options.start_timeout_s)
     used = {run.actual(topic) for topic in (*run.behaviour.inputs, *run.behaviour.written)}
     for topic, count in partition_counts(run.cluster).items():
         for index in range(count if topic in used else 0):
-            run.cluster.move(topic, index, timeout=run.options.start_timeout_s)
+            move(topic, index)
     for group in sorted(run.groups):
-        run.cluster.move(group=group, timeout=run.options.start_timeout_s)
-    rule.clear()
-    return True
+        move(group=group)
+    for transactional_id in sorted(transactional_ids(run.cluster)):
+        move(transactional_id=transactional_id)
 
 
 def empty_the_disk(run: Run) -> bool:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.explore.behaviour import is_generated
 from klamm.explore.faults import at_requests, in_the_log, outages
-from klamm.explore.faults.at_requests import LATER, REFUSAL, Aim
+from klamm.explore.faults.at_requests import LATER, REBALANCING, REFUSAL, Aim
 from klamm.explore.gaps import Gap
 from klamm.explore.items import item_numbers
 from klamm.tuples import NamedTuple
@@ -25,6 +25,10 @@ _WRITES_MAX: Final = 4
 """How many writes for one record are refused by default. More than that probably come from one loop."""
 _NTH_MAX: Final = 50
 """The last request at which a deeper search strikes. Later ones hardly differ."""
+_ALWAYS_REPLAYED: Final = "refused-write", "transaction-timeout", "offset-out-of-range"
+"""klamm 0.2 tried these faults in spite of their obstacles."""
+_CLASSIC_FENCING: Final = "Heartbeat", "ILLEGAL_GENERATION"
+_FENCING: Final = "*GroupHeartbeat", "FENCED_MEMBER_EPOCH"
 _USE_THE_COMMAND: Final = "`klamm explore` can test that."
 _ACCEPT_IT: Final = "Test them with your own fault rules, and accept this gap."
 _NO_SIGNALS: Final = "Only a command can be killed or get SIGTERM.", "Start the application with cluster.run([...])."
@@ -89,20 +93,30 @@ class Abilities(NamedTuple):
 
 
 class Plan(NamedTuple):
-    """The faults that are always tried, those that need a time budget, and what cannot be tried."""
+    """The faults that are always tried, those that need a time budget, and what cannot be tried.
+
+    `replay_only` has further faults that klamm 0.2 tried, so that its replay commands still work.
+    """
 
     usual: list[Fault]
     deeper: list[Fault]
+    replay_only: list[Fault]
     gaps: list[Gap]
+
+    @property
+    def by_name(self) -> dict[str, Fault]:
+        return {each.name: each for each in self.usual + self.deeper + self.replay_only}
 
 
 def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
     """Return the faults for an application with this behaviour."""
     table = _Table(behaviour, abilities, options)
     outputs = [topic for topic in behaviour.written if topic not in behaviour.internal]
+    if abilities.is_test:  # klamm ignores a topic that never stops growing, but that may be the only one
+        outputs = outputs or [*options.ignored]
     between = sorted(behaviour.internal, key=is_generated)
     usual = [fault for topic in outputs[:_TOPICS_MAX] + between[:_TOPICS_MAX] for fault in table.at_writes(topic)]
-    usual += [*table.at_commits(), *table.outages(outputs)]
+    usual += [*table.at_commits(), *table.outages(outputs), *table.with_items()]
     usual += [fault for name in options.dependencies for fault in table.at_a_dependency(name)]
     usual += [fault for topic in behaviour.inputs[:_TOPICS_MAX] for fault in table.in_the_input(topic)]
     left_out = {topic: table.at_writes(topic) for topic in outputs[_TOPICS_MAX:] + between[_TOPICS_MAX:]}
@@ -115,7 +129,12 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
     gaps = [Gap(subject, *obstacle) for subject, obstacle in subjects.items() if obstacle]
     if behaviour.is_share_member:
         gaps.append(Gap("commits", "klamm has no faults for the acknowledgements of a share group.", _ACCEPT_IT))
-    return Plan([each for each in usual if not each.obstacle], [each for each in deeper if not each.obstacle], gaps)
+    replay_only = [each for each in usual if each.obstacle and each.kind in _ALWAYS_REPLAYED]
+    names = {each.name for each in usual + deeper}
+    unusual = (fault for topic in (*between, *options.ignored) for fault in table.at_a_write(topic, 1))
+    replay_only += [each for each in unusual if each.name not in names and not each.obstacle]
+    usual, deeper = ([each for each in part if not each.obstacle] for part in (usual, deeper))
+    return Plan(usual, deeper, replay_only, gaps)
 
 
 class _Table:
@@ -139,22 +158,36 @@ class _Table:
     # -- writes and commits --
 
     def at_writes(self, topic: str) -> Iterator[Fault]:
-        faults = [*self._at_a_write(topic, 1)]
+        faults = [*self.at_a_write(topic, 1)]
         if topic in self._behaviour.internal and is_generated(topic):  # the library treats it like any other topic
             faults = [fault for fault in faults if fault.kind in ("refused-write", "kill-before-write")]
+        else:
+            faults += self._harder_refusals(topic)
         yield from faults
         if topic in self._abilities.later_writes and not is_generated(topic):
             # Much code differs once it has committed, such as a producer with an id or a table with rows.
-            later = self._at_a_write(topic, LATER)
+            later = self.at_a_write(topic, LATER)
             yield from (fault for fault in later if fault.kind in ("refused-write", "kill-before-write"))
         # A record's second write may have other error handling than its first.
         options, writes = self._options, self._behaviour.write_counts.get(topic, 0)
         records = len(item_numbers(options)) + sum(len(options.seed.records.get(e, ())) for e in self._behaviour.inputs)
         per_record = math.ceil(writes / records) if records and not is_generated(topic) else 0
         for nth in range(2, min(per_record, _WRITES_MAX) + 1):
-            yield from (fault for fault in self._at_a_write(topic, nth) if fault.kind == "refused-write")
+            yield from (fault for fault in self.at_a_write(topic, nth) if fault.kind == "refused-write")
 
-    def _at_a_write(self, topic: str, nth: int) -> Iterator[Fault]:
+    def _harder_refusals(self, topic: str) -> Iterator[Fault]:
+        behaviour, keys, base = self._behaviour, {"api": "Produce", "topic": topic}, f"refused-write:{topic}"
+        text = f"refused all writes to {topic} with {outages.NO_REPLICAS} for {self._options.outage_s:g} s"
+        strike = partial(outages.take_replicas_down, Aim(keys))
+        yield Fault("replicas-down", topic, text, strike, obstacle=self._caller)
+        if behaviour.is_classic_member and behaviour.committed and not behaviour.commits_in_transaction:
+            # At the second write, an error handler has earlier work that it may commit.
+            nth = min(behaviour.write_counts.get(topic, 1), 2)
+            text = f"refused {_ordinal(nth)} write to {topic}, and failed the first commit with {REBALANCING}"
+            strike = partial(at_requests.refuse_with_commit, Aim(keys, nth), self._commit_aim("", 1))
+            yield Fault("refused-write-and-commit", topic, text, strike, base=base, obstacle=self._caller)
+
+    def at_a_write(self, topic: str, nth: int) -> Iterator[Fault]:
         aim, write = Aim({"api": "Produce", "topic": topic}, nth), f"{_ordinal(nth)} write to {topic}"
         new, dying = partial(_at_request, topic, nth), self._caller or self._signal
         yield new("refused-write", f"refused {write} with {REFUSAL}", partial(at_requests.refuse, aim), self._caller)
@@ -184,13 +217,18 @@ class _Table:
                 "kill-after-commit", "", text, at_requests.kill_at_the_end,
                 moment="last", base="kill-after-commit", obstacle=self._signal,
             )  # fmt: skip
-        # Under pytest, a transaction without offsets may be the test's own.
-        if behaviour.commits_in_transaction if self._abilities.is_test else behaviour.is_transactional:
-            text = "made the first transaction time out just before its commit"
-            yield Fault("transaction-timeout", "", text, at_requests.time_out_transaction, obstacle=self._caller)
+        if behaviour.is_transactional:
+            text, obstacle = "made the first transaction time out just before its commit", self._caller
+            if self._abilities.is_test and not behaviour.commits_in_transaction:
+                obstacle = "A transaction without offsets may be the test's own.", _USE_THE_COMMAND
+            yield Fault("transaction-timeout", "", text, at_requests.time_out_transaction, obstacle=obstacle)
         if behaviour.is_member:
             text = "let a second instance join the group while records arrived, and then stopped that instance"
             yield Fault("second-member", "", text, at_requests.add_second_member, obstacle=self._second_part)
+            api, error = _CLASSIC_FENCING if behaviour.is_classic_member else _FENCING
+            text = f"responded to a heartbeat with {error}, as after a rebalance that the application has missed"
+            strike = partial(at_requests.fence_member, api, error)
+            yield Fault("fenced-member", "", text, strike, obstacle=self._second_part)
 
     def _commit_aim(self, topic: str, nth: int, api: str = "OffsetCommit") -> Aim:
         behaviour = self._behaviour
@@ -222,7 +260,7 @@ class _Table:
     def at_later_requests(self, nth: int, topics: list[str]) -> Iterator[Fault]:
         for topic in topics:
             if nth <= self._behaviour.write_counts.get(topic, 0):
-                yield from self._at_a_write(topic, nth)
+                yield from self.at_a_write(topic, nth)
         if nth <= self._behaviour.commit_count and not self._behaviour.is_share_member:
             yield from self._at_a_commit("", nth)
         for name, count in self._abilities.requests_per_record.items():
@@ -249,6 +287,9 @@ class _Table:
         )
         strike = partial(outages.change_leaders, aim)
         yield Fault("leader-change", "", text, strike, obstacle=self._caller or alone, brokers=2)
+        text = "stopped the broker that had the application's partitions and groups, and left the other two running"
+        obstacle: tuple[str, str] | None = self._caller or self._second_part
+        yield Fault("broker-removed", "", text, outages.remove_broker, obstacle=obstacle, brokers=3)
         if abilities.has_state or behaviour.is_streams or any(map(is_generated, behaviour.internal)):
             text = "killed the application after a part of its input, and restarted it with an empty state directory"
             elsewhere = (
@@ -302,6 +343,12 @@ class _Table:
             yield Fault(kind, name, text, partial(strike, name, at), moment=moment, base=base, obstacle=self._caller)
 
     # -- the input --
+
+    def with_items(self) -> Iterator[Fault]:
+        if self._options.input:
+            few = ("It needs at least three items.", "Raise --items.") if self._options.items < 3 else None
+            text = "sent all items but the first at the same time, and delayed the response to a write"
+            yield Fault("concurrent-items", "", text, at_requests.send_items_at_once, obstacle=self._second_part or few)
 
     def in_the_input(self, topic: str) -> Iterator[Fault]:
         def new(

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _CLEAN_RUNS: Final = 2
 """Two runs show which words of the output and which topic names change."""
 _LOOKS: Final = 3
-"""A topic with heartbeats grows between each two looks, unlike one that gets a late result."""
+"""A topic with heartbeats grows in both intervals between the looks, and a late result appears in only one."""
 _LATER_WRITES_MIN: Final = 3
 """With fewer writes in the clean runs, batching may leave a run without a second one."""
 
@@ -88,7 +88,8 @@ def _clean_run(run: RunInTest, earlier: Sequence[CleanRun]) -> tuple[CleanRun, S
         run.sleep(0)
     if first is None and not run.options.ignored and (topics := _endless_topics(run)):
         raise _KeepsWriting(*topics)
-    clean_runs.wait(run, lambda: clean_runs.is_at_rest(run, first))
+    if run.has_fetched or run.has_written or not run.options.ignored:  # otherwise it only writes what klamm ignores
+        clean_runs.wait(run, lambda: clean_runs.is_at_rest(run, first))
     return clean_runs.conclude(run, first), [*run.own_inputs]
 
 

@@ -22,7 +22,7 @@ class Script(NamedTuple):
 
     - `has_application` says whether a client reads what the test writes, or writes an output.
     - `input_count` is the number of its input records, and `starts` says how often it starts an application.
-    - `waits` says how often the test function waits with a control while an application runs.
+    - `waits` says how often the test function waits with a control after the last start, while an application runs.
     - `expects_timeout` says whether a wait has timed out although the test has passed.
     - `has_crashed` says whether the application has crashed, which a passing test must have expected.
     - `has_own_faults` says whether the test or its fixtures have added fault rules.
@@ -57,7 +57,7 @@ class Follower(Watcher):
         self.restarted(application)
 
     def restarted(self, application: Application) -> None:
-        self.starts += 1
+        self.starts, self.waits = self.starts + 1, 0
 
     def begin(self) -> None:
         """Call this when the fixtures have arranged their part, just before the test function."""

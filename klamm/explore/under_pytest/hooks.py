@@ -15,7 +15,7 @@ from klamm import testing
 from klamm.explore import text
 from klamm.explore.options import ExploreError
 from klamm.explore.search import Search
-from klamm.explore.summary import Accepted, has_failed, has_struck, read_accepted, summarize
+from klamm.explore.summary import NOTHING_TESTED, Accepted, has_failed, has_struck, read_accepted, summarize
 from klamm.explore.under_pytest.exploration import Exploration
 from klamm.explore.under_pytest.first_run import FirstRun, Follower, Script
 from klamm.tuples import NamedTuple
@@ -132,15 +132,19 @@ class Explorer:
             if report.passed:
                 self._results.append(f"{report.nodeid}\n{shown}")
 
+    @property
+    def _fails_as_untested(self) -> bool:
+        return self._has_run and not self._has_struck and NOTHING_TESTED not in self._accepted
+
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         is_worker = hasattr(session.config, "workerinput")  # of xdist, which sees only some of the tests
-        if self._has_run and not self._has_struck and not is_worker and session.exitstatus == pytest.ExitCode.OK:
+        if self._fails_as_untested and not is_worker and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         if not self._has_explored:
             self._results.append("No test was explored: only tests that use klamm's fixtures and pass can be.")
-        if self._has_run and not self._has_struck:
+        if self._fails_as_untested:
             self._results.append("The exploration has failed: no fault has struck, so nothing was tested.")
         if self._results:
             terminalreporter.section("klamm explore")

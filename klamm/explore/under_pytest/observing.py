@@ -47,6 +47,7 @@ def observe_test(cluster: Cluster, *, is_batch: bool = False, ignored: Collectio
         groups={group: behaviour.groups[group] for group in groups},
         committed=sorted(read.intersection(behaviour.committed)),
         is_member=behaviour.is_member and bool(groups),
+        is_classic_member=any({*groups}.intersection(each.groups) for each in requests_of(cluster, "JoinGroup")),
     )
 
 
