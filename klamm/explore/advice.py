@@ -117,10 +117,11 @@ _BY_KIND: Final = {
 }
 _RECOVER: Final = "After an error, either retry the record or exit, so that the application is restarted."
 _TIME_LIMIT: Final[_Advice] = (
-    "Give each call of a transaction a timeout, and retry or exit when it has passed.",
+    "Exit if a call of a transaction takes too long, so that the application is restarted.",
     {
-        "librdkafka": "After losing all its connections, librdkafka 2.16 can wait forever in "
-        "send_offsets_to_transaction(). metadata.recovery.strategy=none avoids that.",
+        "librdkafka": "librdkafka 2.16 can wait forever in send_offsets_to_transaction(), even with a timeout, so "
+        "use a watchdog timer. That happens if the coordinator's broker is gone, or if all connections were lost. "
+        "metadata.recovery.strategy=none avoids the second case.",
     },
 )
 
@@ -143,7 +144,9 @@ def advice_for(kind: str, verdict: str, behaviour: Behaviour, *, has_jumped: boo
         return f"{general} {details[behaviour.client]}" if behaviour.client in details else general
     if verdict in (DUPLICATED, WRONG_VALUE):
         return _AT_LEAST_ONCE
-    return _BY_KIND.get(kind, "This is fine if something restarts the application." if verdict == CRASHED else _RECOVER)
+    if verdict == CRASHED and (kind in _OUTAGES or kind not in _BY_KIND):
+        return "This is fine if something restarts the application."
+    return _BY_KIND.get(kind, _RECOVER)
 
 
 def _with_details(kind: str, verdict: str, behaviour: Behaviour, *, has_jumped: bool) -> _Advice | None:
@@ -151,7 +154,7 @@ def _with_details(kind: str, verdict: str, behaviour: Behaviour, *, has_jumped: 
         return _READ_COMMITTED
     if verdict == DUPLICATED and kind == "lost-response":
         return _IDEMPOTENCE
-    if verdict == STUCK and kind == "lost-response" and behaviour.commits_in_transaction:
+    if verdict == STUCK and kind in ("lost-response", "broker-removed") and behaviour.commits_in_transaction:
         return _TIME_LIMIT
     if verdict != LOST:
         return None

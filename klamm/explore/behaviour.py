@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
 COMMITS: Final = "OffsetCommit|TxnOffsetCommit|ShareAcknowledge"
 FETCHES: Final = "Fetch|ShareFetch"
-_JOINS: Final = "JoinGroup|*GroupHeartbeat"
-GROUP_APIS: Final = f"{_JOINS}|{COMMITS}|OffsetFetch"
+JOINS: Final = "JoinGroup|*GroupHeartbeat"
+GROUP_APIS: Final = f"{JOINS}|{COMMITS}|OffsetFetch"
 _CHANGELOG: Final = re.compile("-changelog$|^changelog__")
 """Matches the names that Kafka Streams, Faust and Quix Streams give to the changelog of a state store."""
 _REPARTITION: Final = re.compile("-repartition$|^repartition__")
@@ -115,7 +115,7 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
         groups={group: sorted(groups[group]) for group in sorted(groups)},
         write_counts=Counter(topic for each in writes for topic in each.topics),
         commit_count=len(commits),
-        is_member=bool(requests_of(cluster, _JOINS)),
+        is_member=bool(requests_of(cluster, JOINS)),
         is_classic_member=bool(requests_of(cluster, "JoinGroup")),
         is_share_member=bool(shared),
         is_transactional=bool(requests_of(cluster, "EndTxn")),

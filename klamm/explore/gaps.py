@@ -46,8 +46,9 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
     if options.has_outside_output and not options.dependencies:
         yield Gap(
             "dependencies",
-            "The application has output outside Kafka, and klamm has not made any of those writes fail.",
-            "If they go to a server, pass it as --dependency. If they go to a local file, accept this gap.",
+            "klamm has not made any write outside Kafka fail.",
+            "If the application writes to a database or another server, pass it as --dependency. Otherwise accept "
+            "this gap.",
         )
     if options.output and ROWS not in (*expectation.topics, *expectation.varying):
         yield Gap("output", "The command of --output has printed no rows in the clean runs.", "Check its query.")

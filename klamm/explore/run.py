@@ -120,6 +120,8 @@ class Run(ABC):
         """Measures how much of its work the application has done, apart from its commits."""
         self._started_ms = self._looked_ms = 0
         self._started_s = self._changed_s = self._progressed_s = real_time.monotonic()
+        self._may_restart = threading.Event()
+        self._may_restart.set()
         self._state: object = None
         self._topics: list[str] = []
         self._progress = self._exits_at_progress = 0
@@ -252,8 +254,18 @@ class Run(ABC):
 
     @contextlib.contextmanager
     def outage(self) -> Iterator[None]:
-        """Let the block cause and end an outage. An application may exit because of it, and is restarted afterwards."""
-        yield
+        """Let the block cause and end an outage. A test's own calls wait until it is over."""
+        with self.without_restarts():
+            yield
+
+    @contextlib.contextmanager
+    def without_restarts(self) -> Iterator[None]:
+        """Restart an application that exits only after the block, so that a lasting fault causes no crash loop."""
+        self._may_restart.clear()
+        try:
+            yield
+        finally:
+            self._may_restart.set()
         self._touch()
 
     def sleep(self, duration_s: float) -> None:
@@ -417,7 +429,7 @@ class Run(ABC):
         """Return whether the group's coordinator has kept the application waiting since its latest progress."""
         since_ms = real_time.time_ns() / 1e6 - 1000 * (real_time.monotonic() - self._progressed_s)
         joins = requests_of(self.cluster, "JoinGroup", since=self._started_ms)
-        latest = {each.client_id: each for each in joins}  # an earlier one without a response has been given up
+        latest = {(each.client_id, *each.groups): each for each in joins}  # the client has given up any earlier one
         return any(not each.has_response for each in latest.values()) or any(
             (each.response_time or 0) - max(each.time, since_ms) > _LONG_JOIN_MS for each in joins
         )

@@ -159,7 +159,8 @@ class Search:
         for index, outcome in sorted(outcomes.items()):
             # How many writes a run has depends on batching, so a deeper fault is not expected to strike each time.
             if outcome.verdict in _REMEDIES and (index < len(self.faults) or outcome.verdict != verdicts.NOT_REACHED):
-                yield Gap(outcome.fault, outcome.effect, _REMEDIES[outcome.verdict])
+                remedy = _REMEDIES[outcome.verdict] if outcome.action else "Change that, or accept this gap."
+                yield Gap(outcome.fault, outcome.effect, remedy)
         yield from (Gap(fault.name, *fault.obstacle) for fault in self.faults if fault.obstacle)
         for fault in self.untried:
             yield Gap(fault.name, "The search was interrupted.", "Let it run to its end.")

@@ -122,13 +122,18 @@ def test_the_harder_failures_find_bugs_that_one_refused_write_does_not(project):
         "refused-write-and-commit:invoices": "lost",
         "replicas-down:invoices": "lost",
         "fenced-member": "stuck",
-        "broker-removed": "stuck",
     }
     replays = [f"--replay={fault}" for fault in expected]
     assert verdicts(project, "--outage", "1", "--patience", "5", *replays, "--", sys.executable, "fragile.py") == (
         1,
         expected,
     )
+
+
+def test_input_follows_the_removal_of_a_broker_even_in_a_small_seed(project):
+    (project / "orders.toml").write_text('[[topics]]\nname = "orders"\nrecords = [{ value = "a" }, { value = "b" }]')
+    found = verdicts(project, "--patience", "4", "--replay", "broker-removed", "--", sys.executable, "fragile.py")
+    assert found == (1, {"broker-removed": "stuck"})
 
 
 SHOP = """
@@ -399,8 +404,14 @@ def test_an_application_that_waits_for_a_rebalance_gets_more_time(project, api, 
     options = Options({"billing": command}, read_seed(str(project / "orders.toml")), patience_s=0.2, quiet_s=0.1)
     behaviour = examples.BILLING._replace(startup_s=0, pause_s=0, commit_delay_s=0)
     with new_run(Setup(options, behaviour), threading.Event()) as run:
-        held = run.cluster.fault("hold", api=api, side="request", times=0)
+        held = run.cluster.fault(
+            "hold", api=api, side="request", times=0, **{"group": "billing"} if not is_stuck else {}
+        )
         run.begin()
         run.cluster.wait(fault=held, timeout=60)
+        other = Consumer(run.cluster.client_config | {"group.id": "other"})  # it has the same client id
+        other.subscribe(["orders"])
+        wait_until(lambda: any("other" in each.groups for each in requests_of(run.cluster, "SyncGroup")))
+        other.close()
         run.until(bool, 30 if is_stuck else 1)
         assert run.is_stuck == is_stuck

@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM
 TESTS = """
 import json, sys, threading, time, uuid
 import pytest
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 ORDERS = [{"id": number, "cups": 1} for number in range(3)]
 
@@ -122,6 +122,26 @@ def test_ticker(klamm_cluster):
         klamm_cluster.records("heartbeats", count=3)
 
 
+def copy_or_raise(config):
+    consumer = Consumer(config | {"group.id": "copy", "auto.offset.reset": "earliest", "fetch.wait.max.ms": 10})
+    producer, errors = Producer(config | {"retries": 0}), []
+    consumer.assign([TopicPartition("orders", 0, 0)])
+    try:
+        while not any(errors):
+            if (record := consumer.poll(0.05)) is not None:
+                producer.produce("invoices", record.value(), on_delivery=lambda error, _: errors.append(error))
+                producer.flush()
+        raise KafkaException(errors[-1])
+    finally:
+        consumer.close()
+
+
+def test_quick_crash(klamm_cluster):
+    klamm_cluster.produce("orders", values=ORDERS)
+    with klamm_cluster.run(copy_or_raise, klamm_cluster.client_config):
+        klamm_cluster.records("invoices", count=3)
+
+
 def test_expected_crash(klamm_cluster):
     klamm_cluster.produce("orders", "not JSON")
     with pytest.raises(ValueError), klamm_cluster.run(bill, klamm_cluster.client_config) as billing:
@@ -197,6 +217,11 @@ def test_a_session_in_which_no_fault_strikes_fails(tmp_path, arguments, totals):
 def test_a_session_in_which_no_fault_strikes_can_be_accepted(tmp_path):
     (tmp_path / "known.txt").write_text("untested everything")
     assert run_pytest(tmp_path, "--klamm-explore", "-k", "test_without", "--klamm-accept", "known.txt")[0] == 0
+
+
+def test_an_application_that_exits_during_a_long_refusal_is_restarted_only_afterwards(tmp_path):
+    status, output = run_pytest(tmp_path, "-k", "test_quick_crash", "--klamm-replay", "replicas-down:invoices")
+    assert status == 0 and "The application exited with KafkaException" in " ".join(output.split()), output
 
 
 def test_a_test_may_stop_one_application_and_wait_for_another(tmp_path):

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.tracking.timeline import Event
 from klamm.explore import instances
+from klamm.explore.behaviour import JOINS
 from klamm.explore.command_run import CommandRun
-from klamm.explore.history import add_event
+from klamm.explore.history import add_event, requests_of
 from klamm.explore.run import abort_transactions, transactional_ids, transactional_inits
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 REFUSAL: Final = "INVALID_RECORD"
 """An error that no client retries by itself."""
 REBALANCING: Final = "REBALANCE_IN_PROGRESS"
+_CLASSIC_FENCING: Final = "Heartbeat", "ILLEGAL_GENERATION"
 LATER: Final = 0
 """Stands for the number of a request that comes after the application has finished a first part of its work."""
 _STALL_S, _STALL_MAX_S = 1.5, 10.0
@@ -73,9 +75,12 @@ def refuse(aim: Aim, run: Run) -> bool:
 
 
 def refuse_with_commit(write: Aim, commit: Aim, run: Run) -> bool:
-    """Refuse a write and fail a commit, as when the handling of an error meets a rebalance."""
+    """Refuse a write and fail a commit. In an application that commits batches, it is its error handler's commit."""
     rule = run.rules.add("error", name=f"refuse with {REBALANCING}", error=REBALANCING, **commit.keys)
-    return refuse(write, run) and await_hit(run, lambda: rule.is_hit, is_settled=False)
+    is_refused = refuse(write, run)
+    if is_refused and await_hit(run, lambda: rule.is_hit, is_settled=False):
+        return True
+    return (is_refused or rule.is_hit) and run.is_behind  # the first of the two may have stopped the application
 
 
 def lose_response(aim: Aim, run: Run) -> bool:
@@ -137,12 +142,20 @@ def expel(aim: Aim, run: Run) -> bool:
     return True
 
 
-def fence_member(api: str, error: str, run: Run) -> bool:
-    """Fail a heartbeat between the two parts of the input, so that the second shows whether the member rejoins."""
+def fence_members(run: Run) -> bool:
+    """Fail a heartbeat in each group between the two parts of the input. The second shows whether all rejoin."""
     run.begin()
     run.settle()
-    rule = run.rules.add("error", name=f"refuse with {error}", api=api, error=error)
-    return run.until(lambda: rule.is_hit)
+    joins = {group: each.api for each in requests_of(run.cluster, JOINS) for group in each.groups}
+    count, rules = _member_count(run), []
+    for group in sorted(run.groups.intersection(joins)):
+        api, error = _CLASSIC_FENCING if joins[group] == "JoinGroup" else (joins[group], "FENCED_MEMBER_EPOCH")
+        rules.append(run.rules.add("error", name=f"refuse with {error}", api=api, group=group, error=error))
+    run.until(lambda: all(each.is_hit for each in rules))
+    run.sleep(_STOPPING_S)
+    if _member_count(run) < count:  # a client that has joined with a new id waits until its old session expires
+        run.expel()
+    return any(each.is_hit for each in rules)
 
 
 def send_items_at_once(run: Run) -> bool:

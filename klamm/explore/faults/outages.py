@@ -50,45 +50,21 @@ def restart_brokers(aim: Aim, run: Run) -> bool:
 
 def take_replicas_down(aim: Aim, run: Run) -> bool:
     """Refuse writes as Kafka does while too few replicas are in sync. Clients retry that, but not all do so forever."""
-    rule = begin_with(run, aim, "error", f"refuse with {NO_REPLICAS}", error=NO_REPLICAS, nth=None, times=0)
-    if rule is None:
-        return False
-    run.write_later(share=0.5)
-    with run.outage():
+    with run.without_restarts():
+        rule = begin_with(run, aim, "error", f"refuse with {NO_REPLICAS}", error=NO_REPLICAS, nth=None, times=0)
+        if rule is None:
+            return False
+        run.write_later(share=0.5)
         run.sleep(run.options.outage_s)
         rule.clear()
     return True
 
 
-def change_leaders(aim: Aim, run: Run) -> bool:
+def change_leaders(aim: Aim, run: Run, to: int | None = None) -> bool:
     """Move the application's partitions and coordinators, while a request is on its way to the former leader."""
+    assert run.behaviour is not None
     if (rule := hold(run, aim)) is None:
         return False
-    _move_everything(run)
-    rule.clear()
-    return True
-
-
-def remove_broker(run: Run) -> bool:
-    """Stop a broker for good, after the application has learned to use it for everything.
-
-    It is not the broker whose address the application was given, because a restarted application needs that one.
-    """
-    run.begin()
-    run.settle()
-    _move_everything(run, to := max(run.cluster.nodes))
-    run.write_later(share=0.5)
-    run.settle()
-    if topics := topics_that_need(run.cluster, to):
-        raise ExploreError(f"the topic {run.names.stable(topics[0])} has too few replicas to do without a broker")
-    with run.outage():
-        add_event(run.cluster, Event.SIGNALLED, "klamm stops that broker")
-        run.cluster.node(to, "stop", timeout=run.options.start_timeout_s)
-    return True
-
-
-def _move_everything(run: Run, to: int | None = None) -> None:
-    assert run.behaviour is not None
     add_event(run.cluster, Event.SIGNALLED, "klamm moves the partitions and groups to another broker")
     move = partial(run.cluster.move, to=to, timeout=run.options.start_timeout_s)
     used = {run.actual(topic) for topic in (*run.behaviour.inputs, *run.behaviour.written)}
@@ -99,6 +75,26 @@ def _move_everything(run: Run, to: int | None = None) -> None:
         move(group=group)
     for transactional_id in sorted(transactional_ids(run.cluster)):
         move(transactional_id=transactional_id)
+    rule.clear()
+    return True
+
+
+def remove_broker(aim: Aim, run: Run) -> bool:
+    """Stop a broker for good, after the application has used it for the first part of its input.
+
+    It is not the broker whose address the application was given, because a restarted application needs that one.
+    """
+    if not change_leaders(aim, run, last := max(run.cluster.nodes)):
+        return False
+    run.settle()
+    if topics := topics_that_need(run.cluster, last):
+        raise ExploreError(f"the topic {run.names.stable(topics[0])} has too few replicas to do without a broker")
+    if run.is_crash_looping:  # `leader-change` reports that
+        return False
+    with run.outage():
+        add_event(run.cluster, Event.SIGNALLED, "klamm stops that broker")
+        run.cluster.node(last, "stop", timeout=run.options.start_timeout_s)
+    return True
 
 
 def empty_the_disk(run: Run) -> bool:

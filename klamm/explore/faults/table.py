@@ -27,8 +27,6 @@ _NTH_MAX: Final = 50
 """The last request at which a deeper search strikes. Later ones hardly differ."""
 _ALWAYS_REPLAYED: Final = "refused-write", "transaction-timeout", "offset-out-of-range"
 """klamm 0.2 tried these faults in spite of their obstacles."""
-_CLASSIC_FENCING: Final = "Heartbeat", "ILLEGAL_GENERATION"
-_FENCING: Final = "*GroupHeartbeat", "FENCED_MEMBER_EPOCH"
 _USE_THE_COMMAND: Final = "`klamm explore` can test that."
 _ACCEPT_IT: Final = "Test them with your own fault rules, and accept this gap."
 _NO_SIGNALS: Final = "Only a command can be killed or get SIGTERM.", "Start the application with cluster.run([...])."
@@ -225,10 +223,8 @@ class _Table:
         if behaviour.is_member:
             text = "let a second instance join the group while records arrived, and then stopped that instance"
             yield Fault("second-member", "", text, at_requests.add_second_member, obstacle=self._second_part)
-            api, error = _CLASSIC_FENCING if behaviour.is_classic_member else _FENCING
-            text = f"responded to a heartbeat with {error}, as after a rebalance that the application has missed"
-            strike = partial(at_requests.fence_member, api, error)
-            yield Fault("fenced-member", "", text, strike, obstacle=self._second_part)
+            text = "failed a heartbeat, as after a rebalance that the application has missed"
+            yield Fault("fenced-member", "", text, at_requests.fence_members, obstacle=self._second_part)
 
     def _commit_aim(self, topic: str, nth: int, api: str = "OffsetCommit") -> Aim:
         behaviour = self._behaviour
@@ -289,7 +285,7 @@ class _Table:
         yield Fault("leader-change", "", text, strike, obstacle=self._caller or alone, brokers=2)
         text = "stopped the broker that had the application's partitions and groups, and left the other two running"
         obstacle: tuple[str, str] | None = self._caller or self._second_part
-        yield Fault("broker-removed", "", text, outages.remove_broker, obstacle=obstacle, brokers=3)
+        yield Fault("broker-removed", "", text, partial(outages.remove_broker, aim), obstacle=obstacle, brokers=3)
         if abilities.has_state or behaviour.is_streams or any(map(is_generated, behaviour.internal)):
             text = "killed the application after a part of its input, and restarted it with an empty state directory"
             elsewhere = (
@@ -347,7 +343,7 @@ class _Table:
     def with_items(self) -> Iterator[Fault]:
         if self._options.input:
             few = ("It needs at least three items.", "Raise --items.") if self._options.items < 3 else None
-            text = "sent all items but the first at the same time, and delayed the response to a write"
+            text = "sent all items but the first at the same time"
             yield Fault("concurrent-items", "", text, at_requests.send_items_at_once, obstacle=self._second_part or few)
 
     def in_the_input(self, topic: str) -> Iterator[Fault]:

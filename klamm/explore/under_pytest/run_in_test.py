@@ -148,7 +148,7 @@ class RunInTest(Run):
 
     def restarts(self, crashed: Launch) -> bool:
         """Note a crash, and return whether the application is to be started again."""
-        self.is_available.wait()
+        self._may_restart.wait()
         with self._lock:
             self.exits.append(exit_of(APPLICATION, crashed))
             if crashed.error is not None and not isinstance(crashed, CommandLaunch):

@@ -1,5 +1,6 @@
 """Books each order in a ledger exactly once, with confluent-kafka's transactions."""
 
+import faulthandler
 import json
 import os
 import signal
@@ -8,6 +9,8 @@ import threading
 
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
 
+HANG_S = 10
+"""If the coordinator's broker is gone, librdkafka 2.16 can ignore the timeout of send_offsets_to_transaction()."""
 FIXED = "--fixed" in sys.argv
 SERVERS = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
 
@@ -29,7 +32,11 @@ def process(message: Message, consumer: Consumer, producer: Producer) -> None:
         book(message, producer)
         if FIXED:
             offsets = [TopicPartition(topic, partition, offset + 1)]
-            producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata())
+            faulthandler.dump_traceback_later(HANG_S, exit=True)
+            try:
+                producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata())
+            finally:
+                faulthandler.cancel_dump_traceback_later()
         producer.commit_transaction()
     except KafkaException as error:
         if not error.args[0].txn_requires_abort():

@@ -4,6 +4,7 @@ The file also says how far each partition has been counted. If it is behind the 
 are counted again without being published.
 """
 
+import faulthandler
 import json
 import os
 import signal
@@ -14,6 +15,8 @@ from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Message, Producer, TopicPartition
 
+HANG_S = 10
+"""If the coordinator's broker is gone, librdkafka 2.16 can ignore the timeout of send_offsets_to_transaction()."""
 FIXED = "--fixed" in sys.argv
 SERVERS = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
 INSTANCE = os.environ.get("KLAMM_INSTANCE", "1")
@@ -73,7 +76,11 @@ class Loyalty:
             if total is not None:
                 self.producer.produce("loyalty", json.dumps(total), total["customer"])
             offsets = [TopicPartition(message.topic(), message.partition(), message.offset() + 1)]
-            self.producer.send_offsets_to_transaction(offsets, self.consumer.consumer_group_metadata())
+            faulthandler.dump_traceback_later(HANG_S, exit=True)
+            try:
+                self.producer.send_offsets_to_transaction(offsets, self.consumer.consumer_group_metadata())
+            finally:
+                faulthandler.cancel_dump_traceback_later()
             self.producer.commit_transaction()
         except KafkaException as error:
             if error.args[0].txn_requires_abort():
