@@ -103,7 +103,7 @@ _BY_KIND: Final = {
     **dict.fromkeys(("markers-and-gaps", "lone-markers", "compacted-batch"), _GAPS),
     **dict.fromkeys(("aborted-record", "repeated-aborts", "lone-abort"), _GAPS),
     **dict.fromkeys(_OUTAGES, _RECONNECT),
-    "fenced-member": "Join the group again after an error in a heartbeat. If the client library stops here, update it.",
+    "fenced-member": "After a rebalance, go on from the committed offsets. If the client does not rejoin, update it.",
     "concurrent-items": _CONCURRENT,
     "refused-write-and-commit": "After a failed write, go back to its record or exit, also if the commit fails.",
     "backlog": "Keep polling until the end of the log: one fetch may return only a part of it.",

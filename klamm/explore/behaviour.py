@@ -36,6 +36,8 @@ class Behaviour(NamedTuple):
     inputs: list[str]
     """The topics with input records that it has read."""
     written: list[str]
+    replicated: list[str]
+    """The topics that it has written only with acks=all."""
     committed: list[str]
     """The topics in which it has committed offsets."""
     internal: list[str]
@@ -84,7 +86,7 @@ class Behaviour(NamedTuple):
 
     def renamed(self, stable: Callable[[str], str]) -> Behaviour:
         """Return this behaviour with other topic names."""
-        lists = ("inputs", "written", "committed", "internal", "empty_inputs")
+        lists = ("inputs", "written", "replicated", "committed", "internal", "empty_inputs")
         changes: dict[str, Any] = {field: sorted(map(stable, getattr(self, field))) for field in lists}
         for field in "write_counts", "samples":
             changes[field] = {stable(topic): each for topic, each in getattr(self, field).items()}
@@ -109,6 +111,7 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
     return Behaviour(
         inputs=inputs,
         written=sorted(written),
+        replicated=sorted(written - _topics(each for each in writes if not each.content.has_acks_all)),
         committed=sorted(_topics(commits)),
         internal=internal_topics(written, read),
         empty_inputs=sorted(topic for topic in read.difference(inputs, written, ignored) if not is_generated(topic)),

@@ -247,6 +247,10 @@ class CommandRun(Run):
         return self.sender.attempts
 
     @property
+    def hung_items(self) -> Sequence[str]:
+        return self.sender.hung
+
+    @property
     def refuses_input(self) -> bool:
         """Whether several items have failed. A single one may be a repeated item that the service rightly refuses."""
         return len(self.sender.pending) > 1

@@ -131,8 +131,13 @@ def _effect(run: Run, verdict: verdicts.Verdict, records: Sequence[DecodedRecord
             return "It then finished its work."
         case verdicts.UNKNOWN if verdict.difference.unjudged:
             return f"klamm cannot tell whether records are missing in {', '.join(verdict.difference.unjudged)}."
+        case verdicts.UNKNOWN if records:
+            others = ", ".join(sorted({each.topic for each in verdict.difference.unknown}))
+            return f"The application did not write {counted} to {topics}, but wrote other records to {others}."
         case verdicts.UNKNOWN:
-            return f"The application wrote other records than in the clean runs{topics and ' to '}{topics}."
+            return "The application wrote other records than in the clean runs."
+        case verdicts.UNFINISHED if run.has_input and run.hung_items:
+            return f"The call for item {run.hung_items[0]} hung, and then failed. No acknowledged item is missing."
         case verdicts.UNFINISHED if run.attempts:
             return "The application never acknowledged the last item."
         case verdicts.UNFINISHED:

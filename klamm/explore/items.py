@@ -21,6 +21,8 @@ _FIRST_NUMBER: Final = 900_001
 """Large enough to be unlike the amounts and counters in an output record, and small enough for an int column."""
 _RETRY_S: Final = 0.3
 """Short enough to notice a restart soon, and long enough to leave the processor to a service that is starting."""
+_HANG_S: Final = 5.0
+"""A service that sheds load fails a call at once. A call that fails after this time has had no response."""
 _AT_ONCE_MAX: Final = 20
 """Each item that is on its way has its own process."""
 
@@ -50,6 +52,8 @@ class Sender:
         """The items that are still to be acknowledged. The first one may be on its way."""
         self.keeps_order = True
         """Whether a failed item is repeated before the next one. That keeps the runs alike while the service starts."""
+        self.hung: list[str] = []
+        """The items that were sent side by side, and whose call has failed only after a long time."""
         self._at_once: list[str] = []
         self._has_work, self._is_closed = threading.Event(), threading.Event()
         threading.Thread(target=self._work, name="klamm-explore", daemon=True).start()
@@ -96,8 +100,15 @@ class Sender:
 
     def _attempt_at_once(self) -> None:
         items, self._at_once = self._at_once, []
+
+        def timed(item: str) -> Attempt:
+            began_s, attempt = real_time.monotonic(), self._call(item)
+            if attempt.error and real_time.monotonic() - began_s >= _HANG_S:
+                self.hung.append(item)
+            return attempt
+
         with ThreadPoolExecutor(min(len(items), _AT_ONCE_MAX)) as pool:
-            for call in as_completed([pool.submit(self._call, item) for item in items]):
+            for call in as_completed([pool.submit(timed, item) for item in items]):
                 self.attempts.append(attempt := call.result())
                 if not attempt.error:
                     self.pending.remove(attempt.item)

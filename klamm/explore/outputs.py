@@ -114,6 +114,13 @@ class Expectation:
         words = (word for _, word in words_of(record) if self._items)
         return self._items.intersection(number for word in words for number in re.findall(r"\d+", word))
 
+    def has_dead_letter(self, missing: DecodedRecord, unknown: Sequence[DecodedRecord]) -> bool:
+        """Return whether a record in a new topic has a word that identifies a missing one, in whichever field."""
+        own = words_of(missing) & self._significant.get(missing.topic, set())
+        marks = self.items_in(missing) or {word for _, word in own & self._unique.get(missing.topic, set()) or own}
+        letters = [each for each in unknown if each.topic not in self.topics]
+        return any(self.items_in(each).union(word for _, word in words_of(each)) & marks for each in letters)
+
     def compare(self, output: Output, doubts: Doubts = Doubts()) -> Difference:  # noqa: B008  # it is immutable
         difference = Difference([], [], [], [], [])
         for name in sorted({*output, *self.topics}.difference(self.varying)):

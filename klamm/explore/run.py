@@ -155,6 +155,10 @@ class Run(ABC):
         return ()
 
     @property
+    def hung_items(self) -> Sequence[str]:
+        return ()
+
+    @property
     def refuses_input(self) -> bool:
         return False
 
@@ -168,7 +172,7 @@ class Run(ABC):
     def produce(self, topic: str, **arguments: Any) -> str:
         """Write input records, and return their transactional id. Raises ExploreError."""
         try:
-            written = self.cluster.produce(self.actual(topic), **arguments)
+            written = self.cluster.produce(self.actual(topic), timeout=self.options.start_timeout_s, **arguments)
         except ControlError as error:
             raise ExploreError(f"cannot write the input: {error}") from None
         self._touch()

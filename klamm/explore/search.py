@@ -185,6 +185,6 @@ _REMEDIES = {
     verdicts.NOT_REACHED: "Replay the fault to see its timeline.",
     verdicts.UNKNOWN: "Judge the output with `klamm explore --check COMMAND`.",
     verdicts.UNCONFIRMED: "Replay the fault a few times: the application may have a race.",
-    verdicts.UNFINISHED: "Replay the fault to see its timeline. A test should start a command with cluster.run.",
+    verdicts.UNFINISHED: "Replay the fault to see its timeline. Under pytest, start a command with cluster.run.",
 }
 """How to close the gap that a run leaves if it ends without a verdict on the application."""

@@ -8,7 +8,7 @@ from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.explore.verdicts import CRASHED, FAILURES, FINDINGS, NOT_REACHED, PASSED
+from klamm.explore.verdicts import CRASHED, FAILURES, FINDINGS, NOT_REACHED
 from klamm.system.text_files import decode_text
 
 if TYPE_CHECKING:
@@ -83,6 +83,9 @@ def summarize(
     struck = [each.fault for each in outcomes if each.verdict != NOT_REACHED]
     notes = [f"The search was interrupted. Faults not tried: {len(search.untried)}."] * search.is_interrupted
     notes += [each["reason"] for each in gaps if each["subject"].partition(":")[0] == "output"]  # as in klamm 0.2
+    # Under pytest, one file serves all tests.
+    if not baseline.abilities.is_test and (unknown := _unknown_faults(accepted, search)):
+        notes.append(f"The file of --accept names faults that this application does not have: {', '.join(unknown)}.")
     return {
         "inputs": baseline.behaviour.inputs,
         "outputs": baseline.expectation.topics,
@@ -96,9 +99,14 @@ def summarize(
     }
 
 
+def _unknown_faults(accepted: Accepted, search: Search) -> list[str]:
+    known = {*search.plan.by_name, *(gap.subject for gap in search.plan.gaps)}
+    return sorted({name for verdict, name in accepted if verdict != UNTESTED} - known)
+
+
 def _run(outcome: Outcome, *, has_timeline: bool) -> dict[str, Any]:
     run: dict[str, Any] = {"fault": outcome.fault, "verdict": outcome.verdict, "effect": outcome.effect}
-    if has_timeline and outcome.verdict not in (*FINDINGS, PASSED):  # a finding has its own
+    if has_timeline and outcome.verdict not in FINDINGS:  # a finding has its own
         run["timeline"] = [step._asdict() for step in outcome.timeline]
     return run
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from klamm.explore.findings import record_text
 from klamm.explore.outputs import ROWS
-from klamm.explore.verdicts import CRASHED, FINDINGS, PASSED
+from klamm.explore.verdicts import CRASHED, FINDINGS
 
 _WIDTH: Final = 100
 _RECORDS_SHOWN: Final = 3
@@ -26,12 +26,12 @@ def report(summary: Mapping[str, Any], *, has_timelines: bool, option: str = "--
         if has_timelines:
             lines += _timeline(finding)
     if has_timelines:
-        for run in (each for each in summary["runs"] if each["verdict"] not in (*FINDINGS, PASSED)):
+        for run in (each for each in summary["runs"] if each["verdict"] not in FINDINGS):
             lines += ["", f"{run['verdict']} {run['fault']}", *_wrapped(run["effect"], "  "), *_timeline(run)]
     elif brief := [each for each in summary["findings"] if each not in explained]:
         lines += ["", f"Notes ({option} FAULT explains one):"]
         for finding in brief:
-            lines += [f"  {finding['verdict']} {finding['fault']}{' (accepted)' * finding['is_accepted']}"]
+            lines += [f"  {_title(finding)}"]
             lines += _last_error(finding) if finding["verdict"] == CRASHED else ()
     lines += ["", *_wrapped(f"Tested: {summary['tested']}", "")]
     for subjects, explanation in grouped_gaps(summary):
@@ -77,8 +77,12 @@ def totals(summary: Mapping[str, Any]) -> str:
     return f"{counts.total()} fault{'s' * (counts.total() != 1)}: {verdicts}"
 
 
+def _title(finding: Mapping[str, Any]) -> str:
+    return f"{finding['verdict']} {finding['fault']}{' (accepted)' * finding['is_accepted']}"
+
+
 def _explanation(finding: Mapping[str, Any]) -> Iterator[str]:
-    yield f"{finding['verdict']} {finding['fault']}"
+    yield _title(finding)
     yield from _wrapped(f"{finding['action']} {finding['effect']}", "  ")
     yield from (f"    {record_text(record)}" for record in finding["records"][:_RECORDS_SHOWN])
     if len(finding["records"]) > _RECORDS_SHOWN:

@@ -97,7 +97,8 @@ class Judge:
             # An application that commits rarely seems at rest when it hangs. Nothing is lost while it is still unread.
             if verdict.name == LOST and not has_finished and run.can_tell_stuck and run.has_unfetched_input:
                 return Verdict(STUCK, verdict.difference, former_name=LOST)
-        return verdict
+        # klamm cannot tell a deadlock from a slow machine, so a call that has hung is a gap and no finding.
+        return verdict._replace(name=UNFINISHED) if verdict.name == PASSED and run.hung_items else verdict
 
     def _after_a_stop(self) -> Verdict:
         """Stop the application, and judge what it has written."""
@@ -184,4 +185,6 @@ def by_output(difference: Difference, expectation: Expectation, fault: Fault, *,
     has_dead_letters = any(record.topic not in expectation.topics for record in unknown)
     if not fault.odd_records and len(unknown) > len(missing) and not has_dead_letters:  # such as a repeated total
         return UNKNOWN
+    if is_diverted:  # an alert in a new topic is no dead letter, because it does not keep the record
+        has_dead_letters = all(expectation.has_dead_letter(each, unknown) for each in missing)
     return UNKNOWN if (missing and not has_dead_letters) or difference.unjudged else PASSED

@@ -90,6 +90,7 @@ class Content:
     """Whether an OffsetCommit request comes from a group's member, and not from a consumer that uses `assign`."""
     leave_reasons: Sequence[str] = ()
     expects_response = True
+    has_acks_all = False
     is_read_committed = False
     commits_transaction: bool | None = None
     """Whether an EndTxn request commits or aborts."""
@@ -132,6 +133,7 @@ class Reader:
     def _produce(self, content: Content, request: Any, response: Any) -> Iterator[None]:
         content.batches = batches = []
         content.expects_response = request.acks != 0
+        content.has_acks_all = request.acks == -1
         results = {} if response is None else dict(self._rows(response.responses, "partition_responses"))
         for partition, row in self._rows(request.topic_data, "partition_data"):
             batches.append(_batch(partition, row.records or b"", results.get(partition)))

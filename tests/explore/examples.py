@@ -13,7 +13,8 @@ from klamm.schemas.record_json import DecodedRecord
 BILLING = Behaviour(
     inputs=["orders"], written=["invoices"], committed=["orders"], internal=[], empty_inputs=[],
     groups={"billing": ["orders"]}, write_counts={"invoices": 3}, commit_count=3, is_member=True,
-    is_classic_member=True, is_share_member=False,
+    replicated=["invoices", "retries"], is_classic_member=True,
+    is_share_member=False,
     is_transactional=False, commits_in_transaction=False, starts_at_latest=False, is_batch=False, is_streams=False,
     commit_delay_s=0, pause_s=0, client="librdkafka", samples={"orders": {"key": b"ann"}},
 )  # fmt: skip

@@ -37,3 +37,11 @@ def test_a_changelog_is_the_output_if_all_other_topics_are_read_back():
         with closing(KafkaConsumer("shop-repartition", **settings)) as consumer:
             assert consumer.poll(30_000)
         assert observe(cluster, (), is_batch=False).internal == ["shop-repartition"]
+
+
+def test_a_topic_counts_as_replicated_only_if_all_its_writes_have_acks_all():
+    with Cluster(topics=["safe", "mixed"]) as cluster:
+        for topic, acks in ("safe", "all"), ("mixed", "all"), ("mixed", 1):
+            with closing(KafkaProducer(bootstrap_servers=cluster.bootstrap_servers, acks=acks)) as producer:
+                producer.send(topic, b"1").get(30)
+        assert observe(cluster, (), is_batch=False).replicated == ["safe"]

@@ -138,12 +138,18 @@ def test_input_follows_the_removal_of_a_broker_even_in_a_small_seed(project):
 
 SHOP = """
 import http.server
+seen, busy = set(), []
 class Shop(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        holder = Shop if os.environ["SHARES"] else self
+        if os.environ["BUG"] == "hangs" and self.path not in seen and busy:
+            seen.add(self.path)
+            return time.sleep(6)
+        holder = Shop if os.environ["BUG"] == "shares" else self
         holder.item = self.path
+        busy.append(self)
         producer.produce("visits", "begun")
         producer.flush()
+        busy.pop()
         producer.produce("bookings", holder.item)
         producer.flush()
         self.send_response(200)
@@ -152,14 +158,17 @@ http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["KLAMM_PORT"])), Sh
 """
 
 
-@pytest.mark.parametrize(("shares", "expected"), [("yes", (1, "lost")), ("", (0, "passed"))])
-def test_concurrent_items_find_a_variable_that_the_handlers_share(project, shares, expected):
+@pytest.mark.parametrize(
+    ("bug", "expected"),
+    [("shares", (1, "lost")), ("", (0, "passed")), pytest.param("hangs", (0, "unfinished"), marks=pytest.mark.soak)],
+)
+def test_concurrent_items_show_a_shared_variable_and_a_call_that_hangs(project, bug, expected):
     send = "import http.client; (c := http.client.HTTPConnection('127.0.0.1', {port})).request('GET', '/{item}')"
     arguments = ["--input", shlex.join([sys.executable, "-S", "-c", f"{send}; c.getresponse()"]), "--quiet", "0.5"]
-    arguments += ["--patience", "5"]
+    arguments += ["--patience", "5" if bug == "shares" else "30"]  # a loss takes this long to show
     arguments += [
         "--env",
-        f"SHARES={shares}",
+        f"BUG={bug}",
         "--replay",
         "concurrent-items",
         "--",

@@ -100,3 +100,7 @@ def test_under_pytest_an_endless_topic_gets_faults_if_it_is_the_only_output():
     options = Options(ignored=["ticks"])
     assert "lost-response:ticks" in planned(PRODUCER._replace(written=[]), options, is_test=True)[0]
     assert "lost-response:ticks" not in planned(PRODUCER, options, is_test=True)[0]
+
+
+def test_kafka_refuses_only_writes_with_acks_all_for_lack_of_replicas():
+    assert planned()[0] - planned(BILLING._replace(replicated=[]))[0] == {"replicas-down:invoices"}

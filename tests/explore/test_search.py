@@ -141,6 +141,14 @@ def test_an_accepted_finding_covers_its_harder_forms(status):
     assert status({f"{REFUSED}@later": "lost"}, "--accept", "accepted") == 0
 
 
+def test_a_replay_marks_an_accepted_finding_and_names_a_misspelled_one(status, capsys):
+    Path("accepted").write_text(f"lost {REFUSED}\nlost refused-write\nstuck garbage:orders\n")
+    assert status({REFUSED: "lost"}, "--accept", "accepted", "--replay", REFUSED, "--replay", "broker-down") == 0
+    output = capsys.readouterr().out
+    assert f"\nlost {REFUSED} (accepted)\n" in output and "does not have: refused-write.\n" in output
+    assert "\npassed broker-down\n" in output
+
+
 def test_it_is_an_error_if_no_fault_has_struck(status, capsys):
     assert status({REFUSED: "passed"}, others="not_reached") == 0
     assert status({}, others="not_reached") == 2

@@ -59,6 +59,9 @@ def test_other_records_in_place_of_the_missing_ones_are_no_loss():
     expectation = Expectation([invoices([1, 2, 3]), invoices([1, 2, 3])])
     dead_letter = {"dead": [record("order 2", "dead")]}
     assert verdict(expectation, invoices([1, 3]) | dead_letter, "refused-write") == "passed"
+    alert = {"alerts": [record("a write has failed", "alerts")]}
+    assert verdict(expectation, invoices([1, 3]) | alert, "refused-write") == "unknown"
+    assert verdict(expectation, invoices([1, 2, 3]) | alert, "refused-write") == "passed"
     assert verdict(expectation, invoices([1, 3, 9])) == "unknown"
     assert verdict(expectation, invoices([1, 3]) | dead_letter, "garbage", odd_records=1) == "lost"
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from klamm.control.tracking.timeline import Event
 from klamm.explore.command_run import CommandRun
 from klamm.explore.faults.at_requests import Aim, await_early_commit, await_hit, begin_with, hold
-from klamm.explore.history import add_event, partition_counts, topics_that_need
+from klamm.explore.history import add_event, load_coordinator, partition_counts, topics_that_need
 from klamm.explore.options import ExploreError
 from klamm.explore.run import transactional_ids
 from klamm.tuples import NamedTuple
@@ -63,6 +63,8 @@ def take_replicas_down(aim: Aim, run: Run) -> bool:
 def change_leaders(aim: Aim, run: Run, to: int | None = None) -> bool:
     """Move the application's partitions and coordinators, while a request is on its way to the former leader."""
     assert run.behaviour is not None
+    if run.behaviour.groups:  # on a slow machine, replicating the offsets topic would use up the patience
+        load_coordinator(run.cluster)
     if (rule := hold(run, aim)) is None:
         return False
     add_event(run.cluster, Event.SIGNALLED, "klamm moves the partitions and groups to another broker")

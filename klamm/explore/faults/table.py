@@ -175,9 +175,10 @@ class _Table:
 
     def _harder_refusals(self, topic: str) -> Iterator[Fault]:
         behaviour, keys, base = self._behaviour, {"api": "Produce", "topic": topic}, f"refused-write:{topic}"
-        text = f"refused all writes to {topic} with {outages.NO_REPLICAS} for {self._options.outage_s:g} s"
-        strike = partial(outages.take_replicas_down, Aim(keys))
-        yield Fault("replicas-down", topic, text, strike, obstacle=self._caller)
+        if topic in behaviour.replicated:  # Kafka accepts other writes however few replicas are in sync
+            text = f"refused all writes to {topic} with {outages.NO_REPLICAS} for {self._options.outage_s:g} s"
+            strike = partial(outages.take_replicas_down, Aim(keys))
+            yield Fault("replicas-down", topic, text, strike, obstacle=self._caller)
         if behaviour.is_classic_member and behaviour.committed and not behaviour.commits_in_transaction:
             # At the second write, an error handler has earlier work that it may commit.
             nth = min(behaviour.write_counts.get(topic, 1), 2)
