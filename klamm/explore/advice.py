@@ -117,7 +117,7 @@ _BY_KIND: Final = {
 }
 _RECOVER: Final = "After an error, either retry the record or exit, so that the application is restarted."
 _TIME_LIMIT: Final[_Advice] = (
-    "Exit if a call of a transaction takes too long, so that the application is restarted.",
+    "Exit if a call of a transaction takes longer than a few seconds, so that the application is restarted.",
     {
         "librdkafka": "librdkafka 2.16 can wait forever in send_offsets_to_transaction(), even with a timeout, so "
         "use a watchdog timer. That happens if the coordinator's broker is gone, or if all connections were lost. "

@@ -96,7 +96,8 @@ class Behaviour(NamedTuple):
 
 def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored: Iterable[str] = ()) -> Behaviour:
     fetches, commits = requests_of(cluster, FETCHES), requests_of(cluster, COMMITS)
-    writes = [each for each in requests_of(cluster, "Produce") if {*each.topics}.difference(ignored)]
+    produces = requests_of(cluster, "Produce")
+    writes = [each for each in produces if {*each.topics}.difference(ignored)]
     read, written = _topics(fetches), _topics(writes).difference(ignored)
     inputs = sorted(read & {*seeded})
     groups = {group: set[str]() for each in requests_of(cluster, GROUP_APIS) for group in each.groups}
@@ -111,7 +112,7 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
     return Behaviour(
         inputs=inputs,
         written=sorted(written),
-        replicated=sorted(written - _topics(each for each in writes if not each.content.has_acks_all)),
+        replicated=sorted(_topics(produces) - _topics(each for each in produces if not each.content.has_acks_all)),
         committed=sorted(_topics(commits)),
         internal=internal_topics(written, read),
         empty_inputs=sorted(topic for topic in read.difference(inputs, written, ignored) if not is_generated(topic)),

@@ -341,7 +341,7 @@ class CommandRun(Run):
     @contextlib.contextmanager
     def _watching(self) -> Iterator[None]:
         lost = self._services_that_lack_a_process()
-        for service, launch in self._launches.items():
+        for service, launch in self._launches.items() if self._may_restart.is_set() else ():
             if (
                 not launch.is_stopping
                 and (launch.ended.is_set() or service in lost)

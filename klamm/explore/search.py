@@ -159,7 +159,9 @@ class Search:
         for index, outcome in sorted(outcomes.items()):
             # How many writes a run has depends on batching, so a deeper fault is not expected to strike each time.
             if outcome.verdict in _REMEDIES and (index < len(self.faults) or outcome.verdict != verdicts.NOT_REACHED):
-                remedy = _REMEDIES[outcome.verdict] if outcome.action else "Change that, or accept this gap."
+                remedy = _REMEDIES[outcome.verdict] if outcome.action else "Remove that cause, or accept this gap."
+                if outcome.verdict == verdicts.UNFINISHED and baseline.abilities.is_test:
+                    remedy += " A test should start a command with cluster.run."
                 yield Gap(outcome.fault, outcome.effect, remedy)
         yield from (Gap(fault.name, *fault.obstacle) for fault in self.faults if fault.obstacle)
         for fault in self.untried:
@@ -185,6 +187,6 @@ _REMEDIES = {
     verdicts.NOT_REACHED: "Replay the fault to see its timeline.",
     verdicts.UNKNOWN: "Judge the output with `klamm explore --check COMMAND`.",
     verdicts.UNCONFIRMED: "Replay the fault a few times: the application may have a race.",
-    verdicts.UNFINISHED: "Replay the fault to see its timeline. Under pytest, start a command with cluster.run.",
+    verdicts.UNFINISHED: "Replay the fault to see its timeline.",
 }
 """How to close the gap that a run leaves if it ends without a verdict on the application."""

@@ -101,7 +101,8 @@ def summarize(
 
 def _unknown_faults(accepted: Accepted, search: Search) -> list[str]:
     known = {*search.plan.by_name, *(gap.subject for gap in search.plan.gaps)}
-    return sorted({name for verdict, name in accepted if verdict != UNTESTED} - known)
+    # How many later requests there are depends on batching.
+    return sorted({name for verdict, name in accepted if verdict != UNTESTED and name.partition("@")[0] not in known})
 
 
 def _run(outcome: Outcome, *, has_timeline: bool) -> dict[str, Any]:

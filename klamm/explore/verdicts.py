@@ -167,6 +167,8 @@ def by_output(difference: Difference, expectation: Expectation, fault: Fault, *,
     is_diverted = any(record.topic not in expectation.topics for record in unknown) and not fault.odd_records
     if shortage(difference, fault) or difference.wrong_values("low"):
         return UNKNOWN if is_diverted else LOST  # one dead letter may stand for several outputs
+    if is_diverted and not all(expectation.has_dead_letter(each, unknown) for each in missing):
+        return UNKNOWN  # an alert in a new topic is no dead letter, because it does not keep the record
     # A number that is too high may be an offset that the fault has shifted. In merged updates it is a total.
     high = [
         e for e in difference.wrong_values("high") if not fault.shifts_offsets or expectation.may_merge(e.actual.topic)
@@ -185,6 +187,4 @@ def by_output(difference: Difference, expectation: Expectation, fault: Fault, *,
     has_dead_letters = any(record.topic not in expectation.topics for record in unknown)
     if not fault.odd_records and len(unknown) > len(missing) and not has_dead_letters:  # such as a repeated total
         return UNKNOWN
-    if is_diverted:  # an alert in a new topic is no dead letter, because it does not keep the record
-        has_dead_letters = all(expectation.has_dead_letter(each, unknown) for each in missing)
     return UNKNOWN if (missing and not has_dead_letters) or difference.unjudged else PASSED

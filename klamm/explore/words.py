@@ -20,6 +20,18 @@ def words_of(record: DecodedRecord) -> frozenset[Word]:
     return frozenset([*_words_in("key", record.key), *_words_in("value", record.value)])
 
 
+def is_same_word(one: Word, other: Word) -> bool:
+    """Compare words of records that have different fields, such as an invoice and its order.
+
+    A small number may be equal by chance, as in `"attempt": 1`. So it counts only in a field of the same name, in an
+    id, or in plain text.
+    """
+    if one[1] != other[1] or not re.fullmatch(r"\d{1,2}", one[1]):
+        return one[1] == other[1]
+    name, other_name = (field.rpartition(".")[2].lower() for field, _ in (one, other))
+    return other_name in (name, "key", "value") or other_name.endswith("id")
+
+
 def _words_in(field: str, content: object) -> Iterator[Word]:
     if isinstance(content, dict):
         for name, item in content.items():

@@ -132,21 +132,37 @@ def test_the_harder_failures_find_bugs_that_one_refused_write_does_not(project):
 
 def test_input_follows_the_removal_of_a_broker_even_in_a_small_seed(project):
     (project / "orders.toml").write_text('[[topics]]\nname = "orders"\nrecords = [{ value = "a" }, { value = "b" }]')
-    found = verdicts(project, "--patience", "4", "--replay", "broker-removed", "--", sys.executable, "fragile.py")
+    found = verdicts(project, "--patience", "8", "--replay", "broker-removed", "--", sys.executable, "fragile.py")
     assert found == (1, {"broker-removed": "stuck"})
+    (finding,) = json.loads((project / "found.json").read_text())["findings"]
+    assert [each["value"] for each in finding["records"]] == ["b"]
+
+
+@pytest.mark.soak
+def test_each_group_is_fenced(project):
+    services = ["--service", f"billing={shlex.quote(sys.executable)} billing.py fixed"]
+    found = verdicts(project, *services, "--replay", "fenced-member", "--", sys.executable, "fragile.py")
+    assert found == (1, {"fenced-member": "stuck"})
+    (finding,) = json.loads((project / "found.json").read_text())["findings"]
+    assert sum("with ILLEGAL_GENERATION" in step["text"] for step in finding["timeline"]) == 2
 
 
 SHOP = """
-import http.server
-seen, busy = set(), []
+import http.server, threading
+seen, busy, has_overlapped = set(), [], threading.Event()
 class Shop(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         if os.environ["BUG"] == "hangs" and self.path not in seen and busy:
             seen.add(self.path)
+            has_overlapped.set()
             return time.sleep(6)
         holder = Shop if os.environ["BUG"] == "shares" else self
         holder.item = self.path
         busy.append(self)
+        if len(busy) > 1:
+            has_overlapped.set()
+        if os.environ["BUG"] and self.path == "/900002":
+            has_overlapped.wait(2)  # on a slow machine, the other callers need longer than klamm delays the write
         producer.produce("visits", "begun")
         producer.flush()
         busy.pop()

@@ -59,9 +59,6 @@ def test_other_records_in_place_of_the_missing_ones_are_no_loss():
     expectation = Expectation([invoices([1, 2, 3]), invoices([1, 2, 3])])
     dead_letter = {"dead": [record("order 2", "dead")]}
     assert verdict(expectation, invoices([1, 3]) | dead_letter, "refused-write") == "passed"
-    alert = {"alerts": [record("a write has failed", "alerts")]}
-    assert verdict(expectation, invoices([1, 3]) | alert, "refused-write") == "unknown"
-    assert verdict(expectation, invoices([1, 2, 3]) | alert, "refused-write") == "passed"
     assert verdict(expectation, invoices([1, 3, 9])) == "unknown"
     assert verdict(expectation, invoices([1, 3]) | dead_letter, "garbage", odd_records=1) == "lost"
 
@@ -96,3 +93,22 @@ def test_output_for_an_aborted_record_and_crashes():
     expectation = Expectation([invoices([1, 2]), invoices([1, 2])])
     assert verdict(expectation, invoices([1, 1, 2]), "aborted-record", odd_records=1) == "read_aborted"
     assert verdict(expectation, invoices([1, 2]), has_crashed=True) == "crashed"
+
+
+@pytest.mark.parametrize(
+    ("orders", "letter", "has_crashed", "expected"),
+    [
+        ([1, 3], {"id": 2, "cups": 5}, False, "passed"),
+        ([1, 3], {"failed": {"order": 2}}, True, "crashed"),
+        ([1, 2, 3], "a write has failed", False, "passed"),
+        ([1, 3], "a write has failed", False, "unknown"),
+        ([1, 3], "a write has failed", True, "unknown"),
+        ([1, 3, 3], "a write has failed", False, "unknown"),
+        ([1, 3], {"attempt": 2}, False, "unknown"),
+    ],
+)
+def test_a_record_in_a_new_topic_stands_only_for_a_record_that_it_names(orders, letter, has_crashed, expected):
+    expectation = Expectation([invoices([1, 2, 3]), invoices([1, 2, 3])])
+    assert (
+        verdict(expectation, invoices(orders) | {"dead": [record(letter, "dead")]}, has_crashed=has_crashed) == expected
+    )

@@ -77,10 +77,8 @@ def refuse(aim: Aim, run: Run) -> bool:
 def refuse_with_commit(write: Aim, commit: Aim, run: Run) -> bool:
     """Refuse a write and fail a commit. In an application that commits batches, it is its error handler's commit."""
     rule = run.rules.add("error", name=f"refuse with {REBALANCING}", error=REBALANCING, **commit.keys)
-    is_refused = refuse(write, run)
-    if is_refused and await_hit(run, lambda: rule.is_hit, is_settled=False):
-        return True
-    return (is_refused or rule.is_hit) and run.is_behind  # the first of the two may have stopped the application
+    # If no commit comes, the refusal alone has stopped the application.
+    return refuse(write, run) and (await_hit(run, lambda: rule.is_hit, is_settled=False) or run.is_behind)
 
 
 def lose_response(aim: Aim, run: Run) -> bool:
@@ -147,14 +145,14 @@ def fence_members(run: Run) -> bool:
     run.begin()
     run.settle()
     joins = {group: each.api for each in requests_of(run.cluster, JOINS) for group in each.groups}
-    count, rules = _member_count(run), []
+    stable, rules = _stable_groups(run).keys(), []
     for group in sorted(run.groups.intersection(joins)):
         api, error = _CLASSIC_FENCING if joins[group] == "JoinGroup" else (joins[group], "FENCED_MEMBER_EPOCH")
         rules.append(run.rules.add("error", name=f"refuse with {error}", api=api, group=group, error=error))
     run.until(lambda: all(each.is_hit for each in rules))
     run.sleep(_STOPPING_S)
-    if _member_count(run) < count:  # a client that has joined with a new id waits until its old session expires
-        run.expel()
+    run.expel(spared=_stable_groups(run))  # a client that has joined with a new id would wait for its old session
+    run.until(lambda: _stable_groups(run).keys() >= stable)
     return any(each.is_hit for each in rules)
 
 
@@ -245,6 +243,10 @@ def _rebalance_after_a_fetch(run: Run, joining: Rule) -> None:
 
 
 def _member_count(run: Run) -> int:
-    """Return the number of members in the application's stable groups."""
+    return sum(_stable_groups(run).values())
+
+
+def _stable_groups(run: Run) -> dict[str, int]:
+    """Return the number of members of each stable group."""
     groups = run.cluster.report(since=real_time.time_ns() // 1_000_000)["groups"]  # without analyzing past requests
-    return sum(group["members"] for group in groups if group["state"] == "Stable")
+    return {group["group"]: group["members"] for group in groups if group["state"] == "Stable"}

@@ -68,15 +68,7 @@ def change_leaders(aim: Aim, run: Run, to: int | None = None) -> bool:
     if (rule := hold(run, aim)) is None:
         return False
     add_event(run.cluster, Event.SIGNALLED, "klamm moves the partitions and groups to another broker")
-    move = partial(run.cluster.move, to=to, timeout=run.options.start_timeout_s)
-    used = {run.actual(topic) for topic in (*run.behaviour.inputs, *run.behaviour.written)}
-    for topic, count in partition_counts(run.cluster).items():
-        for index in range(count if topic in used else 0):
-            move(topic, index)
-    for group in sorted(run.groups):
-        move(group=group)
-    for transactional_id in sorted(transactional_ids(run.cluster)):
-        move(transactional_id=transactional_id)
+    _move_everything(run, to)
     rule.clear()
     return True
 
@@ -86,17 +78,34 @@ def remove_broker(aim: Aim, run: Run) -> bool:
 
     It is not the broker whose address the application was given, because a restarted application needs that one.
     """
+    assert isinstance(run, CommandRun)
     if not change_leaders(aim, run, last := max(run.cluster.nodes)):
         return False
     run.settle()
-    if topics := topics_that_need(run.cluster, last):
-        raise ExploreError(f"the topic {run.names.stable(topics[0])} has too few replicas to do without a broker")
     if run.is_crash_looping:  # `leader-change` reports that
         return False
+    _move_everything(run, last)  # a later service may have begun only now
+    if topics := topics_that_need(run.cluster, last):
+        raise ExploreError(f"the topic {run.names.stable(topics[0])} has too few replicas to do without a broker")
+    if not run.later_items and not any(run.later.values()):
+        raise ExploreError("the application has needed all its input for its first write, so add more input")
     with run.outage():
         add_event(run.cluster, Event.SIGNALLED, "klamm stops that broker")
         run.cluster.node(last, "stop", timeout=run.options.start_timeout_s)
     return True
+
+
+def _move_everything(run: Run, to: int | None) -> None:
+    assert run.behaviour is not None
+    move = partial(run.cluster.move, to=to, timeout=run.options.start_timeout_s)
+    used = {run.actual(topic) for topic in (*run.behaviour.inputs, *run.behaviour.written)}
+    for topic, count in partition_counts(run.cluster).items():
+        for index in range(count if topic in used else 0):
+            move(topic, index)
+    for group in sorted(run.groups):
+        move(group=group)
+    for transactional_id in sorted(transactional_ids(run.cluster)):
+        move(transactional_id=transactional_id)
 
 
 def empty_the_disk(run: Run) -> bool:

@@ -286,7 +286,8 @@ class _Table:
         yield Fault("leader-change", "", text, strike, obstacle=self._caller or alone, brokers=2)
         text = "stopped the broker that had the application's partitions and groups, and left the other two running"
         obstacle: tuple[str, str] | None = self._caller or self._second_part
-        yield Fault("broker-removed", "", text, partial(outages.remove_broker, aim), obstacle=obstacle, brokers=3)
+        strike = partial(outages.remove_broker, aim)
+        yield Fault("broker-removed", "", text, strike, base="leader-change", obstacle=obstacle, brokers=3)
         if abilities.has_state or behaviour.is_streams or any(map(is_generated, behaviour.internal)):
             text = "killed the application after a part of its input, and restarted it with an empty state directory"
             elsewhere = (

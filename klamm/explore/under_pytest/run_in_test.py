@@ -149,6 +149,8 @@ class RunInTest(Run):
     def restarts(self, crashed: Launch) -> bool:
         """Note a crash, and return whether the application is to be started again."""
         self._may_restart.wait()
+        if crashed.is_stopping:  # the test has stopped it meanwhile
+            return False
         with self._lock:
             self.exits.append(exit_of(APPLICATION, crashed))
             if crashed.error is not None and not isinstance(crashed, CommandLaunch):
