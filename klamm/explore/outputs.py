@@ -16,7 +16,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from klamm.explore.last_values import LastValues, WrongValue
-from klamm.explore.words import Word, is_same_word, words_of
+from klamm.explore.words import Word, mentions, words_of
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -115,12 +115,13 @@ class Expectation:
         return self._items.intersection(number for word in words for number in re.findall(r"\d+", word))
 
     def has_dead_letter(self, missing: DecodedRecord, unknown: Sequence[DecodedRecord]) -> bool:
-        """Return whether a record in a new topic has the item or a significant word of a missing one."""
+        """Return whether a record in a new topic has the item of a missing one, or a word that identifies it."""
         letters = [each for each in unknown if each.topic not in self.topics]
         if items := self.items_in(missing):
             return any(self.items_in(each) & items for each in letters)
-        marks = words_of(missing) & self._significant.get(missing.topic, set()) or words_of(missing)
-        return any(is_same_word(mark, word) for each in letters for word in words_of(each) for mark in marks)
+        own = words_of(missing) & self._significant.get(missing.topic, set())
+        marks = own & self._unique.get(missing.topic, set()) or own
+        return any(mentions(each, mark) for each in letters for mark in marks)
 
     def compare(self, output: Output, doubts: Doubts = Doubts()) -> Difference:  # noqa: B008  # it is immutable
         difference = Difference([], [], [], [], [])

@@ -167,8 +167,6 @@ def by_output(difference: Difference, expectation: Expectation, fault: Fault, *,
     is_diverted = any(record.topic not in expectation.topics for record in unknown) and not fault.odd_records
     if shortage(difference, fault) or difference.wrong_values("low"):
         return UNKNOWN if is_diverted else LOST  # one dead letter may stand for several outputs
-    if is_diverted and not all(expectation.has_dead_letter(each, unknown) for each in missing):
-        return UNKNOWN  # an alert in a new topic is no dead letter, because it does not keep the record
     # A number that is too high may be an offset that the fault has shifted. In merged updates it is a total.
     high = [
         e for e in difference.wrong_values("high") if not fault.shifts_offsets or expectation.may_merge(e.actual.topic)
@@ -179,6 +177,8 @@ def by_output(difference: Difference, expectation: Expectation, fault: Fault, *,
     # The output for an odd record may look like that of another, such as an empty result.
     if (repeated or high) and not fault.odd_records:
         return DUPLICATED
+    if is_diverted and not all(expectation.has_dead_letter(each, unknown) for each in missing):
+        return UNKNOWN  # an alert in a new topic is no dead letter, because it does not keep the record
     if difference.wrong_values("other"):
         return UNKNOWN if is_diverted or fault.odd_records else WRONG_VALUE
     if has_crashed:

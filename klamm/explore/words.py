@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -20,16 +21,22 @@ def words_of(record: DecodedRecord) -> frozenset[Word]:
     return frozenset([*_words_in("key", record.key), *_words_in("value", record.value)])
 
 
-def is_same_word(one: Word, other: Word) -> bool:
-    """Compare words of records that have different fields, such as an invoice and its order.
+def mentions(record: DecodedRecord, word: Word) -> bool:
+    """Return whether a record has a word of a record with other fields, as an order has the id in its invoice.
 
-    A small number may be equal by chance, as in `"attempt": 1`. So it counts only in a field of the same name, in an
-    id, or in plain text.
+    A field that has only a small number may equal it by chance, as in `"attempt": 1`. For the field `order`, such a
+    field counts only if it is the whole key or value, or is called `order`, `order_id`, `orderId` or `id`.
     """
-    if one[1] != other[1] or not re.fullmatch(r"\d{1,2}", one[1]):
-        return one[1] == other[1]
-    name, other_name = (field.rpartition(".")[2].lower() for field, _ in (one, other))
-    return other_name in (name, "key", "value") or other_name.endswith("id")
+    words, names = words_of(record), ("key", "value", "", _base_name(word[0]))
+    fields = [field for field, each in words if each == word[1]]
+    if not re.fullmatch(r"\d{1,2}", word[1]):
+        return bool(fields)
+    sizes = Counter(field for field, _ in words)
+    return any(sizes[field] > 1 or _base_name(field) in names for field in fields)
+
+
+def _base_name(field: str) -> str:
+    return re.sub("_?id$", "", field.rpartition(".")[2].lower())
 
 
 def _words_in(field: str, content: object) -> Iterator[Word]:

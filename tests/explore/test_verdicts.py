@@ -103,7 +103,9 @@ def test_output_for_an_aborted_record_and_crashes():
         ([1, 2, 3], "a write has failed", False, "passed"),
         ([1, 3], "a write has failed", False, "unknown"),
         ([1, 3], "a write has failed", True, "unknown"),
-        ([1, 3, 3], "a write has failed", False, "unknown"),
+        ([1, 3, 3], "a write has failed", False, "duplicated"),
+        ([1, 3], {"payload": '{"id": 2}'}, False, "passed"),
+        ([1, 3], {"broker_id": 2}, False, "unknown"),
         ([1, 3], {"attempt": 2}, False, "unknown"),
     ],
 )
@@ -112,3 +114,12 @@ def test_a_record_in_a_new_topic_stands_only_for_a_record_that_it_names(orders, 
     assert (
         verdict(expectation, invoices(orders) | {"dead": [record(letter, "dead")]}, has_crashed=has_crashed) == expected
     )
+
+
+def test_a_word_that_several_records_share_does_not_name_one_of_them():
+    def statuses(*orders):
+        return {"invoices": [record({"order": each, "status": "failed" if each < 103 else "paid"}) for each in orders]}
+
+    alert = {"alerts": [record("a write has failed", "alerts")]}
+    assert verdict(Expectation([statuses(101, 102, 103)] * 2), statuses(101, 103) | alert) == "unknown"
+    assert verdict(Expectation([statuses(103)] * 2), alert) == "unknown"

@@ -28,7 +28,7 @@ _STALL_S, _STALL_MAX_S = 1.5, 10.0
 """How much longer than in the clean run a held write gives the application time to commit, and the longest wait."""
 _STOPPING_S: Final = 1.0
 """How long an application gets to react to a signal, a rebalance or items before klamm lets its held request pass."""
-_HEARTBEAT_S: Final = 4.0
+HEARTBEAT_S: Final = 4.0
 """A little more than the interval at which common clients send heartbeats."""
 _HAND_OVER_S: Final = 0.2
 """How long a client library gets to pass fetched records on to the application."""
@@ -231,7 +231,7 @@ def _rebalance_after_a_fetch(run: Run, joining: Rule) -> None:
     A member hears of a rebalance in the response to a heartbeat, so that heartbeat is held too.
     """
     heartbeat = run.rules.add("hold", api="Heartbeat", side="request", name="hold the request")
-    run.until(lambda: heartbeat.is_hit, _HEARTBEAT_S)
+    run.until(lambda: heartbeat.is_hit, HEARTBEAT_S)
     joining.clear()
     written_ms = real_time.time_ns() // 1_000_000
     run.write_later(share=0.5)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from klamm.control.tracking.timeline import Event
 from klamm.explore.command_run import CommandRun
-from klamm.explore.faults.at_requests import Aim, await_early_commit, await_hit, begin_with, hold
+from klamm.explore.faults.at_requests import HEARTBEAT_S, Aim, await_early_commit, await_hit, begin_with, hold
 from klamm.explore.history import add_event, load_coordinator, partition_counts, topics_that_need
 from klamm.explore.options import ExploreError
 from klamm.explore.run import transactional_ids
@@ -85,6 +85,8 @@ def remove_broker(aim: Aim, run: Run) -> bool:
     if run.is_crash_looping:  # `leader-change` reports that
         return False
     _move_everything(run, last)  # a later service may have begun only now
+    if len(run.options.services) > 1:
+        run.sleep(HEARTBEAT_S)  # its next heartbeat leads it to that broker
     if topics := topics_that_need(run.cluster, last):
         raise ExploreError(f"the topic {run.names.stable(topics[0])} has too few replicas to do without a broker")
     if not run.later_items and not any(run.later.values()):
