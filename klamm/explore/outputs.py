@@ -120,6 +120,7 @@ class Expectation:
         if items := self.items_in(missing):
             return any(self.items_in(each) & items for each in letters)
         own = words_of(missing) & self._significant.get(missing.topic, set())
+        # Two records for one order may have no unique word, so a shared word must do.
         marks = own & self._unique.get(missing.topic, set()) or own
         return any(mentions(each, mark) for each in letters for mark in marks)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -24,15 +23,15 @@ def words_of(record: DecodedRecord) -> frozenset[Word]:
 def mentions(record: DecodedRecord, word: Word) -> bool:
     """Return whether a record has a word of a record with other fields, as an order has the id in its invoice.
 
-    A field that has only a small number may equal it by chance, as in `"attempt": 1`. For the field `order`, such a
-    field counts only if it is the whole key or value, or is called `order`, `order_id`, `orderId` or `id`.
+    A small number may be equal by chance, as in `"attempt": 1`. So it counts only in a plain key or value, or under a
+    matching name: `order`, `order_id`, `orderId` or `id` for the field `order`.
     """
     words, names = words_of(record), ("key", "value", "", _base_name(word[0]))
     fields = [field for field, each in words if each == word[1]]
     if not re.fullmatch(r"\d{1,2}", word[1]):
         return bool(fields)
-    sizes = Counter(field for field, _ in words)
-    return any(sizes[field] > 1 or _base_name(field) in names for field in fields)
+    named = {field for field, each in words if each and _base_name(each) in ("", _base_name(word[0]))}
+    return any(field in named or _base_name(field) in names for field in fields)
 
 
 def _base_name(field: str) -> str:

@@ -105,6 +105,7 @@ def test_output_for_an_aborted_record_and_crashes():
         ([1, 3], "a write has failed", True, "unknown"),
         ([1, 3, 3], "a write has failed", False, "duplicated"),
         ([1, 3], {"payload": '{"id": 2}'}, False, "passed"),
+        ([1, 3], {"error": "failed after 2 attempts"}, False, "unknown"),
         ([1, 3], {"broker_id": 2}, False, "unknown"),
         ([1, 3], {"attempt": 2}, False, "unknown"),
     ],

@@ -86,7 +86,7 @@ def remove_broker(aim: Aim, run: Run) -> bool:
         return False
     _move_everything(run, last)  # a later service may have begun only now
     if len(run.options.services) > 1:
-        run.sleep(HEARTBEAT_S)  # its next heartbeat leads it to that broker
+        run.sleep(HEARTBEAT_S)  # a later service finds its new coordinator with its next heartbeat
     if topics := topics_that_need(run.cluster, last):
         raise ExploreError(f"the topic {run.names.stable(topics[0])} has too few replicas to do without a broker")
     if not run.later_items and not any(run.later.values()):
