@@ -61,6 +61,7 @@ def avro(schema):
         (["string", {"type": "enum", "name": "n.E", "symbols": ["A"]}], "02 00", '{"n.E":"A"}', None),
         ([DATE, "string"], "00 00", '{"int":"1970-01-01"}', "0"),
         (["null", "string", STRINGS], "04 02 0c737472696e67 0278 00", '{"map":{"string":"x"}}', None),
+        (record(a=["null", {"type": "fixed", "name": "F", "size": 0}], b="F"), "02", '{"a":"","b":""}', None),
         (LIST, "02 02 00", '{"next":{"next":{"next":null}}}', None),
     ],
 )
@@ -168,6 +169,18 @@ def test_nesting_is_limited():
     ):
         with pytest.raises(ValueError, match="100 levels"):
             work()
+
+
+def test_optional_lists_can_be_nested_as_deeply_as_records():
+    schema = "int"
+    for _ in range(90):
+        schema = ["null", {"type": "array", "items": schema}]
+    assert avro(schema).read(b"\x02\x02" * 90 + b"\x0e" + b"\0" * 90) == "[" * 90 + "7" + "]" * 90
+
+
+def test_a_tree_of_records_in_optional_lists_can_have_a_hundred_levels():
+    codec = avro(record("Tree", more=["null", {"type": "array", "items": "Tree"}]))
+    assert codec.read(b"\x02\x02" * 99 + b"\0" * 100) == '{"more":[' * 99 + '{"more":null}' + "]}" * 99
 
 
 ALL = record(

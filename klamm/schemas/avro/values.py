@@ -2,13 +2,17 @@
 
 fastavro gets a rewritten schema with the same binary encoding, in which every type has the logical type `klamm`. This
 makes fastavro call a callback for each item. The callback builds the JSON value, charges the work budget (`budget.py`),
-and lets other threads run. It also limits the nesting depth, because fastavro has no such limit.
+and lets other threads run.
+
+Each nested record is read in a separate call of fastavro, so that klamm's limit on the nesting depth applies. fastavro
+has no limit before version 1.15, and since then one that allows only 50 optional records.
 """
 
 from __future__ import annotations
 
 import io
 from collections.abc import Callable
+from contextvars import ContextVar
 from functools import partial
 from typing import Any, Final
 
@@ -22,11 +26,8 @@ from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
 from klamm.schemas.values import MismatchError, shown_real
 
-_ENTRY: Final = "klamm entry"
-"""The name of an extra field at the start of each record.
-
-It takes no bytes, and its callback tracks the nesting depth.
-"""
+_CONTAINERS_PER_CALL: Final = 50
+"""How deeply arrays, maps and unions are nested in one call of fastavro."""
 _EXAMPLES: Final[dict[str, Any]] = {"null": None, "boolean": False, "float": 0.0, "double": 0.0, "int": 0, "long": 0}
 _EXAMPLE_DAY: Final = "2026-01-01"
 _EXAMPLE_LEVELS: Final = 6
@@ -47,7 +48,8 @@ class AvroCodec:
 
     def __init__(self, schema: AvroSchema) -> None:
         self._schema, self.name = schema, schema.full_name if schema.type_name in NAMED else ""
-        self._layouts = {form: fastavro.parse_schema(_Layout(form).of(schema)) for form in (False, True)}
+        self._write_layout = fastavro.parse_schema(_Layout(is_readable=False, is_split=False).of(schema))
+        self._read_layouts: dict[tuple[int, bool], Any] = {}
         self._is_bare = schema.type_name == "bytes"
         """Whether the schema is just `bytes`. Confluent's serializers write such a value without a length prefix."""
 
@@ -55,11 +57,14 @@ class AvroCodec:
         if self._is_bare:
             return _to_json(self._schema, is_readable)(data)
         stream = io.BytesIO(data)
+        token = _reading.set((stream, self._read_layouts))
         try:
-            value = fastavro.schemaless_reader(stream, self._layouts[is_readable], None)
+            value = _read_part(self._schema, is_readable)
         except (EOFError, IndexError, OverflowError, StopIteration, UnicodeError) as error:
             reason = "it ends too early" if isinstance(error, EOFError | StopIteration) else error
             raise ValueError(f"the data does not match its Avro schema: {reason}") from None
+        finally:
+            _reading.reset(token)
         if stream.tell() != len(data):
             raise ValueError(f"{len(data) - stream.tell()} bytes after the end of the Avro value")
         return value
@@ -70,7 +75,7 @@ class AvroCodec:
             return bytes(datum)
         stream = io.BytesIO()
         try:
-            fastavro.schemaless_writer(stream, self._layouts[False], datum)
+            fastavro.schemaless_writer(stream, self._write_layout, datum)
         except UnicodeError:
             raise MismatchError("a string is not valid Unicode") from None
         return stream.getvalue()
@@ -79,33 +84,54 @@ class AvroCodec:
         return _example(self._schema, ())
 
 
+_reading: Final = ContextVar[tuple[io.BytesIO, dict[tuple[int, bool], Any]]]("reading")
+"""The data and the cached layouts of the running `read`. fastavro's callbacks have no argument for them."""
+
+
+def _read_part(schema: AvroSchema, is_readable: bool, _: None = None) -> Any:
+    stream, layouts = _reading.get()
+    if (key := (id(schema), is_readable)) not in layouts:
+        layouts[key] = fastavro.parse_schema(_Layout(is_readable=is_readable, is_split=True).of(schema))
+    if not schema.is_record:
+        return fastavro.schemaless_reader(stream, layouts[key], None)
+    enter()
+    record = fastavro.schemaless_reader(stream, layouts[key], None)
+    leave()
+    return record
+
+
 class _Layout:
-    def __init__(self, is_readable: bool) -> None:
-        self._is_readable = is_readable
+    """Rewrites a schema for fastavro. With `is_split`, a nested record becomes a null whose callback reads it."""
+
+    def __init__(self, *, is_readable: bool, is_split: bool) -> None:
+        self._is_readable, self._is_split = is_readable, is_split
         self._defined: set[str] = set()
 
-    def of(self, schema: AvroSchema) -> Any:
+    def of(self, schema: AvroSchema, depth: int = 0) -> Any:
+        if self._is_split and depth and (schema.is_record or depth >= _CONTAINERS_PER_CALL):
+            return _item("null", partial(_read_part, schema, self._is_readable))
         if schema.type_name == "union":
             # Wrap each branch in a record, so that it can be chosen by name when writing and identified when reading.
-            return [self._branch(schema, branch) for branch in schema.branches]
+            return [self._branch(schema, branch, depth) for branch in schema.branches]
         name, to_json = f"type_{id(schema)}", _to_json(schema, self._is_readable)
         if schema.of is not None:
             inner = "items" if schema.type_name == "array" else "values"
-            return _item(schema.type_name, to_json, **{inner: self.of(schema.of)})
+            return _item(schema.type_name, to_json, **{inner: self.of(schema.of, depth + 1)})
         if not schema.is_record and schema.type_name != "fixed":
             return _item("long" if schema.type_name == "enum" else schema.type_name, to_json)
+        if schema.type_name == "fixed" and not schema.size:  # Avro allows this size, but fastavro 1.15 does not
+            return _item("null", lambda _: to_json(b""))
         if name in self._defined:
             return name
         self._defined.add(name)
         if schema.type_name == "fixed":
             return _item("fixed", to_json, name=name, size=schema.size)
-        fields = [{"name": _ENTRY, "type": _item("null", lambda _: enter()), "default": None}]
-        fields += [{"name": field.name, "type": self.of(field.schema)} for field in schema.fields]
+        fields = [{"name": field.name, "type": self.of(field.schema, depth + 1)} for field in schema.fields]
         return _item("record", to_json, name=name, fields=fields)
 
-    def _branch(self, union: AvroSchema, branch: AvroSchema) -> Any:
+    def _branch(self, union: AvroSchema, branch: AvroSchema, depth: int) -> Any:
         name = branch_name(union, branch)
-        fields = [{"name": BRANCH, "type": self.of(branch)}]
+        fields = [{"name": BRANCH, "type": self.of(branch, depth + 1)}]
         is_alone = sum(other.type_name != "null" for other in union.branches) < 2
         return _item("record", partial(_shown_branch, union, branch, is_alone), name=name, fields=fields)
 
@@ -140,8 +166,6 @@ def _shown_symbol(symbols: list[str], index: int) -> str:
 
 def _shown_record(items_of_names: int, record: dict[str, Any]) -> dict[str, Any]:
     spend(items_of_names)
-    leave()
-    del record[_ENTRY]
     return record
 
 
