@@ -78,7 +78,7 @@ def outcome_of(run: Run, fault: Fault, verdict: verdicts.Verdict, expectation: E
         action=f"klamm {fault.description}.",
         effect=_exits(run) + effect,
         advice=advice,
-        records=[_shown(record) for record in records[:_RECORDS_MAX]],
+        records=[_as_json(record) for record in records[:_RECORDS_MAX]],
         output=verdict.check_output or output,
         timeline=steps_of(run, name, [] if wrong else records, expectation),
         new_topics=sorted({each.topic for each in difference.unknown}.difference(expectation.topics, [ROWS])),
@@ -97,10 +97,11 @@ def _exits(run: Run) -> str:
 
 def _wrong_value(wrong: Sequence[WrongValue]) -> str:
     expected, actual, direction = wrong[0]
-    found, right = (_json(_shown(each)["value"]) for each in (actual, expected))
+    found, right = (_shown(_as_json(each)["value"]) for each in (actual, expected))
     how = {"low": " An update is missing.", "high": " An update counts twice.", "other": ""}[direction]
     others = f" {len(wrong)} keys are wrong." * (len(wrong) > 1)
-    return f"The last value of {_json(_shown(actual)['key'])} in {actual.topic} is {found}, not {right}.{how}{others}"
+    key = _shown(_as_json(actual)["key"])
+    return f"The last value of {key} in {actual.topic} is {found}, not {right}.{how}{others}"
 
 
 def _effect(run: Run, verdict: verdicts.Verdict, records: Sequence[DecodedRecord]) -> str:
@@ -147,15 +148,15 @@ def _effect(run: Run, verdict: verdicts.Verdict, records: Sequence[DecodedRecord
     return "The application finished its work."
 
 
-def _shown(record: DecodedRecord) -> dict[str, Any]:
+def _as_json(record: DecodedRecord) -> dict[str, Any]:
     key, value = (as_shown(each) if isinstance(each, bytes) else each for each in (record.key, record.value))
-    return {"topic": record.topic, "key": redact_data(key), "value": redact_data(value)}
+    return {"topic": record.topic, "key": key, "value": value}
 
 
-def _json(value: object) -> str:
-    return json.dumps(value, ensure_ascii=False)[:120]
+def _shown(value: object) -> str:
+    return json.dumps(redact_data(value), ensure_ascii=False)[:120]
 
 
 def record_text(record: dict[str, Any]) -> str:
-    key = "" if record["key"] is None else f"{_json(record['key'])} -> "
-    return f"{record['topic']}: {key}{_json(record['value'])}"
+    key = "" if record["key"] is None else f"{_shown(record['key'])} -> "
+    return f"{record['topic']}: {key}{_shown(record['value'])}"

@@ -16,7 +16,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from klamm.explore.last_values import LastValues, WrongValue
-from klamm.explore.words import Word, mentions, words_of
+from klamm.explore.words import Word, words_of
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -114,15 +114,13 @@ class Expectation:
         words = (word for _, word in words_of(record) if self._items)
         return self._items.intersection(number for word in words for number in re.findall(r"\d+", word))
 
-    def has_dead_letter(self, missing: DecodedRecord, unknown: Sequence[DecodedRecord]) -> bool:
-        """Return whether a record in a new topic has the item of a missing one, or a word that identifies it."""
-        letters = [each for each in unknown if each.topic not in self.topics]
-        if items := self.items_in(missing):
-            return any(self.items_in(each) & items for each in letters)
-        own = words_of(missing) & self._significant.get(missing.topic, set())
+    def marks_of(self, record: DecodedRecord) -> frozenset[Word]:
+        """Return the words that tell an expected record from the others in its topic. There may be none."""
+        if record.topic in self.merged:
+            return frozenset(word for word in words_of(record) if word[0].startswith("key"))
+        own = words_of(record) & self._significant.get(record.topic, set())
         # Two records for one order may have no unique word, so a shared word must do.
-        marks = own & self._unique.get(missing.topic, set()) or own
-        return any(mentions(each, mark) for each in letters for mark in marks)
+        return own & self._unique.get(record.topic, set()) or own
 
     def compare(self, output: Output, doubts: Doubts = Doubts()) -> Difference:  # noqa: B008  # it is immutable
         difference = Difference([], [], [], [], [])

@@ -8,8 +8,10 @@ finished by itself and has no unread input.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
+from klamm.explore.dead_letters import are_all_kept
 from klamm.explore.outputs import ROWS, Doubts
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
@@ -112,7 +114,11 @@ class Judge:
             is_duplicate = check.output.lower().lstrip().startswith(DUPLICATED)
             name = READ_ABORTED if self._fault.is_abort else DUPLICATED if is_duplicate else LOST
             return Verdict(name, difference, check.last_lines())
-        return Verdict(by_output(difference, self._expectation, self._fault, has_crashed=bool(run.exits)), difference)
+        name = by_output(difference, self._expectation, self._fault, self._inputs, has_crashed=bool(run.exits))
+        return Verdict(name, difference)
+
+    def _inputs(self) -> list[DecodedRecord]:
+        return [record for topic in self._behaviour.inputs for record in self._run.records_of(topic)]
 
     @property
     def _lag_means_stuck(self) -> bool:
@@ -160,7 +166,14 @@ def shortage(difference: Difference, fault: Fault) -> int:
     return max(min(by_topic.total(), overall, len(missing) - difference.reworded), 0)
 
 
-def by_output(difference: Difference, expectation: Expectation, fault: Fault, *, has_crashed: bool) -> str:
+def by_output(
+    difference: Difference,
+    expectation: Expectation,
+    fault: Fault,
+    read_inputs: Callable[[], Sequence[DecodedRecord]],
+    *,
+    has_crashed: bool,
+) -> str:
     """Return the verdict of a run in which the application has passed all its input."""
     missing, repeated, unknown = difference.missing, difference.repeated, difference.unknown
     # A record in a topic that the clean runs lack is a dead letter: the application has kept what it could not process.
@@ -177,7 +190,7 @@ def by_output(difference: Difference, expectation: Expectation, fault: Fault, *,
     # The output for an odd record may look like that of another, such as an empty result.
     if (repeated or high) and not fault.odd_records:
         return DUPLICATED
-    if is_diverted and not all(expectation.has_dead_letter(each, unknown) for each in missing):
+    if is_diverted and not are_all_kept(difference, expectation, read_inputs()):
         return UNKNOWN  # an alert in a new topic is no dead letter, because it does not keep the record
     if difference.wrong_values("other"):
         return UNKNOWN if is_diverted or fault.odd_records else WRONG_VALUE

@@ -20,24 +20,6 @@ def words_of(record: DecodedRecord) -> frozenset[Word]:
     return frozenset([*_words_in("key", record.key), *_words_in("value", record.value)])
 
 
-def mentions(record: DecodedRecord, word: Word) -> bool:
-    """Return whether a record has a word of a record with other fields, as an order has the id in its invoice.
-
-    A small number may be equal by chance, as in `"attempt": 1`. So it counts only in a plain key or value, or under a
-    matching name: `order`, `order_id`, `orderId` or `id` for the field `order`.
-    """
-    words, names = words_of(record), ("key", "value", "", _base_name(word[0]))
-    fields = [field for field, each in words if each == word[1]]
-    if not re.fullmatch(r"\d{1,2}", word[1]):
-        return bool(fields)
-    named = {field for field, each in words if each and _base_name(each) in ("", _base_name(word[0]))}
-    return any(field in named or _base_name(field) in names for field in fields)
-
-
-def _base_name(field: str) -> str:
-    return re.sub("_?id$", "", field.rpartition(".")[2].lower())
-
-
 def _words_in(field: str, content: object) -> Iterator[Word]:
     if isinstance(content, dict):
         for name, item in content.items():

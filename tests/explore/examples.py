@@ -33,9 +33,10 @@ def record(value, topic="invoices", key=None, *, partition=0, offset=0, timestam
     return DecodedRecord(topic, partition, offset, timestamp, key, value, (), None, None, None)
 
 
-def verdict(expectation, output, kind="kill-after-write", odd_records=0, has_crashed=False, doubts=None):
+def verdict(expectation, output, kind="kill-after-write", odd_records=0, has_crashed=False, doubts=None, inputs=()):
     fault = Fault(kind, "", "", lambda run: True, odd_records)
-    return by_output(expectation.compare(output, doubts or Doubts()), expectation, fault, has_crashed=has_crashed)
+    difference = expectation.compare(output, doubts or Doubts())
+    return by_output(difference, expectation, fault, lambda: inputs, has_crashed=has_crashed)
 
 
 def run_command(arguments, search):

@@ -104,3 +104,13 @@ def test_under_pytest_an_endless_topic_gets_faults_if_it_is_the_only_output():
 
 def test_kafka_refuses_only_writes_with_acks_all_for_lack_of_replicas():
     assert planned()[0] - planned(BILLING._replace(replicated=[]))[0] == {"replicas-down:invoices"}
+
+
+def test_a_test_can_replay_a_kill_at_a_transaction_without_offsets():
+    behaviour, kills = (
+        BILLING._replace(committed=[], is_transactional=True),
+        {"kill-before-commit", "kill-after-commit"},
+    )
+    usual, deeper, _ = planned(behaviour, is_test=True)
+    assert not any(name.startswith("kill-before-commit") for name in usual | deeper)
+    assert kills <= plan(behaviour, COMMAND._replace(is_test=True), Options()).by_name.keys()

@@ -105,6 +105,7 @@ def test_output_for_an_aborted_record_and_crashes():
         ([1, 3], "a write has failed", True, "unknown"),
         ([1, 3, 3], "a write has failed", False, "duplicated"),
         ([1, 3], {"payload": '{"id": 2}'}, False, "passed"),
+        ([1, 3], {"failedOrderId": 2}, False, "passed"),
         ([1, 3], {"error": "failed after 2 attempts"}, False, "unknown"),
         ([1, 3], {"broker_id": 2}, False, "unknown"),
         ([1, 3], {"attempt": 2}, False, "unknown"),
@@ -124,3 +125,34 @@ def test_a_word_that_several_records_share_does_not_name_one_of_them():
     alert = {"alerts": [record("a write has failed", "alerts")]}
     assert verdict(Expectation([statuses(101, 102, 103)] * 2), statuses(101, 103) | alert) == "unknown"
     assert verdict(Expectation([statuses(103)] * 2), alert) == "unknown"
+
+
+def orders(*numbers):
+    return [record({"number": each, "item": f"item{each}"}, "orders", f"user{each}") for each in numbers]
+
+
+ONE_INVOICE = [{"invoices": [record({"total": 12})]}] * 2
+TOTALS = [{"invoices": [record({"count": count}, key="all") for count in counts]} for counts in ([1, 2], [2])]
+
+
+@pytest.mark.parametrize(("clean", "inputs"), [(ONE_INVOICE, orders(7)), (TOTALS, orders(7, 8))])
+@pytest.mark.parametrize(
+    ("letter", "expected"),
+    [
+        ({"number": 7, "item": "item7"}, "passed"),
+        ({"error": "refused", "payload": '{"number": 7, "item": "item7"}'}, "passed"),
+        ({"error": "refused", "user": "user7"}, "passed"),
+        ({"error": "an item has failed 7 times"}, "unknown"),
+    ],
+)
+def test_a_dead_letter_that_keeps_an_input_stands_for_a_record_without_marks(clean, inputs, letter, expected):
+    assert verdict(Expectation(clean), {"dead": [record(letter, "dead")]}, inputs=inputs) == expected
+
+
+@pytest.mark.parametrize(("user", "expected"), [("user2", "passed"), ("user3", "unknown")])
+def test_a_dead_letter_must_keep_the_input_of_the_missing_record(user, expected):
+    def items(*numbers):
+        return {"invoices": [record({"item": f"item{each}"}) for each in numbers]}
+
+    output = items(1, 3) | {"dead": [record({"user": user}, "dead")]}
+    assert verdict(Expectation([items(1, 2, 3)] * 2), output, inputs=orders(1, 2, 3)) == expected

@@ -97,9 +97,10 @@ def test_a_warning_hides_a_secret(monkeypatch):
         assert "cannot reach postgres://app:<hidden>@db" in [row["text"] for row in cluster.report()["warnings"]]
 
 
-def test_a_finding_hides_the_secrets_of_a_record():
+def test_a_printed_finding_hides_the_secrets_of_a_record():
     record = DecodedRecord("t", 0, 0, 0, b"token=LEAK", {"user": "ann", "password": "LEAK"}, [], None, None, None)
-    assert findings.record_text(findings._shown(record)) == (
+    assert findings._as_json(record)["value"]["password"] == "LEAK"  # programs read the JSON report
+    assert findings.record_text(findings._as_json(record)) == (
         't: "token=<hidden>" -> {"user": "ann", "password": "<hidden>"}'
     )
 

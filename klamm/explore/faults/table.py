@@ -128,6 +128,7 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
     if behaviour.is_share_member:
         gaps.append(Gap("commits", "klamm has no faults for the acknowledgements of a share group.", _ACCEPT_IT))
     replay_only = [each for each in usual if each.obstacle and each.kind in _ALWAYS_REPLAYED]
+    replay_only += table.at_a_doubtful_commit()
     names = {each.name for each in usual + deeper}
     unusual = (fault for topic in (*between, *options.ignored) for fault in table.at_a_write(topic, 1))
     replay_only += [each for each in unusual if each.name not in names and not each.obstacle]
@@ -206,7 +207,8 @@ class _Table:
         behaviour = self._behaviour
         if behaviour.is_share_member:  # a share group has no committed offsets
             return
-        yield from self._at_a_commit("", 1)
+        if self._has_own_commits:
+            yield from self._at_a_commit("", 1)
         for topic in behaviour.committed if not behaviour.commits_in_transaction else ():
             if topic in behaviour.internal[:_TOPICS_MAX] and not is_generated(topic):
                 yield from (fault for fault in self._at_a_commit(topic, 1) if fault.kind.startswith("kill"))
@@ -227,6 +229,16 @@ class _Table:
             text = "failed a heartbeat, as after a rebalance that the application has missed"
             yield Fault("fenced-member", "", text, at_requests.fence_members, obstacle=self._second_part)
 
+    @property
+    def _has_own_commits(self) -> bool:
+        """Whether the application commits. A transaction without offsets may be the test's own."""
+        return bool(self._behaviour.committed) or (self._behaviour.is_transactional and not self._abilities.is_test)
+
+    def at_a_doubtful_commit(self) -> Iterator[Fault]:
+        """Yield the faults at the end of a transaction that may be the test's own."""
+        if self._behaviour.is_transactional and not self._has_own_commits:
+            yield from (fault for fault in self._at_a_commit("", 1) if not fault.obstacle)
+
     def _commit_aim(self, topic: str, nth: int, api: str = "OffsetCommit") -> Aim:
         behaviour = self._behaviour
         if api == "OffsetCommit" and (behaviour.commits_in_transaction or not behaviour.committed):
@@ -237,8 +249,6 @@ class _Table:
 
     def _at_a_commit(self, topic: str, nth: int) -> Iterator[Fault]:
         behaviour, new = self._behaviour, partial(_at_request, topic, nth)
-        if not behaviour.committed and (self._abilities.is_test or not behaviour.is_transactional):
-            return
         aim, dying = self._commit_aim(topic, nth), self._caller or self._signal
         commit = f"{_ordinal(nth)} commit{topic and ' in '}{topic}"
         text = f"killed the application at {commit}, before the commit was stored"
@@ -258,7 +268,7 @@ class _Table:
         for topic in topics:
             if nth <= self._behaviour.write_counts.get(topic, 0):
                 yield from self.at_a_write(topic, nth)
-        if nth <= self._behaviour.commit_count and not self._behaviour.is_share_member:
+        if nth <= self._behaviour.commit_count and self._has_own_commits and not self._behaviour.is_share_member:
             yield from self._at_a_commit("", nth)
         for name, count in self._abilities.requests_per_record.items():
             if nth <= 2 * count:  # at least two records are held back
