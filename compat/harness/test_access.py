@@ -16,9 +16,9 @@ from compat.harness.external import ExternalTarget
 from compat.harness.ports import free_port
 from compat.harness.providers import OwnedTarget, make
 from compat.harness.targets import KafkaTarget
+from compat.kit.case_comparison import run_case
 from compat.kit.differential.cases import all_cases
 from compat.kit.pairs import SETTINGS, pair_of
-from compat.kit.running import run_case
 from klamm.cli.main import main
 
 pytestmark = pytest.mark.needs("java", "mvn", "openssl")

@@ -26,7 +26,7 @@ from compat.harness.access import MECHANISMS, Access
 from compat.harness.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals
 from compat.harness.kafka_jars import MissingTool
 from compat.kit import baseline, exchange, html, junit, pairs, suite_runs, text
-from compat.kit.case_runs import CaseRuns, RandomRequests, is_klamm_against_kafka
+from compat.kit.case_loop import CaseLoop, RandomRequests, is_klamm_against_kafka
 from compat.kit.differential.cases import SPECIAL, CaseFunction, all_cases
 from compat.kit.differential.drawing import NAMES
 from compat.kit.differential.plan import TIMEOUT_S
@@ -270,7 +270,7 @@ def _report(
     if before := _unfinished(options, report):
         report = before
     else:
-        runs = CaseRuns(wanted, _has_few_versions(options), _rerun(options, wanted), _note)
+        runs = CaseLoop(wanted, _has_few_versions(options), _rerun(options, wanted), _note)
         random = RandomRequests(options.random, options.seed, _random_apis(options))
         report |= switches | runs.run(cases, random) | {"suites": []}
         _save(options, report | {"unfinished": True})

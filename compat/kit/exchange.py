@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from compat.kit import pairs
-from compat.kit.case_runs import allowances_for, reference_name
+from compat.kit.case_comparison import run_case, warm_up
+from compat.kit.case_loop import allowances_for, reference_name
 from compat.kit.differential.cases import SPECIAL, all_cases
 from compat.kit.differential.step import Skipped, Step
 from compat.kit.findings.judge import Finding, judge
 from compat.kit.findings.sentences import error_text, one_line, sentence, values_of
-from compat.kit.running import run_case, warm_up
 from compat.kit.text import printable
 from klamm.proxy.normalize import NormalizedNames, normal_form
 

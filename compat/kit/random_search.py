@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 
 from compat.harness.providers import OwnedTarget
+from compat.kit.case_comparison import without_skipped
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases.groups import create_internal_topics
 from compat.kit.differential.comparing import Difference, compare, describe, place
@@ -20,7 +21,6 @@ from compat.kit.differential.step import Skipped, Step
 from compat.kit.guard.client import UnsuitableServer
 from compat.kit.guard.rules import Refused
 from compat.kit.pairs import Pair
-from compat.kit.running import without_skipped
 from klamm.kproto.catalog import message_class
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Message

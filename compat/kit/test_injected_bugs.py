@@ -8,12 +8,12 @@ import pytest
 
 from compat.harness.providers import OwnedTarget, PlainKlamm, klamm_defaults
 from compat.kit.bug_list import FAULTS
+from compat.kit.case_comparison import CaseResult, run_case
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import all_cases
 from compat.kit.differential.known import KNOWN
 from compat.kit.injected_bugs import BuggyKlamm
 from compat.kit.pairs import SETTINGS, pair_of
-from compat.kit.running import CaseResult, run_case
 
 CASES = all_cases()
 pytestmark = pytest.mark.needs("java", "mvn")

@@ -11,9 +11,9 @@ import pytest
 
 from compat.harness.kafka_jars import MissingTool
 from compat.harness.providers import OwnedTarget, make
+from compat.kit.case_comparison import run_case
 from compat.kit.differential.cases import all_cases
 from compat.kit.pairs import SETTINGS, pair_of
-from compat.kit.running import run_case
 from klamm.kproto.messages.produce import ProduceRequest
 
 pytestmark = pytest.mark.needs("java", "mvn")

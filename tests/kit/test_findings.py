@@ -10,6 +10,7 @@ from xml.etree import ElementTree
 import pytest
 
 from compat.kit import baseline, html, junit, text
+from compat.kit.case_comparison import CaseResult
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import all_cases
 from compat.kit.differential.recorded import RecordedKafka
@@ -21,7 +22,6 @@ from compat.kit.findings.judge import FOLLOWS, judge
 from compat.kit.findings.ordinary import NOTES, is_ordinary
 from compat.kit.matrix import FEATURES, Matrix, feature_of
 from compat.kit.pairs import Pair
-from compat.kit.running import CaseResult
 from klamm.kproto import errors, records
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.record_encoding import Record

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
+from compat.kit.case_comparison import CaseResult, run_case
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import SPECIAL, all_cases
 from compat.kit.differential.recording import brokers, replay
 from compat.kit.pairs import KINDS, SETTINGS, Pair, PairSpec, running
-from compat.kit.running import CaseResult, run_case
 
 _card = pytest.StashKey[Card]()
 

@@ -19,13 +19,13 @@ from typing import Any, Final
 from compat.harness.kafka_jars import MissingTool
 from compat.harness.providers import OwnedTarget
 from compat.kit import pairs
+from compat.kit.case_comparison import CaseResult, as_reference, load_coordinators, run_case, steps_on
 from compat.kit.differential.cases import SPECIAL, all_cases
 from compat.kit.differential.comparing import Difference, describe
 from compat.kit.differential.fingerprint import fingerprint
 from compat.kit.differential.plan import RECORDED_PREFIX, RECORDED_TOKEN, WHOLE, Plan
 from compat.kit.differential.recorded import ADVERTISED, FOLDER, SUFFIX, RecordedKafka, as_row, module_of, recordings_of
 from compat.kit.differential.step import ON_CONTROLLER, STOPPED
-from compat.kit.running import CaseResult, as_reference, load_coordinators, run_case, steps_on
 from klamm.kproto.release import KAFKA_VERSION
 
 COMMAND: Final = "python -m compat.differential.recording"

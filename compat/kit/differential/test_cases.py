@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 import pytest
 
+from compat.kit.case_comparison import CaseResult
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import all_cases
 from compat.kit.differential.recording import failure
-from compat.kit.running import CaseResult
 
 CASES = all_cases()
 

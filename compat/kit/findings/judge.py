@@ -14,6 +14,7 @@ from itertools import takewhile
 from typing import Final, NamedTuple
 
 from compat.harness.bounded_wire import MALFORMED, RESPONSE_TO_ACKS_0, WRONG_CORRELATION_ID
+from compat.kit.case_comparison import CaseResult
 from compat.kit.coverage import error_codes_in
 from compat.kit.differential.run import IGNORED_SETTINGS, NEEDS_LIVE_KAFKA
 from compat.kit.differential.step import SILENT, STOPPED, Skipped, Step
@@ -23,7 +24,6 @@ from compat.kit.findings.mismatches import Kind, Mismatch, Variables, is_failure
 from compat.kit.findings.ordinary import SETUP
 from compat.kit.findings.record_sets import NO_RECORDS
 from compat.kit.guard.rules import READS
-from compat.kit.running import CaseResult
 from klamm.kproto import errors
 
 FOLLOWS: Final = "it follows from an earlier difference in the case"

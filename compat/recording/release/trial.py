@@ -17,10 +17,10 @@ from compat.harness import providers
 from compat.harness.kafka_jars import ROOT
 from compat.harness.releases import Release, ReleaseTarget
 from compat.kit import pairs
+from compat.kit.case_comparison import run_case
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import SPECIAL, CaseFunction, all_cases
 from compat.kit.differential.comparing import Difference, describe
-from compat.kit.running import run_case
 from compat.recording.release import record
 
 _TESTS: Final = ("tests/kproto", "tests/metadata/test_features.py", "tests/server/config")

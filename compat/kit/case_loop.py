@@ -12,6 +12,7 @@ from compat.harness.external import ExternalTarget
 from compat.harness.providers import KLAMM_PROFILES, OwnedTarget
 from compat.harness.releases import RELEASES
 from compat.kit import pairs
+from compat.kit.case_comparison import CaseResult, run_case, warm_up
 from compat.kit.coverage import Errors, coverage
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import SPECIAL, CaseFunction
@@ -27,7 +28,6 @@ from compat.kit.findings.judge import Finding, Verdict, judge
 from compat.kit.findings.mismatches import Kind, Mismatch
 from compat.kit.matrix import Matrix
 from compat.kit.random_search import search
-from compat.kit.running import CaseResult, run_case, warm_up
 from klamm.kproto.release import KAFKA_VERSION
 
 _NEWER_GROUPS: Final = (
@@ -69,7 +69,7 @@ def allowances_for(wanted: pairs.PairSpec, pair: pairs.Pair) -> Allowances | Non
     return None if is_identical or wanted.is_strict else Allowances(pair)
 
 
-class CaseRuns:
+class CaseLoop:
     """One pass over the cases. `rerun` is the command line that selects the same servers."""
 
     def __init__(self, wanted: pairs.PairSpec, is_short: bool, rerun: str, note: Callable[[str], None]) -> None:
