@@ -1,6 +1,6 @@
-"""Pytest options and fixtures of the compat suites: `--target`, a running broker, the tools a test needs.
+"""Pytest options and fixtures for the compat suites: `--target`, a running broker, and Kafka's command line tools.
 
-A missing program fails the tests that need it; only `--allow-missing` turns that into a skip.
+A test fails if a program that it needs is missing. With `--allow-missing`, it is skipped instead.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 _ROOT = Path(__file__).resolve().parent.parent
-# pytest is told to import by path, so the `pytest` command alone leaves the root of the repository off sys.path.
+# With `--import-mode=importlib`, the `pytest` command does not put the repository's root on sys.path.
 if str(_ROOT) not in sys.path:
     sys.path.insert(0, str(_ROOT))
 
@@ -26,7 +26,7 @@ from compat.kit.guard.gate import NOT_CONFINED, gated  # noqa: E402
 
 _KINDS: dict[str, Callable[[], KlammTarget | KafkaTarget]] = {"klamm": KlammTarget, "kafka": KafkaTarget}
 _TIMEOUT_S = 300
-# Directories of brokers that served a failed test: they stay for whoever looks into it.
+# The directories of brokers that served a failed test. They are kept for debugging.
 _kept = pytest.StashKey[set[Path]]()
 
 
@@ -68,7 +68,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def _client_of(item: pytest.Item) -> str | None:
-    """The folder of the client library that a test is parametrized with."""
+    """Return the folder of the client library that a test is parametrized with."""
     parameters = item.callspec.params if isinstance(item, pytest.Function) and hasattr(item, "callspec") else {}
     library = parameters.get("library")
     return library.folder if isinstance(library, Library) else None
@@ -125,13 +125,13 @@ def _run(request: pytest.FixtureRequest, *, is_shared: bool) -> Iterator[Target]
 
 @pytest.fixture(scope="module")
 def target(request: pytest.FixtureRequest) -> Iterator[Target]:
-    """A running broker, the same one for all tests of the module. After a failure its directory is kept."""
+    """A running broker that all tests of the module share. Its directory is kept after a failure."""
     yield from _run(request, is_shared=True)
 
 
 @pytest.fixture
 def fresh_target(request: pytest.FixtureRequest) -> Iterator[Target]:
-    """A running broker of the test's own. After a failure its directory is kept."""
+    """A running broker for this test alone. Its directory is kept after a failure."""
     yield from _run(request, is_shared=False)
 
 

@@ -46,31 +46,31 @@ class NodeTarget(ProcessTarget):
 
     @property
     def quorum_address(self) -> str:
-        """Where the controllers find each other."""
+        """The address of this node's controller listener."""
         return f"{self.place.controller_host}:{self.controller_port}"
 
     def move_controller(self) -> None:
-        """Have the controller listen on another port from its next start on."""
+        """Give the controller a new port, which it uses after its next restart."""
         self.former_controller_ports += (self.controller_port,)
         self.controller_port = free_port()
         self._write_listeners()
 
     @abstractmethod
     def _write_listeners(self) -> None:
-        """Put the addresses as they are now into the settings."""
+        """Write the node's current addresses to its settings."""
 
     @abstractmethod
     def set(self, settings: Mapping[str, str]) -> None:
-        """Settings from the next start on."""
+        """Change settings. They take effect when the node next starts."""
 
     @abstractmethod
     def replace_disk(self) -> None:
-        """An empty disk instead of the old one, formatted for the same cluster: the directory gets another id."""
+        """Replace the disk with an empty one, formatted for the same cluster. The log directory gets a new id."""
 
     @property
     @abstractmethod
     def log_dirs(self) -> list[Path]:
-        """All log directories, the one with the metadata first."""
+        """All log directories. The first one holds the metadata log."""
 
     def _spawn(self, command: Sequence[str], log: IO[bytes]) -> Process:
         inside = ["ip", "netns", "exec", self.place.namespace] if self.place.namespace else []
@@ -82,16 +82,16 @@ class NodeTarget(ProcessTarget):
         return answers_api_versions(self.controller_port, host=self.place.controller_host)
 
     def pause(self) -> None:
-        """SIGSTOP: its connections stay, and nobody answers."""
+        """Send SIGSTOP. The node's connections stay open, but it does not respond."""
         os.kill(self.pid, signal.SIGSTOP)
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Send SIGCONT to a paused node."""
         os.kill(self.pid, signal.SIGCONT)
 
 
 class ClusterTarget(ABC):
-    """All nodes together. `directory` must be empty; without one the cluster makes its own and `remove` deletes it."""
+    """A cluster of nodes. `directory` must be empty. By default it is a temporary one, which `remove` deletes."""
 
     name: ClassVar[str]
 
@@ -102,7 +102,7 @@ class ClusterTarget(ABC):
     @property
     @abstractmethod
     def nodes(self) -> Mapping[int, NodeTarget]:
-        """By id. To start, stop, kill or signal one alone, use it."""
+        """The nodes by id. Use them to start, stop, kill or signal a single node."""
 
     @property
     def bootstrap(self) -> str:
@@ -118,14 +118,14 @@ class ClusterTarget(ABC):
         return [node for node in self.nodes.values() if node.is_controller]
 
     def data_dir(self, node_id: int) -> Path:
-        """The first log directory of a node: the one that holds `__cluster_metadata-0`."""
+        """Return a node's first log directory, which holds `__cluster_metadata-0`."""
         return self.nodes[node_id].log_dirs[0]
 
     def start(self, node_ids: Iterable[int] | None = None) -> None:
-        """Start the nodes (all that do not run, if none are named) and return when each of them serves."""
+        """Start the given nodes, or all stopped nodes, and wait until each serves requests."""
         chosen = [node for node in self._chosen(node_ids) if not node.is_running]
         try:
-            # Controllers first: brokers find an active one at once then.
+            # Start the controllers first, so that the brokers find an active controller at once.
             for node in sorted(chosen, key=lambda node: not node.is_controller):
                 node.launch()
             for node in chosen:
@@ -135,7 +135,7 @@ class ClusterTarget(ABC):
             raise
 
     def stop(self, node_ids: Iterable[int] | None = None) -> None:
-        """Stop the nodes (all that run, if none are named) cleanly, brokers before controllers of their own."""
+        """Shut down the given nodes, or all running nodes, cleanly. Brokers stop before dedicated controllers."""
         chosen = [node for node in self._chosen(node_ids) if node.is_running]
         for are_brokers in (True, False):
             stopping = [node for node in chosen if node.is_broker is are_brokers]
@@ -145,12 +145,12 @@ class ClusterTarget(ABC):
                 node.await_end()
 
     def kill(self, node_id: int | None = None) -> None:
-        """SIGKILL one node, or all."""
+        """Send SIGKILL to one node, or by default to all."""
         for node in self._chosen(None if node_id is None else [node_id]):
             node.kill()
 
     def remove(self) -> None:
-        """Kill what runs and delete what the cluster made on the disk."""
+        """Kill all nodes, and delete the cluster's directory if the cluster created it."""
         self.kill()
         if self._own_directory:
             shutil.rmtree(self.directory, ignore_errors=True)

@@ -31,13 +31,13 @@ class Partition(NamedTuple):
 
 
 class View(NamedTuple):
-    """The cluster as one broker sees it. `addresses`: the brokers that are there, by id."""
+    """The cluster as one broker sees it. `addresses` maps the id of each live broker to its address."""
 
     addresses: dict[int, str]
     partitions: list[Partition]
 
     def is_whole(self, brokers: Iterable[int]) -> bool:
-        """Whether these brokers are there, and every partition has a leader and all replicas in sync."""
+        """Return whether these brokers are live, and every partition has a leader and all its replicas in sync."""
         return set(brokers) <= self.addresses.keys() and all(
             partition.leader_id >= 0 and set(partition.isr) == set(partition.replicas) for partition in self.partitions
         )
@@ -45,7 +45,7 @@ class View(NamedTuple):
 
 def ask_any(addresses: Sequence[str], request: Message, version: int, response: type[R],
             timeout_s: float = ANSWER_TIMEOUT_S) -> R | None:  # fmt: skip
-    """The answer of the first node that gives one, None when none does."""
+    """Return the response of the first node that responds, or None if none does."""
     for address in addresses:
         try:
             with WireClient(address, timeout_s, "compat-asking") as client:
@@ -57,7 +57,7 @@ def ask_any(addresses: Sequence[str], request: Message, version: int, response: 
 
 def view(addresses: Sequence[str], topics: Sequence[str] | None = None, timeout_s: float = ANSWER_TIMEOUT_S
          ) -> View | None:  # fmt: skip
-    """The cluster as the first node sees it that answers; `topics` None: all of them."""
+    """Return the cluster as seen by the first node that responds. By default, the view includes all topics."""
     wanted = None if topics is None else [MetadataRequest.MetadataRequestTopic(name=name) for name in topics]
     request = MetadataRequest(topics=wanted, allow_auto_topic_creation=False)
     answer = ask_any(addresses, request, _METADATA_VERSION, MetadataResponse, timeout_s)
@@ -74,7 +74,7 @@ def view(addresses: Sequence[str], topics: Sequence[str] | None = None, timeout_
 
 
 def active_controller(addresses: Sequence[str]) -> int | None:
-    """The id of the quorum's leader, None when nobody tells."""
+    """Return the id of the quorum's leader, or None if no node reports one."""
     topic = DescribeQuorumRequest.TopicData
     row = topic(topic_name="__cluster_metadata", partitions=[topic.PartitionData(partition_index=0)])
     answer = ask_any(addresses, DescribeQuorumRequest(topics=[row]), _QUORUM_VERSION, DescribeQuorumResponse)

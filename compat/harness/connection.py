@@ -30,13 +30,13 @@ R = TypeVar("R")
 
 TIMEOUT_S = 60.0
 GROUP = 32
-"""The resource type of the settings of a group."""
+"""The resource type for group settings."""
 OF_GROUP, OF_TRANSACTION, OF_SHARE = 0, 1, 2
-"""Types of coordinators."""
+"""The coordinator types of FindCoordinator."""
 UNCOMMITTED, COMMITTED = 0, 1
 """Isolation levels."""
 WHOLE = 64 << 20
-"""More bytes than a segment of any test has."""
+"""A fetch size that is larger than any test's segments."""
 _RETRIED = (
     errors.COORDINATOR_LOAD_IN_PROGRESS,
     errors.COORDINATOR_NOT_AVAILABLE,
@@ -60,7 +60,7 @@ def create_topic(
     replicas: int = -1,
     assignments: Sequence[Sequence[int]] = (),
 ) -> None:
-    """Create a topic and wait until it is served. `assignments` replace the numbers of partitions and replicas."""
+    """Create a topic and wait until it is served. `assignments` overrides `partitions` and `replicas`."""
 
     def create() -> Operation[None]:
         yield from topics.create_topic(
@@ -77,19 +77,19 @@ def create_topic(
 
 
 def await_leaders(bootstrap: str) -> dict[str, topics.Topic]:
-    """Wait until a broker that has just started knows its topics, and all are served. Returns them by name."""
+    """Wait until a newly started broker knows its topics and all have leaders. Return the topics by name."""
     known = wait_until(lambda: run_operation(bootstrap, topics.list_topics()), "topics", timeout_s=TIMEOUT_S)
     run_operation(bootstrap, _await_leaders([topic.name for topic in known]))
     return {topic.name: topic for topic in run_operation(bootstrap, topics.list_topics())}
 
 
 def _await_leaders(names: Sequence[str]) -> Operation[None]:
-    """The metadata names a leader before that broker leads, so only a response of the leader counts."""
+    """Wait for a response from each leader, because the metadata names a leader before that broker is ready."""
     yield from list_offsets((yield from partitions_of(names)), LATEST)
 
 
 def alter(bootstrap: str, name: str, changes: Mapping[str, str], resource_type: int = configs.TOPIC) -> None:
-    """Change settings of a topic, or of another resource. The caller waits for their effect."""
+    """Change the settings of a topic or another resource, without waiting for them to take effect."""
     run_operation(bootstrap, configs.alter_configs(resource_type, name, changes.items()))
 
 
@@ -125,7 +125,7 @@ class Connection:
         self._wire.close()
 
     def ask(self, cls: type[Message], version: int, **values: Any) -> Any:
-        """The response to a request with those of the values that the version has; dicts stand for structs."""
+        """Send a request and return its response. `fit` builds the request from `values`."""
         name = cls.__schema__.name.removesuffix("Request")
         return self._wire.ask(fit(cls, version, **values), version, message_class(f"{name}Response"))
 
@@ -140,7 +140,7 @@ class Connection:
         return wait_until(attempt, f"a coordinator for {key}", timeout_s=TIMEOUT_S)
 
     def producer_id(self) -> int:
-        """A new id for an idempotent producer, as soon as the broker has ids."""
+        """Return a new id for an idempotent producer. Retries until the broker has ids to give out."""
 
         def attempt() -> Any:
             response = self.ask(InitProducerIdRequest, 4, transactional_id=None, transaction_timeout_ms=60000)
@@ -158,20 +158,20 @@ class Connection:
         return Produced(errors.name_of(result.error_code), result.base_offset)
 
     def list_offsets(self, topic: str, indexes: Sequence[int], timestamp: int, isolation: int = UNCOMMITTED) -> Any:
-        """The parts of the response for these partitions, with their errors."""
+        """Send ListOffsets, and return the result for each partition, including its error code."""
         rows = [{"name": topic, "partitions": [{"partition_index": n, "timestamp": timestamp} for n in indexes]}]
         response = self.ask(ListOffsetsRequest, 8, replica_id=-1, isolation_level=isolation, topics=rows)
         return response.topics[0].partitions
 
     def offset(self, topic: str, index: int, timestamp: int, isolation: int = UNCOMMITTED) -> Offset:
-        """ListOffsets for one partition. Raises LookupError for an error of the partition."""
+        """Look up one partition's offset with ListOffsets. Raises LookupError if the partition has an error."""
         (row,) = self.list_offsets(topic, [index], timestamp, isolation)
         if row.error_code:
             raise LookupError(f"{topic}-{index}: {errors.name_of(row.error_code)}")
         return Offset(row.timestamp, row.offset, row.leader_epoch)
 
     def fetch(self, topic: str, index: int, offset: int, isolation: int = UNCOMMITTED, max_bytes: int = WHOLE) -> Any:
-        """The part of the response for one partition, with its error. It does not wait for records."""
+        """Fetch from one partition without waiting for records. Return its result, including its error code."""
         row = {"partition": index, "fetch_offset": offset, "partition_max_bytes": max_bytes}
         rows = [{"topic": topic, "partitions": [row]}]
         limits = {"max_wait_ms": 0, "min_bytes": 0, "max_bytes": WHOLE}
@@ -179,7 +179,7 @@ class Connection:
 
 
 def _first_error(response: Any) -> int:
-    """The error of a response, or of the first item in it."""
+    """Return a response's top-level error code, or that of its first item if it has none."""
     while not hasattr(response, "error_code"):
         lists = [getattr(response, field.name) for field in type(response).__schema__.fields if field.array]
         response = next(items[0] for items in lists if items)

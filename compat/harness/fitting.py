@@ -11,7 +11,7 @@ S = TypeVar("S", bound=Struct)
 
 
 def fit(cls: type[S], version: int, **values: Any) -> S:
-    """A struct with those of the values that `version` has a place for; dicts stand for the structs inside."""
+    """Build a struct from `values`, dropping the fields that `version` lacks. Dicts become nested structs."""
     fields = {field.name: field for field in cls.__schema__.fields}
     kept = {}
     for name, value in values.items():

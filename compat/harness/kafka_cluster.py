@@ -40,7 +40,7 @@ class KafkaNode(NodeTarget, KafkaTarget):
         self.controller_port = free_port()
         self.directory_id = _directory_id()
         self.format_arguments = ["--no-initial-controllers"]
-        """For a node that is not an initial voter: it reads the voters from the log."""
+        """The options for `kafka-storage format`. The default suits a node that is not an initial voter."""
         for name in _ONE_NODE_ONLY:
             del self.properties[name]
         self._write_listeners()
@@ -53,12 +53,12 @@ class KafkaNode(NodeTarget, KafkaTarget):
 
     @property
     def voter(self) -> str:
-        """This controller in the form of `kafka-storage format --initial-controllers`."""
+        """This controller's entry for `kafka-storage format --initial-controllers`."""
         return f"{self.node_id}@{self.quorum_address}:{self.directory_id}"
 
     @property
     def log_dirs(self) -> list[Path]:
-        """All log directories, the one with the metadata first."""
+        """All log directories. The first one holds the metadata log."""
         return [Path(path) for path in self.properties["log.dirs"].split(",")]
 
     def set(self, settings: Mapping[str, str]) -> None:
@@ -81,11 +81,12 @@ class KafkaNode(NodeTarget, KafkaTarget):
 
 
 class KafkaCluster(ClusterTarget):
-    """`nodes` brokers with the ids 1, 2, ...; they are also the controllers, unless there are separate `controllers`.
+    """A cluster of `nodes` Kafka brokers. They are also the controllers, unless `controllers` adds dedicated ones.
 
-    `overrides` are settings for all nodes, `node_overrides` for single ones by id. `log_dirs`: directories per node.
-    `places`: of nodes that are not on 127.0.0.1. `spare_controllers`: the number of controllers, the last ones, that
-    are not initial voters. `static_voters`: the settings name the voters, as before KIP-853.
+    `overrides` has settings for all nodes, and `node_overrides` has settings by node id. `log_dirs` is the number of
+    log directories per node. `places` has the locations of nodes that are not on 127.0.0.1. The last
+    `spare_controllers` controllers are not initial voters. With `static_voters`, the settings list the voters, as
+    before KIP-853.
     """
 
     name: ClassVar[str] = "kafka"
@@ -120,7 +121,7 @@ class KafkaCluster(ClusterTarget):
             quorum = ",".join(f"{voter.node_id}@{voter.quorum_address}" for voter in voters)
             finding = {"controller.quorum.voters": quorum}
         else:
-            # All of them: with one address, the next leader could not be found after the removal of that voter.
+            # List all controllers: a node that knew only one could not find the leader after that voter's removal.
             finding = {"controller.quorum.bootstrap.servers": ",".join(node.quorum_address for node in all_controllers)}
         for voter in voters:
             voter.format_arguments = ["--initial-controllers", ",".join(each.voter for each in voters)]
@@ -147,7 +148,7 @@ class KafkaCluster(ClusterTarget):
 
 
 def new_controller(node_id: int, directory: Path, bootstrap_servers: str, settings: Mapping[str, str]) -> KafkaNode:
-    """A controller that does not vote, for the quorum at `bootstrap_servers`; it is not started yet."""
+    """Create a non-voting controller for the quorum at `bootstrap_servers`, without starting it."""
     node = KafkaNode(node_id, "controller", directory, HEAP, JVM_OPTIONS, HERE)
     node.set({**settings, "controller.quorum.bootstrap.servers": bootstrap_servers, "log.dirs": str(node.data_dir)})
     return node
@@ -156,7 +157,7 @@ def new_controller(node_id: int, directory: Path, bootstrap_servers: str, settin
 def new_broker(
     node_id: int, directory: Path, bootstrap_servers: str, settings: Mapping[str, str], jars: str = KAFKA
 ) -> KafkaNode:
-    """A broker of the cluster whose controllers are at `bootstrap_servers`; it is not started yet."""
+    """Create a broker for the cluster whose controllers are at `bootstrap_servers`, without starting it."""
     node = KafkaNode(node_id, "broker", directory, HEAP, JVM_OPTIONS, HERE)
     node.jars = jars
     node.set({**settings, "controller.quorum.bootstrap.servers": bootstrap_servers})
@@ -164,7 +165,7 @@ def new_broker(
 
 
 def _directory_id() -> str:
-    """A random id. As in Kafka, none begins like an option of a command."""
+    """Return a random id. As in Kafka, it never starts with "-", which would look like a command line option."""
     while (drawn := uuid_text(uuid4().bytes)).startswith("-"):
         pass
     return drawn

@@ -1,7 +1,7 @@
-"""The jars of real Kafka with its tools, and of Java clients and applications.
+"""Downloads the jars of real Kafka and its tools, and those of Java clients and applications.
 
-A set of jars is named after its file in pom/, and is kept in klamm's cache (`klamm/engine/cache.py`). The server alone,
-such as "kafka-4.1.2", needs no file.
+A set of jars is named after its file in pom/, and is kept in klamm's cache (`klamm/engine/cache.py`). A set with only
+the server, such as "kafka-4.1.2", needs no such file.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ OLD_CLIENTS = "kafka-clients-2.8.2"
 
 
 def jars(name: str) -> list[Path]:
-    """The jars of the set `name` ("kafka-4.4.0", "kafka-clients-2.8.2"), resolved on first use and kept."""
+    """Return the jars of a set, such as "kafka-clients-2.8.2". They are downloaded on first use and cached."""
     pom = POMS / f"{name}.xml"
     if pom.is_file():
         return resolved(name, pom.read_bytes())
@@ -38,12 +38,12 @@ def jars(name: str) -> list[Path]:
 
 
 def classpath(name: str, *before: Path) -> str:
-    """The `-cp` argument for the set `name`, with the folders `before` in front of it."""
+    """Return the `-cp` argument for the set `name`, preceded by the folders in `before`."""
     return os.pathsep.join(str(path) for path in [*before, *jars(name)])
 
 
 def main() -> None:
-    """Print the jars of the sets that are named on the command line; by default Kafka's and those of old clients."""
+    """Print the jars of the sets named on the command line. The default is Kafka and the old Java clients."""
     for name in sys.argv[1:] or [KAFKA, OLD_CLIENTS]:
         for jar in jars(name):
             print(jar)

@@ -30,7 +30,7 @@ PROFILE = "kafka"
 
 
 class KlammNode(NodeTarget, KlammTarget):
-    """One node of a cluster, started by its own server.properties."""
+    """One node of a cluster, started from its own server.properties."""
 
     def __init__(self, node: LocalNode, directory: Path, python: str, place: NodeLocation) -> None:
         super().__init__(python=python, directory=directory)
@@ -77,11 +77,11 @@ class KlammNode(NodeTarget, KlammTarget):
 
 
 class KlammCluster(ClusterTarget):
-    """`nodes` brokers, which are also the controllers, unless there are separate `controllers`.
+    """A cluster of `nodes` klamm brokers. They are also the controllers, unless `controllers` adds dedicated ones.
 
-    `overrides` are settings for all nodes, `node_overrides` for single ones by id. `places`: of nodes that are not on
-    127.0.0.1. `spare_controllers`: the number of controllers, the last ones, that are not initial voters.
-    `static_voters`: the settings name the voters, as before KIP-853.
+    `overrides` has settings for all nodes, and `node_overrides` has settings by node id. `places` has the locations of
+    nodes that are not on 127.0.0.1. The last `spare_controllers` controllers are not initial voters. With
+    `static_voters`, the settings list the voters, as before KIP-853.
     """
 
     name: ClassVar[str] = "klamm"
@@ -101,7 +101,7 @@ class KlammCluster(ClusterTarget):
     ) -> None:
         super().__init__(directory)
         self.python = python
-        # Topics that are created without a number of replicas have one on both sides.
+        # As in `KafkaCluster`, topics get one replica by default.
         given = {"default.replication.factor": "1", **(overrides or {})}
         place_of = {node_id: (places or {}).get(node_id, HERE) for node_id, _, _ in node_ids(nodes, controllers)}
         placed = [
@@ -114,12 +114,12 @@ class KlammCluster(ClusterTarget):
             )
             for node_id, is_broker, is_controller in node_ids(nodes, controllers)
         ]
-        with tempfile.NamedTemporaryFile("w") as file:  # the settings of a file are written to those of the nodes
+        with tempfile.NamedTemporaryFile("w") as file:  # a config file is copied to each node's settings
             file.writelines(f"{name}={escape_value(value)}\n" for name, value in given.items())
             file.flush()
             spec = ClusterSpec(nodes, profile=PROFILE, config_file=file.name, data_dir=str(self.directory))
             spec = spec._replace(features={"kraft.version": 0} if static_voters else {})
-            # A node that is added to the directory of a cluster does not vote.
+            # Add the spare controllers in a second pass, because a node added to an existing cluster does not vote.
             for count in sorted({controllers - spare_controllers, controllers}):
                 planned = placed[: nodes + count]
                 plan = plan_cluster(spec._replace(controllers=count), {"CLUSTER_ID": CLUSTER_ID}, placed=planned)
@@ -138,7 +138,7 @@ class KlammCluster(ClusterTarget):
 
 
 def new_controller(node_id: int, directory: Path, bootstrap_servers: str, settings: Mapping[str, str]) -> KlammNode:
-    """A controller that does not vote, for the quorum at `bootstrap_servers`; it is not started yet."""
+    """Create a non-voting controller for the quorum at `bootstrap_servers`, without starting it."""
     node = LocalNode(node_id, HERE.host, 0, free_port())
     own = {
         "process.roles": "controller",
@@ -151,7 +151,7 @@ def new_controller(node_id: int, directory: Path, bootstrap_servers: str, settin
 
 
 def new_broker(node_id: int, directory: Path, bootstrap_servers: str, settings: Mapping[str, str]) -> KlammNode:
-    """A broker of the cluster whose controllers are at `bootstrap_servers`; it is not started yet."""
+    """Create a broker for the cluster whose controllers are at `bootstrap_servers`, without starting it."""
     node = LocalNode(node_id, HERE.host, free_port(), 0)
     own = {
         "process.roles": "broker",

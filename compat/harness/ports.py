@@ -8,12 +8,13 @@ import sys
 
 
 def free_port() -> int:
-    """A TCP port of 127.0.0.1 that no other program gets while this one runs.
+    """Return a free TCP port on 127.0.0.1.
 
-    A socket that never listens stays bound to it: connections are refused until a node listens on the port.
+    On Linux, a socket that never listens stays bound to the port until this process exits, so that no other program
+    gets it. Connections are refused until a node listens on the port.
     """
     holder = socket.socket()
-    # On Linux, a second socket can bind the port if both have this option, as those of klamm and Kafka do.
+    # On Linux, a second socket can bind the port if both set this option. klamm and Kafka set it.
     holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     holder.bind(("127.0.0.1", 0))
     port: int = holder.getsockname()[1]

@@ -32,13 +32,13 @@ class OwnedTarget(Target, Protocol):
 
     @property
     def controller_port(self) -> int:
-        """The port of its controller's listener on 127.0.0.1."""
+        """The port of its controller listener on 127.0.0.1."""
 
     def remove(self) -> None:
-        """Kill it if it runs, and delete its files."""
+        """Kill the target if it is running, and delete its files."""
 
     def log_tail(self) -> str:
-        """The last part of its log."""
+        """Return the last part of the target's log."""
 
 
 KLAMM_PROFILES = {"klamm": "kafka", "klamm-default": "test"}
@@ -60,12 +60,12 @@ class PlainKlamm(KlammTarget):
 
 
 def names() -> list[str]:
-    """The names of all targets that can be started."""
+    """Return the names of all targets that can be started."""
     return [*KLAMM_PROFILES, "kafka", *(f"kafka-{release}" for release in RELEASES if release != NEWEST)]
 
 
 def klamm_defaults() -> dict[str, str]:
-    """KAFKA_DEFAULTS without the roles: klamm then sets everything that a single node needs."""
+    """Return KAFKA_DEFAULTS without `process.roles`, so that klamm sets everything that a single node needs."""
     return {key: value for key, value in KAFKA_DEFAULTS.items() if key != "process.roles"}
 
 
@@ -73,7 +73,7 @@ def make(
     name: str, settings: Mapping[str, str], provider: str = "auto", access: Access | None = None, *,
     is_disposable: bool = False,
 ) -> OwnedTarget:  # fmt: skip
-    """A target that has not been started. `access` and `is_disposable` are for HOST:PORT."""
+    """Create a target without starting it. `access` and `is_disposable` apply only to HOST:PORT."""
     if ":" in name:
         return ExternalTarget(name, access, is_disposable=is_disposable)
     if name in KLAMM_PROFILES:

@@ -29,7 +29,7 @@ RELEASES: Final[Mapping[str, Release]] = {key: Release(each, f"kafka-{each}") fo
 
 
 class ReleaseTarget(KafkaTarget):
-    """A combined node of any release with KRaft."""
+    """A combined broker and controller from any Kafka release that has KRaft."""
 
     def __init__(
         self, release: Release, overrides: Mapping[str, str] | None = None, directory: Path | None = None
@@ -46,7 +46,7 @@ class ReleaseTarget(KafkaTarget):
 
 
 class ContainerTarget(ReleaseTarget):
-    """The same in a container, for machines with a container engine and no Java."""
+    """A Kafka release in a container, for machines that have a container engine but no Java."""
 
     def __init__(self, release: Release, overrides: Mapping[str, str] | None = None) -> None:
         if why := engine_is_missing():

@@ -32,9 +32,9 @@ PYTHON = os.environ.get("KLAMM_PYTHON") or sys.executable
 """The Python that runs klamm."""
 
 CLUSTER_ID = KafkaProcess.cluster_id
-"""Of all that is formatted here: nodes of both kinds may meet."""
-# One-node settings: a cluster of one cannot hold three replicas of the internal topics, and no test wants to wait three
-# seconds for other members of a group. klamm's test profile has the same values.
+"""The cluster id of all nodes that are formatted here, so that klamm and Kafka nodes can form one cluster."""
+# Settings for a single node. It cannot hold three replicas of the internal topics, and tests should not wait three
+# seconds for more members to join a group. klamm's test profile has the same values.
 KAFKA_DEFAULTS: Mapping[str, str] = {
     "process.roles": "broker,controller",
     "node.id": "1",
@@ -46,7 +46,7 @@ KAFKA_DEFAULTS: Mapping[str, str] = {
     "share.coordinator.state.topic.min.isr": "1",
     "group.initial.rebalance.delay.ms": "0",
     "controller.quorum.election.timeout.ms": "500",
-    # A killed broker may register again only after the session of its former life has ended.
+    # A killed broker can register again only after its previous session has expired.
     "broker.session.timeout.ms": "1500",
     "broker.heartbeat.interval.ms": "300",
 }
@@ -57,11 +57,11 @@ class Target(Protocol):
 
     @property
     def name(self) -> str:
-        """ "klamm" or "kafka"."""
+        """The server's name in messages, such as "klamm" or "kafka"."""
 
     @property
     def bootstrap(self) -> str:
-        """ "127.0.0.1:port", known before the start."""
+        """The client listener as HOST:PORT. It is known before the broker starts."""
 
     @property
     def data_dir(self) -> Path:
@@ -69,20 +69,20 @@ class Target(Protocol):
 
     @property
     def log_file(self) -> Path:
-        """What the process wrote to its standard output and error, over all its runs."""
+        """The file with the broker's standard output and standard error, across restarts."""
 
     @property
     def pid(self) -> int:
-        """The running process; RuntimeError when there is none."""
+        """The process id. Raises RuntimeError if the broker is not running."""
 
     def start(self) -> None:
-        """Start the process and return when it answers."""
+        """Start the process and wait until it responds."""
 
     def stop(self) -> None:
-        """SIGTERM, and wait for the end; an exit status other than a clean one is an error."""
+        """Send SIGTERM and wait for the process to exit. Raises an error if it does not exit cleanly."""
 
     def kill(self) -> None:
-        """SIGKILL, and wait for the end."""
+        """Send SIGKILL and wait for the process to exit."""
 
     def restart(self, kill: bool = False) -> None:
         """Stop (or kill) and start again, on the same port and data directory."""
@@ -94,7 +94,7 @@ class Target(Protocol):
 
 
 class Startable(ABC):
-    """What a target does with its own starts and ends. Behind a `with` it is gone, unless something went wrong."""
+    """Adds `restart` and `with` to a target. After a `with` block, its files are deleted unless the block raised."""
 
     @abstractmethod
     def start(self) -> None: ...
@@ -107,7 +107,7 @@ class Startable(ABC):
 
     @abstractmethod
     def remove(self) -> None:
-        """Delete what it has made."""
+        """Delete the files that the target has created."""
 
     def restart(self, kill: bool = False) -> None:
         if kill:
@@ -141,21 +141,21 @@ class ProcessTarget(ServerProcess, Startable):
         self.data_dir = self.directory / "data"
         self.port = free_port()
         self.users_port = 0
-        """The port of the listener of `compat.kit.users`, if there is one."""
+        """The port of the listener that `compat.kit.users` adds, or 0 if there is none."""
 
     @property
     def bootstrap(self) -> str:
         return f"{self.host}:{self.port}"
 
     def remove(self) -> None:
-        """Kill the process if it runs and delete what the target made on the disk."""
+        """Kill the process if it is running, and delete its directory if the target created it."""
         self.kill()
         if self._own_directory:
             shutil.rmtree(self.directory, ignore_errors=True)
 
 
 class KlammTarget(ProcessTarget):
-    """`python -m klamm start` with its default profile."""
+    """Runs `python -m klamm start` with the default profile."""
 
     name = "klamm"
     tree = kafka_jars.ROOT
@@ -193,16 +193,17 @@ class KlammTarget(ProcessTarget):
 
 
 class KafkaTarget(ProcessTarget, KafkaProcess):
-    """Apache Kafka, a combined KRaft node that `kafka-storage` formatted."""
+    """Runs Apache Kafka as a combined broker and controller, formatted by `kafka-storage`."""
 
     jars = kafka_jars.KAFKA
 
     def __init__(self, overrides: Mapping[str, str] | None = None, heap: str = "512m",
                  jvm_options: Sequence[str] = JVM_OPTIONS,
                  directory: Path | None = None, *, is_formatted: bool = False) -> None:  # fmt: skip
-        """`heap` is -Xmx; a benchmark gives `jvm_options=()` for the JVM's own compiler and collector.
+        """Configure the node without starting it.
 
-        `is_formatted`: the data directory is not empty, and stays as it is.
+        `heap` is the JVM's -Xmx. Benchmarks pass `jvm_options=()` to get the JVM's default compiler and garbage
+        collector. With `is_formatted`, the existing data directory is used as it is.
         """
         super().__init__(directory)
         self.controller_port = free_port()

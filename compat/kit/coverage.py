@@ -16,7 +16,7 @@ from klamm.proxy.normalize import Json
 
 
 class Errors:
-    """The error codes that the answers of one broker held, by API."""
+    """The error codes in one broker's responses, by API."""
 
     def __init__(self) -> None:
         self._codes: dict[str, set[int]] = defaultdict(set)
@@ -27,7 +27,7 @@ class Errors:
                 self._codes[step.api] |= codes
 
     def as_json(self) -> dict[str, list[str]]:
-        """API -> the names of its codes, in the order of their numbers."""
+        """Return the names of each API's error codes, in numerical order."""
         return {api: [errors.name_of(code) for code in sorted(codes)] for api, codes in sorted(self._codes.items())}
 
 
@@ -45,7 +45,11 @@ def error_codes_in(outcome: Json) -> Iterator[int]:
 
 
 def coverage(pair: Pair, card: Card) -> dict[str, Any]:
-    """`advertised`: API -> [low, high] of the left broker; `not_asked` and `absent`: rows of api and versions."""
+    """Return the report's entries on API coverage.
+
+    `advertised` maps each API of the left broker to its lowest and highest version. `not_asked` lists the versions that
+    no case requested, and `absent` lists those that only the right broker serves.
+    """
     advertised: dict[str, list[int]] = {}
     not_asked: list[dict[str, Any]] = []
     absent: list[dict[str, Any]] = []
@@ -68,7 +72,7 @@ def _absent(left: Served, right: Served, listener: str) -> list[dict[str, Any]]:
 
 
 def _stable(key: int, versions: range) -> list[int]:
-    # Brokers claim Produce 0 to 2, for the sake of old librdkafka, and refuse them: odd_frames asks for those.
+    # Brokers advertise Produce versions 0 to 2 for old librdkafka, but reject them. `odd_frames` tests those versions.
     return [v for v in versions if key in APIS and APIS[key].low <= v <= APIS[key].high]
 
 

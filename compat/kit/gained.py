@@ -14,7 +14,7 @@ from compat.clients.suites import all_suites, read_list
 
 
 def add(path: Path, tests: Iterable[str]) -> None:
-    """Put tests on a list, which is made if there is none; comments of their own lines stay at its head."""
+    """Add tests to a list, creating its file if necessary. Full-line comments stay at the top."""
     lines = path.read_text().splitlines() if path.exists() else []
     head = [line for line in lines if line.startswith("#")]
     known = read_list(path) if path.exists() else {}
@@ -24,7 +24,7 @@ def add(path: Path, tests: Iterable[str]) -> None:
 
 
 def main() -> None:
-    """The card then says so, too."""
+    """Add the card's newly passing tests to the allow-lists, and remove them from the card's `gained` entries."""
     card = Path(sys.argv[1])
     report = json.loads(card.read_text())
     lists = {suite.name: suite.allow_list for suite in all_suites()}
@@ -32,7 +32,7 @@ def main() -> None:
         path = lists.get(row["suite"])
         if path is None:
             continue
-        # What stands on another list of the folder does so for a reason, which whoever moves it has to look at.
+        # Leave out tests that are on another of the folder's lists: someone must check why before moving them.
         others = {test for file in path.parent.glob("tests.*") if file != path for test in read_list(file)}
         if tests := [test for test in row["gained"] if test not in others]:
             add(path, tests)

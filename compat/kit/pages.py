@@ -24,7 +24,7 @@ KLAMM: Final = RESULTS / "klamm.json"
 DEFAULT: Final = RESULTS / "klamm-default.json"
 ITSELF: Final = RESULTS / "kafka-itself.json"
 SCENARIOS = ("groups", "producers", "upkeep", "live_configs", "offsets", "scenarios")
-"""Modules of cases whose steps depend on earlier ones."""
+"""The case modules in which steps depend on earlier steps."""
 DOCS: Final = Path(__file__).resolve().parents[2] / "docs"
 COMPATIBILITY: Final = DOCS / "internals/compatibility.md"
 AS_HTML: Final = DOCS / "internals/compatibility-cases.html"
@@ -146,7 +146,7 @@ def _texts(texts: Mapping[str, Any]) -> Iterator[str]:
 
 
 def anchor(heading: str) -> str:
-    """The fragment of a link to a heading."""
+    """Return the URL fragment that links to a heading."""
     return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
 
 
@@ -199,7 +199,7 @@ def _api_rows(report: Report) -> Iterator[str]:
 
 
 def _reached(report: Report) -> Iterator[str]:
-    """The error codes in Kafka's responses, by API."""
+    """Yield the lines that list the error codes in Kafka's responses, by API."""
     pairs = sum(len(names) for names in report["errors"].values())
     yield f"The cases trigger {pairs} distinct combinations of API and error code."
     yield ""
@@ -247,7 +247,7 @@ def _section_index(entry: Known) -> int:
 
 
 def _values(entry: Known) -> str:
-    """A table of the fields that differ, with both values."""
+    """Return a Markdown table of the fields that differ, with klamm's and Kafka's values."""
     rows = [
         " | ".join(map(_cell, (one.note, one.path or "the response", one.klamm, one.kafka)))
         for one in (*entry.places, *entry.texts)
@@ -267,7 +267,7 @@ def _cases(entry: Known, report: Report) -> str:
 
 
 def generated() -> dict[Path, str]:
-    """Path -> text of every page, from the committed results."""
+    """Return the text of every page by its path, generated from the committed results."""
     klamm, default, itself = (json.loads(path.read_text()) for path in (KLAMM, DEFAULT, ITSELF))
     return {
         COMPATIBILITY: compatibility(klamm, default, itself),

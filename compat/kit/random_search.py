@@ -36,7 +36,7 @@ class _Side(NamedTuple):
 
 
 class _Search:
-    """Random requests of one API on both brokers, in step."""
+    """Sends the same random requests for one API to both brokers."""
 
     def __init__(self, pair: Pair, api: str, plan: Plan, pool: ThreadPoolExecutor) -> None:
         self.case = f"random_requests.{api}"
@@ -48,7 +48,10 @@ class _Search:
         self._sides = list(pool.map(lambda target: _side(target, self.case, api, plan), (pair.left, pair.right)))
 
     def ask(self, version: int, draws: Draws) -> tuple[Step, Step] | None:
-        """The two answers; None for a request that is not asked. All choices are in `draws.taken` then."""
+        """Send one request to both brokers and return their responses, or None if the request is ambiguous.
+
+        Afterwards, `draws.taken` holds all choices that built the request.
+        """
         left, right = self._sides
         values = left.pools.message(self._request, version, draws)
         if is_ambiguous(self._api, values):
@@ -66,16 +69,16 @@ class _Search:
         except (UnsuitableServer, NotServed) as error:
             run.record(self._api, version, str(note), Skipped(str(error)))
         except CaseEnded:
-            pass  # the server was silent, which the last step says
+            pass  # the server did not respond, and the last step records that
         return run.steps[-1]
 
     def differences(self, version: int, draws: Draws) -> list[Difference]:
-        """Those that no known difference explains."""
+        """Send one request to both brokers, and return the differences that have no known reason."""
         answers = self.ask(version, draws)
         return [] if answers is None else unexplained(self.case, *answers)
 
     def shrink(self, version: int, taken: Sequence[int], found: Sequence[Difference]) -> list[Difference]:
-        """The smallest request that was found to differ at one of the same places, as its differences."""
+        """Look for the smallest request that still differs in one of the same fields, and return its differences."""
         best, smallest = list(found), list(taken)
         places = set(map(place, found))
         tries = 0
@@ -110,7 +113,7 @@ def _side(target: OwnedTarget, case: str, api: str, plan: Plan) -> _Side:
 
 
 def unexplained(case: str, left: Step, right: Step) -> list[Difference]:
-    """Where two answers differ for no known reason."""
+    """Return the differences between two responses that have no known reason."""
     if isinstance(left.outcome, Skipped) or isinstance(right.outcome, Skipped):
         return []
     return [found for found in compare(case, [left], [right]) if explanation(found) is None]
@@ -119,7 +122,7 @@ def unexplained(case: str, left: Step, right: Step) -> list[Difference]:
 def search(
     pair: Pair, card: Card, count: int, seed: int, note: Callable[[str], None], apis: Sequence[str] = NAMES
 ) -> dict[str, Any]:
-    """`count` requests for each version of each API; the smallest form of what differed is in the result."""
+    """Send `count` requests for each version of each API. The result has shrunk examples of those that differed."""
     smallest: list[dict[str, Any]] = []
     asked = 0
     plan = pair.plan()

@@ -33,7 +33,7 @@ USERS: Final[Mapping[str, Right | None]] = {
         for operation in _OPERATIONS[resource_type]
     },
 }
-"""Name -> the right of the user. Passwords are the names."""
+"""The permission of each user. A user's password is the same as the name."""
 LISTENER: Final = "USERS"
 _PASSWORDS: Final = " ".join(f'user_{name}="{name}"' for name in USERS)
 SETTINGS: Final[Mapping[str, str]] = {
@@ -49,7 +49,7 @@ SETTINGS: Final[Mapping[str, str]] = {
 
 
 def open_listener(target: ProcessTarget) -> None:
-    """Give a target that has not been started a listener for the users."""
+    """Add a listener for these users to a target. Call this before the target starts."""
     assert isinstance(target, KafkaTarget | KlammTarget)
     settings = target.properties if isinstance(target, KafkaTarget) else target.overrides
     target.users_port = free_port()

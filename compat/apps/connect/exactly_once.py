@@ -1,8 +1,8 @@
-"""Runs two distributed Connect workers with exactly-once sources. A read_committed consumer must get each line once and
-in order.
+"""Runs two distributed Connect workers with exactly-once sources.
 
-A source commits its records and its offset in one transaction. The connector `poll` uses one transaction per poll, and
-`interval` one per time interval. During the run, one worker is killed and restarted, and one is stopped.
+A read_committed consumer must get each line once and in order. A source commits its records and its offset in one
+transaction. The connector `poll` uses one transaction per poll, and `interval` one per time interval. During the run,
+one worker is killed and restarted, and one is stopped.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from compat.clients.scripted import Outcomes
 _CONVERTER = "org.apache.kafka.connect.storage.StringConverter"
 BOUNDARIES = ("poll", "interval")
 LINES = 20_000
-"""Of one transaction: enough to kill the worker before it ends."""
+"""The number of lines in a large transaction: enough to kill the worker before it commits."""
 
 
 def _settings(bootstrap: str, name: str) -> dict[str, str]:
@@ -37,7 +37,7 @@ def _settings(bootstrap: str, name: str) -> dict[str, str]:
         "exactly.once.source.support": "enabled",
         "key.converter": _CONVERTER,
         "value.converter": _CONVERTER,
-        # A killed worker leaves after the shortest session that Kafka allows, and its tasks move at once.
+        # Use the shortest session timeout that Kafka allows, and reassign a killed worker's tasks without delay.
         "session.timeout.ms": "6000",
         "heartbeat.interval.ms": "1000",
         "scheduled.rebalance.max.delay.ms": "0",
@@ -45,19 +45,19 @@ def _settings(bootstrap: str, name: str) -> dict[str, str]:
 
 
 class Source:
-    """A connector that reads a file, and a reader of its topic."""
+    """A connector that reads a file, and a consumer of its topic."""
 
     def __init__(self, folder: Path, bootstrap: str, topic: str, boundary: str) -> None:
         self.name = topic
         self.lines: list[str] = []
-        """The committed records in the topic, as far as read."""
+        """The committed records that have been read from the topic so far."""
         self._file = folder / f"{boundary}.txt"
         self._file.touch()
         self.config = {
             "connector.class": "org.apache.kafka.connect.file.FileStreamSourceConnector",
             "file": str(self._file),
             "topic": topic,
-            # A source that stops at this limit keeps the rest until the file grows again.
+            # This must be large: a source that reaches the limit holds back the remaining lines until the file grows.
             "batch.size": "1000000",
             "exactly.once.support": "required",
             "transaction.boundary": boundary,
@@ -119,14 +119,14 @@ class Source:
         self._reader.close()
 
     def offset(self, worker: Worker) -> str:
-        """The source offset that Connect has committed."""
+        """Describe the source offset that Connect has committed."""
         found = worker.ask("GET", f"/connectors/{self.name}/offsets")["offsets"]
         position = found[0]["offset"]["position"] if found else 0
         return "at the end" if position == self._file.stat().st_size else f"{position}"
 
 
 def _workers_of(worker: Worker, sources: Sequence[Source]) -> set[str]:
-    """The workers with the tasks of all sources; none while a task does not run."""
+    """Return the workers that run the sources' tasks, or an empty set if any task is not running."""
     found: dict[str, Any] = worker.ask("GET", "/connectors?expand=status") or {}
     tasks = [
         task for source in sources for task in found.get(source.name, {"status": {"tasks": []}})["status"]["tasks"]
@@ -155,7 +155,7 @@ def _steps(first: Worker, second: Worker, sources: Sequence[Source]) -> Outcomes
     steps: Outcomes = {}
 
     def await_tasks(worker: Worker, *owners: Worker) -> int:
-        """Wait until exactly these workers run the tasks; their number."""
+        """Wait until exactly these workers run the tasks, and return the number of workers."""
         expected = {owner.address for owner in owners}
         worker.await_(f"tasks on {expected}", lambda: _workers_of(worker, sources) == expected)
         return len(expected)
@@ -189,7 +189,7 @@ def _steps(first: Worker, second: Worker, sources: Sequence[Source]) -> Outcomes
 
 
 def _read_again(worker: Worker, source: Source) -> list[str]:
-    """Delete the source offset: the connector begins at the first line."""
+    """Delete the source offset, so that the connector starts again at the first line."""
     path = f"/connectors/{source.name}"
     worker.ask("PUT", f"{path}/stop")
     worker.await_("a stopped connector", lambda: worker.ask("GET", f"{path}/status")["connector"]["state"] == "STOPPED")

@@ -17,7 +17,7 @@ SOURCE, SINK = "file-source", "file-sink"
 
 
 class Copy:
-    """The worker with a source and a sink connector; its files stay in `folder` over restarts."""
+    """A worker with a source and a sink connector. Its files stay in `folder` across restarts."""
 
     def __init__(self, folder: Path, bootstrap: str, topic: str) -> None:
         self.input, self.output = folder / "in.txt", folder / "out.txt"
@@ -28,7 +28,7 @@ class Copy:
             "offset.storage.file.filename": str(folder / "offsets"),
             "offset.flush.interval.ms": "500",
         }
-        # A group of its own for the sink, whose name is the topic's; the source has its topic created.
+        # The source makes Connect create the topic. The sink has its own group, named after the topic.
         source = {
             "name": SOURCE,
             "connector.class": "org.apache.kafka.connect.file.FileStreamSourceConnector",
@@ -48,13 +48,13 @@ class Copy:
         self.worker = Worker("ConnectStandalone", folder, settings, [source, sink])
 
     def start(self) -> None:
-        """Return when both connectors have a running task."""
+        """Start the worker, and wait until both connectors have a running task."""
         self.worker.launch()
         running = {f"{connector}: RUNNING [RUNNING]" for connector in (SOURCE, SINK)}
         self.worker.await_("running tasks", lambda: set(self.states()) == running)
 
     def states(self) -> list[str]:
-        """The state of each connector and its tasks."""
+        """Return the state of each connector and its tasks."""
         states = []
         for name, found in sorted((self.worker.ask("GET", "/connectors?expand=status") or {}).items()):
             tasks = ", ".join(task["state"] for task in found["status"]["tasks"])
@@ -62,12 +62,12 @@ class Copy:
         return states
 
     def write(self, first: int, last: int) -> None:
-        """Append some numbered lines to the input."""
+        """Append numbered lines to the input file, from `first` up to but not including `last`."""
         with open(self.input, "a") as file:
             file.writelines(f"{line(number)}\n" for number in range(first, last))
 
     def await_lines(self, count: int) -> list[str]:
-        """The lines that the sink has written, when there are as many different ones."""
+        """Wait until the sink has written `count` distinct lines, and return all its lines."""
         self.worker.await_(f"{count} lines", lambda: len(set(self.lines())) >= count)
         return self.lines()
 
@@ -76,7 +76,7 @@ class Copy:
 
 
 def _values(bootstrap: str, topic: str, count: int) -> list[Any]:
-    """The topic's first records: key and value."""
+    """Return the keys and values of the topic's first `count` records."""
     consumer = confluent_kafka.Consumer({"bootstrap.servers": bootstrap, "group.id": f"{topic}-check"})
     try:
         consumer.assign([confluent_kafka.TopicPartition(topic, 0, 0)])
@@ -121,12 +121,12 @@ def run(bootstrap: str, name: str) -> Outcomes:
             steps["sink-offset"] = _committed(bootstrap, name, f"{name}-sink")
             copy.write(50, 75)
             copy.start()
-            # A clean stop has kept both offsets: no line is copied twice.
+            # The clean shutdown saved the source's and the sink's offsets, so no line is copied twice.
             steps["resumed"] = summary(copy.await_lines(75))
             worker.kill()
             copy.write(75, 100)
             copy.start()
-            # After a kill lines may come twice, and none may be missing.
+            # After a kill, lines may be duplicated but must not be lost.
             steps["after-kill"] = summary(list(dict.fromkeys(copy.await_lines(100))))
             worker.stop()
     return steps

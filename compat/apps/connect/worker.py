@@ -23,7 +23,11 @@ _JVM_OPTIONS = ("-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xsh
 
 
 class ConnectProcess:
-    """`main` with one argument for each of `files`, its properties. `folder` has its files, also after a restart."""
+    """A JVM that runs the Connect class `main`.
+
+    Each item of `files` becomes a properties file, whose path is passed as an argument. The process keeps its files in
+    `folder` across restarts.
+    """
 
     def __init__(self, main: str, jars: str, folder: Path, files: Sequence[Mapping[str, str]]) -> None:
         self._main, self._jars, self._folder = main, jars, folder
@@ -36,7 +40,7 @@ class ConnectProcess:
         ]
 
     def launch(self) -> None:
-        """Start the process and do not wait: several can start side by side."""
+        """Start the process without waiting for it, so that several can start in parallel."""
         command = [
             kafka_jars.program("java"), *_JVM_OPTIONS,
             f"-Dlog4j2.configurationFile={self._folder / 'log4j2.properties'}", "-cp", kafka_jars.classpath(self._jars),
@@ -48,11 +52,11 @@ class ConnectProcess:
             )
 
     def state(self) -> str:
-        """For the report of a failure."""
+        """Return the end of the log, for failure messages."""
         return self._log.read_text()[-4000:]
 
     def await_(self, what: str, condition: Callable[[], object]) -> None:
-        """Wait for a condition while the process runs."""
+        """Wait for a condition. Raises RuntimeError if the process exits first."""
 
         def holds() -> bool:
             if self._process is None or self._process.poll() is not None:
@@ -62,7 +66,7 @@ class ConnectProcess:
         wait_until(holds, lambda: f"{what}\n{self.state()}", timeout_s=TIMEOUT_S, pause_s=0.1)
 
     def stop(self) -> int:
-        """SIGTERM; the exit status."""
+        """Send SIGTERM and return the exit status."""
         assert self._process is not None
         self._process.terminate()
         return self._process.wait(TIMEOUT_S)
@@ -81,7 +85,7 @@ class ConnectProcess:
 
 
 class Worker(ConnectProcess):
-    """A worker with its REST interface. The standalone one gets the properties of its `connectors`."""
+    """A Connect worker with a REST API. `connectors` has the properties of a standalone worker's connectors."""
 
     def __init__(
         self, main: str, folder: Path, settings: Mapping[str, str], connectors: Sequence[Mapping[str, str]] = ()
@@ -91,7 +95,7 @@ class Worker(ConnectProcess):
         super().__init__(f"cli.{main}", JARS, folder, [{**settings, **rest}, *connectors])
 
     def ask(self, method: str, path: str, body: object = None) -> Any:
-        """The response of the REST interface. None while the worker starts (404) or rebalances (409, 500, 503)."""
+        """Call the REST API. Return None while the worker is starting (404) or rebalancing (409, 500, 503)."""
         request = urllib.request.Request(
             f"http://{self.address}{path}",
             data=None if body is None else json.dumps(body).encode(),
@@ -118,10 +122,10 @@ def _properties(path: Path, settings: Mapping[str, str]) -> str:
 
 
 def line(number: int) -> str:
-    """Numbered lines for the source; ASCII, see README.md."""
+    """Return a numbered line for a source's file. README.md explains why it must be ASCII."""
     return f"line {number}"
 
 
 def summary(lines: Sequence[str]) -> str:
-    """How many lines there are, and whether they are the first ones in their order."""
+    """Describe how many lines there are, and whether they are numbered 0, 1, 2, ... in order."""
     return f"{len(lines)} lines, {'in order' if lines == [line(n) for n in range(len(lines))] else 'NOT in order'}"

@@ -1,4 +1,4 @@
-"""Virtual environments in the cache, for programs whose dependencies stay out of the project's."""
+"""Creates virtual environments in the cache, to keep the frameworks' dependencies out of klamm's environment."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ _STAMP = ".installed"
 
 
 def python_of(framework: str, folder: Path = HERE) -> Path:
-    """The interpreter of the environment with `requirements-<framework>.txt`, which is made on first use."""
+    """Return the Python of the environment for `requirements-<framework>.txt`, which is created on first use."""
     requirements = folder / f"requirements-{framework}.txt"
     digest = hashlib.sha256(requirements.read_bytes() + sys.version.encode()).hexdigest()[:16]
     place = cache_dir() / f"venv-{framework}-{digest}"
     with cache_lock(f"venv-{framework}"):
         if not (place / _STAMP).exists():
-            # A virtual environment cannot be renamed: its scripts know where they are.
+            # Build it in place: a virtual environment cannot be renamed, because its scripts contain its path.
             shutil.rmtree(place, ignore_errors=True)
             _run([sys.executable, "-m", "venv", str(place)])
             install = [str(place / "bin" / "python"), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]

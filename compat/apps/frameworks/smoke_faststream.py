@@ -1,7 +1,7 @@
-"""A smoke test of FastStream with aiokafka and confluent-kafka. It runs in its own virtual environment and prints one
-JSON line per step.
+"""A smoke test of FastStream with aiokafka and confluent-kafka.
 
-Arguments: the bootstrap server and a unique name.
+It runs in its own virtual environment and prints one JSON line per step. Arguments: the bootstrap server and a unique
+name.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ def tell(step: str, outcome: object) -> None:
 
 
 async def chain(library: str, bootstrap: str, name: str) -> dict[str, Any]:
-    """Numbers go through a handler that publishes their squares, and those to a handler of batches."""
+    """Send numbers to a handler that publishes their squares, and collect the squares in a batch handler."""
     module = importlib.import_module(f"faststream.{library}")
     broker = module.KafkaBroker(bootstrap)
     squares: list[int] = []

@@ -22,7 +22,7 @@ async def main() -> None:
         autodiscover=False, broker_session_timeout=10, broker_heartbeat_interval=1, stream_wait_empty=False,
         topic_replication_factor=1,
     )  # fmt: skip
-    # Faust makes the topic, with as many partitions as the table's changelog has.
+    # Faust creates the topic, with as many partitions as the table's changelog.
     words = app.topic(f"{name}-words", key_type=str, value_type=str, partitions=2, internal=True)
     counts = app.Table(f"{name}-counts", default=int, partitions=2)
     done = asyncio.Event()

@@ -53,7 +53,7 @@ def life(bootstrap: str, name: str, folder: Path, guarantee: str, first: int) ->
 
 
 def results(bootstrap: str, name: str, count: int) -> list[Any]:
-    """The totals in the output topic, by key."""
+    """Return each key in the output topic, with its number of records and its last total."""
     consumer = Consumer(
         {"bootstrap.servers": bootstrap, "group.id": f"{name}-check", "isolation.level": "read_committed"}
     )

@@ -36,7 +36,7 @@ def main() -> None:
         return spark.read.format("kafka").options(**kafka, subscribe=topic, startingOffsets="earliest").load()
 
     def counted() -> dict[str, int]:
-        """Run the stream over what there is; the last count of each key in the output topic."""
+        """Run the stream over all available records, and return each key's last count in the output topic."""
         stream = (
             spark.readStream.format("kafka").options(**kafka, subscribe=f"{name}-in", startingOffsets="earliest").load()
             .groupBy(col("key")).agg(count(lit(1)).cast("string").alias("value"))

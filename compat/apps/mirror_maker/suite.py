@@ -23,17 +23,17 @@ HERE = Path(__file__).resolve().parent
 VERSION = "4.3.1"
 PARTITIONS = 2
 FIRST, ALL = 100, 20_000
-"""Records that the group has read before the copy begins, and all records."""
+"""The number of records that the group reads before mirroring starts, and the total number."""
 TIMESTAMP_MS = 1_700_000_000_000
 
 
 def _settings(source: str, target: str, name: str) -> dict[str, str]:
-    """The properties of connect-mirror-maker; the cluster `name` is the source."""
+    """Return the properties for connect-mirror-maker. The source cluster is called `name`."""
     internal = {
         f"{topic}.replication.factor": "1"
         for topic in ("checkpoints.topic", "offset-syncs.topic", "offset.storage", "status.storage", "config.storage")
     }
-    # All that MirrorMaker looks up from time to time.
+    # Run MirrorMaker's periodic tasks every second.
     intervals = {
         f"{what}.interval.seconds": "1"
         for what in ("refresh.topics", "refresh.groups", "emit.checkpoints", "sync.group.offsets")
@@ -57,7 +57,7 @@ def _settings(source: str, target: str, name: str) -> dict[str, str]:
         "target.exactly.once.source.support": "enabled",
         "dedicated.mode.enable.internal.rest": "true",
         "listeners": f"http://127.0.0.1:{free_port()}",
-        # A killed process leaves its group after the shortest session that Kafka allows.
+        # Use the shortest session timeout that Kafka allows, so that a killed process soon leaves its group.
         "target.session.timeout.ms": "6000",
         "target.heartbeat.interval.ms": "1000",
         "target.scheduled.rebalance.max.delay.ms": "0",
@@ -79,7 +79,7 @@ def _record(number: int) -> Record:
 
 
 def _produce(producer: confluent_kafka.Producer, first: int, last: int) -> None:
-    """Records in one transaction."""
+    """Begin a transaction and produce records in it. The caller ends the transaction."""
     producer.begin_transaction()
     for number in range(first, last):
         one = _record(number)
@@ -88,7 +88,8 @@ def _produce(producer: confluent_kafka.Producer, first: int, last: int) -> None:
 
 
 class Reader:
-    """A consumer with the records that it has read. It begins at the first record, or at the offsets of its group."""
+    """A consumer that keeps the records it reads. It starts at the beginning, or with `continues` at its group's
+    offsets."""
 
     def __init__(
         self, bootstrap: str, topic: str, group: str = "", *, continues: bool = False, isolation: str = "read_committed"
@@ -102,12 +103,12 @@ class Reader:
         self.consumer.assign([TopicPartition(topic, partition, start) for partition in range(PARTITIONS)])
 
     def has(self, count: int) -> bool:
-        """Read on; whether there are as many records."""
+        """Poll for more records, and return whether at least `count` have been read."""
         self.messages += [message for message in self.consumer.consume(10_000, 0.1) if not message.error()]
         return len(self.messages) >= count
 
     def summary(self, first: int = 0) -> str:
-        """How many records there are, and whether they are the produced ones from `first` on, each once."""
+        """Describe how many records were read, and whether they are exactly the produced ones from `first` on."""
         found = [(m.partition(), m.key(), m.value(), m.headers(), m.timestamp()[1]) for m in self.messages]
         expected = [_record(number) for number in range(first, first + len(found))]
         are_equal = all(
@@ -117,7 +118,7 @@ class Reader:
         return f"{len(found)} records, {'in order' if are_equal else 'NOT in order'}"
 
     def ends(self) -> list[int]:
-        """Of each partition the offset after its last record."""
+        """Return the offset after the last record read from each partition."""
         return [max(m.offset() or 0 for m in self.messages if m.partition() == p) + 1 for p in range(PARTITIONS)]
 
     def committed(self) -> list[int]:
@@ -126,7 +127,7 @@ class Reader:
 
 
 def _prepare(bootstrap: str, name: str) -> confluent_kafka.Producer:
-    """A topic with aborted records before the others, so that offsets differ in the copy, and a group."""
+    """Create and fill the source topic. It starts with aborted records, so that the copy has different offsets."""
     admin = AdminClient({"bootstrap.servers": bootstrap})
     admin.create_topics([NewTopic("orders", PARTITIONS, 1, config={"retention.ms": "-1"})])["orders"].result(30)
     producer = confluent_kafka.Producer({"bootstrap.servers": bootstrap, "transactional.id": name, "linger.ms": 5})

@@ -19,7 +19,7 @@ RELEASE = "4.1.1"
 MODULES = ("spring-kafka", "spring-kafka-test")
 POM = Path(__file__).with_name("own_tests.xml")
 EXCLUDED = (
-    # These contact addresses that they have not set up: an unknown host, port 9092, and Zipkin.
+    # These tests contact addresses that they have not set up: an unknown host, port 9092, and Zipkin.
     "KafkaAdminBadContextTests",
     "DefaultShareConsumerFactoryTests#shouldCreateShareConsumer",
     "ObservationIntegrationTests",

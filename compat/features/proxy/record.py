@@ -22,7 +22,7 @@ SESSIONS = Path(__file__).parent / "sessions"
 
 
 def console_group(cli: Cli) -> None:
-    """A topic, a console producer, and a group whose second console consumer goes on where the first has ended."""
+    """Produce to a new topic, and check that a group's second console consumer resumes where the first stopped."""
     cli.create_topic("orders", 2)
     cli.ok("kafka-console-producer", "--topic", "orders", stdin="".join(f"order {i}\n" for i in range(6)))
     group = ("--topic", "orders", "--group", "shop")
@@ -34,7 +34,7 @@ def console_group(cli: Cli) -> None:
 
 
 def two_members(cli: Cli, other: Cli) -> None:
-    """Two console consumers of one group: the second one's coming and the first one's going each rebalance it."""
+    """Run two console consumers in one group, which rebalances when the second joins and when the first leaves."""
     cli.create_topic("orders", 2)
     cli.ok("kafka-console-producer", "--topic", "orders", stdin="first\n")
     shared = (
@@ -43,13 +43,13 @@ def two_members(cli: Cli, other: Cli) -> None:
     )  # fmt: skip
     with ThreadPoolExecutor(1) as pool:
         first = pool.submit(cli.ok, *shared, "--timeout-ms", 6000)
-        time.sleep(3)  # it has joined, alone, and has read what there was
+        time.sleep(3)  # by now, the first consumer has joined alone and read the record
         other.ok(*shared, "--timeout-ms", 9000)
         assert "first" in first.result().lines
 
 
 def _warm(cli: Cli, topic: str) -> None:
-    """Have the internal topics and a block of producer ids: how a broker comes up is no part of a session."""
+    """Make the broker create its internal topics and allocate producer ids, so that no session records that."""
     cli.create_topic(topic)
     cli.ok("kafka-console-producer", "--topic", topic, stdin="up\n")
     group = ("--topic", topic, "--group", topic)
@@ -57,11 +57,11 @@ def _warm(cli: Cli, topic: str) -> None:
 
 
 RECORDINGS: dict[str, Callable[..., None]] = {"console-group": console_group, "two-members": two_members}
-"""Session -> what it does with the tools; one that wants two of them gets two."""
+"""The function for each session. It gets a separate `Cli` for each of its parameters."""
 
 
 def record(name: str) -> Path:
-    """Run a session against a new broker, through the proxy; gives its trace."""
+    """Run a session through the proxy against a new broker, and return the path of its trace."""
     trace = SESSIONS / f"{name}.trace"
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="compat-proxy-")))

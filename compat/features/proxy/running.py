@@ -1,4 +1,4 @@
-"""`klamm proxy` as a process of its own, as a user runs it."""
+"""Runs `klamm proxy` in a separate process, as a user does."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _STOP_TIMEOUT_S = 20.0
 
 
 class RunningProxy:
-    """A proxy in front of `to`, with further arguments; its output is in `log_file`."""
+    """A proxy in front of the broker at `to`. `arguments` are extra command line options. It logs to `log_file`."""
 
     def __init__(self, to: str, directory: Path, *arguments: str) -> None:
         self._ready, self.log_file = directory / "proxy.json", directory / "proxy.log"
@@ -30,7 +30,6 @@ class RunningProxy:
 
     @property
     def pid(self) -> int:
-        """The proxy's process."""
         return self._process.pid
 
     def __enter__(self) -> Self:

@@ -21,7 +21,7 @@ _KINDS_AN_API = 20
 
 
 class Card:
-    """Collects the results of a run. `known`: the differences that count as explained."""
+    """Collects the results of a run. The differences in `known` count as explained."""
 
     def __init__(self, known: Sequence[Known] = KNOWN) -> None:
         self.cases = 0
@@ -69,26 +69,26 @@ class Card:
         return unexplained
 
     def total(self, verdict: str) -> int:
-        """Answers of that verdict."""
+        """Return the number of responses with this verdict."""
         return sum(cell[verdict] for cell in self._cells.values())
 
     def unused(self) -> list[Place]:
-        """The places of known differences that were not met."""
+        """Return the places of known differences that did not occur in this run."""
         used = self._used | self.texts.used
         return [place for entry in self._known for place in (*entry.places, *entry.texts) if place not in used]
 
     def summary(self) -> str:
-        """One line."""
+        """Return the totals as one line of text."""
         answers = sum(map(self.total, VERDICTS))
         counts = ", ".join(f"{self.total(verdict)} {verdict}" for verdict in VERDICTS)
         return f"{self.cases} cases, {answers} answers of {len(self._cells)} API versions: {counts}"
 
     def asked(self) -> set[tuple[str, int]]:
-        """The API versions that were asked."""
+        """Return the API versions that the cases requested."""
         return set(self._cells)
 
     def as_json(self) -> Mapping[str, Any]:
-        """Totals, a row for each API version and each case, and the kinds of unexplained differences by API."""
+        """Return the totals, a row per API version and per case, and each API's most common unexplained differences."""
         rows = [{"api": api, "version": version, **cell} for (api, version), cell in sorted(self._cells.items())]
         return {
             "cases": self.cases,

@@ -18,7 +18,7 @@ _INDEX = re.compile(r"\[\d+\]")
 
 
 class Difference(NamedTuple):
-    """One place where two answers are not equal."""
+    """One field in which two responses differ."""
 
     case: str
     step: int
@@ -31,7 +31,7 @@ class Difference(NamedTuple):
 
 
 def describe(differences: Sequence[Difference]) -> list[str]:
-    """A line for each difference; the same one in several versions or steps, or places of a list, is one line."""
+    """Describe the differences. Those that repeat across versions, steps or list indexes are described once."""
     lines: dict[tuple[str, str], tuple[set[int], list[str]]] = {}
     for found in differences:
         versions, notes = lines.setdefault((found.api, what(found)), (set(), []))
@@ -45,17 +45,17 @@ def describe(differences: Sequence[Difference]) -> list[str]:
 
 
 def place(found: Difference) -> str:
-    """The path without the numbers of elements in their lists."""
+    """Return a difference's path without its list indexes, for example `.topics[].errorCode`."""
     return _INDEX.sub("[]", found.path)
 
 
 def what(found: Difference) -> str:
-    """The kind of a difference: the place and both values."""
+    """Describe a difference by its path and both values, so that equal differences can be grouped."""
     return f"{place(found) or 'answer'}: {short(found.left, 300)} | {short(found.right, 300)}"
 
 
 def compare(case: str, left: Sequence[Step], right: Sequence[Step]) -> list[Difference]:
-    """All differences between the steps of one case."""
+    """Return all differences between two brokers' steps in one case."""
     found = []
     for i in range(max(len(left), len(right))):
         a = left[i] if i < len(left) else None

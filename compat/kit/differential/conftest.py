@@ -37,7 +37,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 @pytest.fixture(scope="session")
 def compared(request: pytest.FixtureRequest) -> Iterator[Callable[[str], CaseResult]]:
-    """Runs the case with a name."""
+    """A function that runs the case with a given name and returns its result."""
     option = request.config.getoption
     names = option("--pair", "") or ("klamm,kafka" if option("--soak", False) else "")
     with ExitStack() as stack:

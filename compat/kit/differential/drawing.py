@@ -21,9 +21,9 @@ T = TypeVar("T")
 INTEGERS = (0, 0, 0, 1, 1, 2, 3, -1, -1, -2, 7)
 LIMITS = {"int8": (127, -128), "int16": (32767,), "int32": (2**31 - 1,), "int64": (2**63 - 1, TIMESTAMP, TIMESTAMP + 1)}
 NOT_NULL = {("DescribeLogDirs", "topics")}
-"""Where null would ask for what belongs to other cases."""
+"""Fields that are never null, because null would also select the topics of other cases."""
 NOT_EMPTY = {("DescribeTopicPartitions", "topics")}
-"""Where an empty list would, too."""
+"""Lists that are never empty, because an empty list would also select the topics of other cases."""
 _NULL_ODDS = 7
 _LENGTHS = (0, 1, 1, 1, 2, 3)
 
@@ -35,9 +35,9 @@ NAMES: Final = (
     "Fetch", "Produce", "InitializeShareGroupState", "ReadShareGroupState", "WriteShareGroupState",
     "DeleteShareGroupState", "ReadShareGroupStateSummary", "ShareFetch", "ShareAcknowledge",
 )  # fmt: skip
-"""The APIs that random requests are made for."""
+"""The APIs for which random requests are generated."""
 LOWEST = {"Metadata": 4}
-"""API -> the lowest version asked: Metadata creates topics, unless it is told not to, since version 4."""
+"""The lowest version to request, by API. Before version 4, Metadata cannot be told not to create topics."""
 
 FIXED: dict[str, dict[str, tuple[Any, ...]]] = {
     "Metadata": {"allow_auto_topic_creation": (False,)},
@@ -58,22 +58,22 @@ FIXED: dict[str, dict[str, tuple[Any, ...]]] = {
     "Produce": {"acks": (-1, 1), "transactional_id": (None,)},
     "InitProducerId": {"transactional_id": (None, None, "")},
 }  # fmt: skip
-"""API -> field -> the values it may have: what would make the broker wait, or change what other cases see, is out."""
+"""The allowed values by API and field. They exclude those that would make the broker wait or affect other cases."""
 
 
 _REACH, _ELEMENT = 12, 3
-"""How far from a list's length its elements are looked for, and of how many choices they are made."""
+"""For shrinking: how many draws after a list's length an element may start, and how many draws it may have."""
 
 
 class Draws:
-    """Choices from a seed, or choices made before. `taken` has the numbers of all of them."""
+    """Makes choices from a random generator, or replays earlier choices. `taken` records the index of each choice."""
 
     def __init__(self, source: random.Random | Sequence[int]) -> None:
         self._source = source
         self.taken: list[int] = []
 
     def choice(self, options: Sequence[T]) -> T:
-        """One of them; behind the end of a list of choices it is the first."""
+        """Pick one of the options. Once the replayed choices are used up, pick the first."""
         if isinstance(self._source, random.Random):
             number = self._source.randrange(len(options))
         else:
@@ -83,7 +83,7 @@ class Draws:
         return options[number]
 
     def is_left_out(self) -> bool:
-        """Whether something that may be null is: once in _NULL_ODDS times, and always where no choice is left."""
+        """Decide whether a nullable field is null: once in _NULL_ODDS times, or always once a replay is used up."""
         if isinstance(self._source, random.Random):
             number = 0 if self._source.randrange(_NULL_ODDS) == _NULL_ODDS - 1 else 1
         else:
@@ -94,9 +94,10 @@ class Draws:
 
 
 def smaller(draws: Sequence[int]) -> Iterator[list[int]]:
-    """Simpler lists of choices to try: parts left out, then numbers made zero or less, then both at once.
+    """Yield simpler lists of draws: first with parts removed, then with lower numbers, then with both changes.
 
-    The last is how an element leaves a list: the choice that was its length, and the choices that it was made of.
+    The last kind removes an element from a list in the request. It lowers the draw for the list's length, and drops the
+    draws for the element.
     """
     size = max(1, len(draws) // 2)
     while size:
@@ -113,7 +114,7 @@ def smaller(draws: Sequence[int]) -> Iterator[list[int]]:
 
 
 class Pools:
-    """The values that fields are drawn from, made of topics and a group of the run."""
+    """The values from which fields are drawn. They include topics and a group that are set up for this run."""
 
     def __init__(self, run: Run, api: str) -> None:
         self._api = api
@@ -126,7 +127,7 @@ class Pools:
         ids = (topics[0].topic_id, topics[0].topic_id, topics[1].topic_id, b"\x11" * 16, bytes(16))
         for unknown in ids[3:]:
             run.names.call("id of", uuid_text(unknown), unknown[:1].hex())
-        # What is committed to a group of any name is there for other cases, too.
+        # Never commit offsets to the group with the empty name, because other cases would see them.
         groups = (group, group, f"{group}.no.such", *(() if api == "OffsetCommit" else ("",)))
         keys = ("retention.ms", "cleanup.policy", "num.partitions", "no.such.key", "log.retention.ms", "")
         self._strings: dict[str, tuple[str, ...]] = {
@@ -137,17 +138,17 @@ class Pools:
             "member_id": ("", "no-such-member"),
         }  # fmt: skip
         self._config_names = keys
-        # Kafka's Fetch fails on the zero id behind another unknown one: see the case fetch.zero_id.
+        # Kafka fails a Fetch that has the zero topic id and another unknown id. The case fetch.zero_id tests that.
         self._ids = ids[:-1] if api == "Fetch" else ids
         self._batches = (batch(b"r", key=b"k"), batch(b"r"), batch(b"r", b"s", key=b"k", compression=1), b"", b"x")
 
     def message(self, cls: type[Struct], version: int, draws: Draws) -> dict[str, Any]:
-        """The values of one struct."""
+        """Draw the field values for one struct."""
         return {f.name: self._value(cls, f, version, draws) for f in cls.__schema__.fields if f.exists_in(version)}
 
     def _value(self, cls: type[Struct], field: Field, version: int, draws: Draws) -> Any:
         if field.name == "timeout_ms":
-            return 30000  # less, and Kafka's controller has no time to answer
+            return 30000  # with a short timeout, Kafka's controller may not respond in time
         if field.name in self._fixed:
             return draws.choice(self._fixed[field.name])
         if field.nullable_in(version) and field.type != "RecordBytes" and draws.is_left_out():
@@ -178,9 +179,9 @@ class Pools:
 
 
 def is_ambiguous(name: str, values: dict[str, Any]) -> bool:
-    """Whether Kafka mixes the request up, never answers it, or fails as a whole, so that nothing can be compared.
+    """Return whether Kafka mixes up the request's items, never responds, or fails the whole request.
 
-    Each of these has a case of its own, whose values known.py states.
+    Responses to such requests cannot be compared. Each kind has its own case, and an entry in known.py.
     """
     topics = values.get("topics") or ()
     if name == "Metadata":
@@ -202,5 +203,5 @@ def is_ambiguous(name: str, values: dict[str, Any]) -> bool:
 
 
 def lowest(name: str, key: int) -> int:
-    """The lowest version to ask at random."""
+    """Return the lowest version of an API to use in random requests."""
     return LOWEST.get(name, APIS[key].low)

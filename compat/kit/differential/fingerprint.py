@@ -1,4 +1,7 @@
-"""A hash of the source of a case, with all that it uses from the modules of cases. Comments and layout do not count."""
+"""Hashes a case's source, with everything that it uses from the case modules, to detect outdated recordings.
+
+Comments, docstrings and formatting do not affect the hash.
+"""
 
 from __future__ import annotations
 
@@ -11,11 +14,11 @@ from functools import cache
 from typing import Any, Final
 
 _CASES: Final = ("compat.kit.differential.cases.", "compat.kit.differential.drawing")
-"""Changes of `run.py` or of the normal form are not followed: most do not change what a case records."""
+"""The hashed modules. `run.py` and normalization are left out, because most changes there affect no recording."""
 
 
 def fingerprint(function: Callable[..., Any]) -> str:
-    """Of a function at the top of its module; of the whole module for a case that is made by `add_case`."""
+    """Hash a top-level case function. For a case that was registered with `add_case`, hash its whole module."""
     inner = getattr(function, "func", function)
     module = inner.__module__
     is_plain = inner is function and inner.__qualname__ in _definitions(module)
@@ -30,7 +33,7 @@ def fingerprint(function: Callable[..., Any]) -> str:
 
 @cache
 def _definitions(module: str) -> dict[str, list[ast.stmt]]:
-    """Name -> the statements at the top of a module that define it. Other statements are under ""."""
+    """Map each name to the top-level statements that define it. Statements that define no name have the key ""."""
     definitions: dict[str, list[ast.stmt]] = {}
     for statement in ast.parse(inspect.getsource(importlib.import_module(module))).body:
         if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
@@ -47,7 +50,7 @@ def _definitions(module: str) -> dict[str, list[ast.stmt]]:
 
 @cache
 def _described(module: str, name: str) -> tuple[str, list[tuple[str, str]]]:
-    """The hash of a definition, and the (module, name) of those that it uses."""
+    """Return the hash of a definition, and the (module, name) of each definition that it uses."""
     words: list[str] = []
     used: list[tuple[str, str]] = []
     for statement in _definitions(module).get(name, ()):
@@ -66,7 +69,7 @@ def _described(module: str, name: str) -> tuple[str, list[tuple[str, str]]]:
 
 
 def _words(node: Any) -> Iterator[str]:
-    """Like `ast.dump`, which differs between versions of Python in empty fields; without docstrings."""
+    """Serialize a node without its docstrings. `ast.dump` would not do: its output depends on the Python version."""
     if isinstance(node, list):
         for item in node:
             yield from _words(item)

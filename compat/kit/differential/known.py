@@ -17,8 +17,10 @@ from klamm.proxy.comparison import ABSENT
 from klamm.proxy.normalize import ZERO_ID
 
 Patterns = str | tuple[str, ...]
-"""A text, or several of which one must match. `*` is any characters; in a struct only those of one field, and `...`
-is the other fields."""
+"""A pattern, or several of which one must match.
+
+`*` matches any characters. In a struct, `*` stays within one field, and `...` matches the other fields.
+"""
 
 
 class Place(NamedTuple):
@@ -45,7 +47,7 @@ def _matches(patterns: Patterns, value: object) -> bool:
 
 
 def alternatives(patterns: Patterns) -> tuple[str, ...]:
-    """Each of the patterns."""
+    """Return one or several patterns as a tuple."""
     return (patterns,) if isinstance(patterns, str) else patterns
 
 
@@ -56,15 +58,16 @@ def _expression(pattern: str) -> re.Pattern[str]:
 
 
 def at(case: Patterns, note: Patterns, *fields: tuple[Patterns, Patterns, Patterns]) -> tuple[Place, ...]:
-    """The places of the same steps. A field is its path, klamm's value, and Kafka's value."""
+    """Return a place for each field that differs in these steps. A field is (path, klamm's value, Kafka's value)."""
     return tuple(Place(case, note, *field) for field in fields)
 
 
 class Known(NamedTuple):
-    """An intended difference, its reason and its places. `test`: its test, if no case can show it.
+    """An intended difference, with its reason and the places where it appears.
 
-    `texts`: the places where both servers send an error message, with other words.
-    `is_lenient`: it exists only with `klamm.lenient`. `hides`: for the others, whether it can hide a bug of a user.
+    `test` names the test that shows the difference, if no case can. `texts` has the places where both servers send an
+    error message but word it differently. `is_lenient` means that the difference exists only with `klamm.lenient`. For
+    all other differences, `hides` says whether they can hide a bug in a user's application.
     """
 
     number: int
@@ -637,5 +640,5 @@ KNOWN: Sequence[Known] = (
 
 
 def explanation(found: Difference, known: Sequence[Known] = KNOWN) -> tuple[int, Place] | None:
-    """The number and the place of an entry that explains a difference."""
+    """Return the number and the matching place of the entry that explains a difference, or None."""
     return next(((entry.number, place) for entry in known for place in entry.places if place.holds(found)), None)

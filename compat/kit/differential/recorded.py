@@ -26,7 +26,7 @@ _SKIPPED: Final = "<skipped>"
 
 @cache
 def recordings_of(module: str) -> dict[str, Any]:
-    """Return the recording of each case in a module of cases."""
+    """Return the recordings of all cases in a module, by case name."""
     path = FOLDER / f"{module}{SUFFIX}"
     return json.loads(lzma.decompress(path.read_bytes())) if path.exists() else {}
 

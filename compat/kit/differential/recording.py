@@ -32,11 +32,11 @@ COMMAND: Final = "python -m compat.differential.recording"
 
 
 class Outdated(Exception):
-    """A case has no recording of its present form."""
+    """A case has no recording, or has changed since it was recorded."""
 
 
 class Brokers:
-    """A broker of each kind (`pairs.KINDS`), which starts when a case first needs it."""
+    """One broker of each kind in `pairs.KINDS`. Each starts when a case first needs it."""
 
     def __init__(self, name: str, stack: ExitStack) -> None:
         self._name, self._stack = name, stack
@@ -56,13 +56,13 @@ class Brokers:
 
 @contextmanager
 def brokers(name: str) -> Iterator[Brokers]:
-    """Brokers of klamm or Kafka, which are removed at the end."""
+    """Provide brokers of klamm or Kafka, and remove them when the `with` block exits."""
     with ExitStack() as stack:
         yield Brokers(name, stack)
 
 
 def outdated() -> list[str]:
-    """The cases that have no recording of their present source, by the present release of Kafka."""
+    """Return the cases that are new, have changed, or were recorded with another Kafka release."""
     return [name for name, function in all_cases().items() if _origin(name) != [KAFKA_VERSION, fingerprint(function)]]
 
 
@@ -85,14 +85,14 @@ def replay(klamm: Brokers, case: str) -> CaseResult:
 
 
 def failure(case: str, unexplained: Sequence[Difference]) -> str:
-    """The message of a test."""
+    """Return the failure message for a case with unexplained differences."""
     shown = "".join(f"  {line}\n" for line in describe(unexplained)[:30])
     hint = f"After a change of what the case records, run `{COMMAND} {case}`."
     return f"{len(unexplained)} differences (tested server | reference):\n{shown}{hint}"
 
 
 def _record(kafka: Brokers, case: str) -> dict[str, Any] | None:
-    """Run a case with all of its requests. Return its recording, or None if it does not reach its end."""
+    """Run a case with all of its requests. Return its recording, or None if an exception stops it."""
     function, target = all_cases()[case], kafka.for_case(case)
     steps, _ = steps_on(target, case, function, _plan(target))
     if stops := [step.note for step in steps if step.api == STOPPED]:
@@ -121,7 +121,7 @@ def _record_guarded(kafka: Brokers, case: str) -> dict[str, Any]:
 
 
 def _record_kind(kind: str, cases: Sequence[str]) -> bool:
-    """Record the cases for one kind of broker, and return whether all of them reached their end."""
+    """Record the cases for one kind of broker, and return whether all of them completed."""
     is_complete = True
     with brokers("kafka") as kafka, brokers("kafka") as guarded_kafka, ThreadPoolExecutor(1) as pool:
         for case in cases:
@@ -136,7 +136,7 @@ def _record_kind(kind: str, cases: Sequence[str]) -> bool:
 
 
 def _save(module: str) -> None:
-    """Without the cases that are gone."""
+    """Write a module's recordings to its file, dropping those of cases that no longer exist."""
     cases = all_cases()
     kept = {name: recorded for name, recorded in sorted(recordings_of(module).items()) if name in cases}
     path = FOLDER / f"{module}{SUFFIX}"

@@ -15,7 +15,7 @@ FAILURES: Final = (CLOSED, SILENT, MALFORMED, WRONG_CORRELATION_ID, RESPONSE_TO_
 """The outcomes of a request that got no valid response."""
 
 STOPPED: Final = "stopped"
-"""The API of an extra step, which says that an exception has ended the case or one of its rounds."""
+"""The `api` of an extra step that records an exception, which stopped the case or one of its rounds."""
 ROUND: Final = ", round"
 """In a case that runs in rounds, each note ends with this and the round's number."""
 ON_CONTROLLER: Final = " @controller"
@@ -33,7 +33,7 @@ class Sent(NamedTuple):
 
 
 class Step(NamedTuple):
-    """One response, or one of `FAILURES`, or `Skipped`. A recording stores only the fields up to `texts`."""
+    """A request's outcome: its response, one of `FAILURES`, or `Skipped`. Recordings store the fields up to `texts`."""
 
     api: str
     version: int
@@ -58,7 +58,7 @@ class Skipped(NamedTuple):
 
     reason: str
     substitute: Json = None
-    """The outcome if the request was sent in another version, because the server lacks the recorded one."""
+    """The actual outcome, if the server lacks the recorded version and the request was sent in another one."""
 
 
 def failure_of(error: Exception) -> str:

@@ -21,13 +21,13 @@ _LINES_A_CASE: Final = 12
 
 
 def comparable(words: str) -> str:
-    """A message with the entries of its sets sorted, and without the text of Kafka's request object."""
+    """Normalize a message: sort the entries of its sets, and remove the dump of Kafka's request object."""
     words = _REQUEST.sub("<request>", words)
     return _SET.sub(lambda found: ", ".join(sorted(found[0].split(", "))), words)
 
 
 def pairs(case: str, left: Sequence[Step], right: Sequence[Step]) -> Iterator[Difference]:
-    """The messages of both servers that are at the same place of the same step, whether they differ or not."""
+    """Yield both servers' messages for each field of each step where both sent one, even if they are equal."""
     for number, (a, b) in enumerate(zip(left, right, strict=False)):
         if a[:3] != b[:3]:
             return
@@ -38,14 +38,14 @@ def pairs(case: str, left: Sequence[Step], right: Sequence[Step]) -> Iterator[Di
 
 
 class TextCard:
-    """Counts the messages of a run. `known`: the differences that count as explained."""
+    """Counts the equal and differing error messages of a run. The differences in `known` count as explained."""
 
     def __init__(self, known: Sequence[Known] = KNOWN) -> None:
         self._known = [entry._replace(places=entry.texts) for entry in known]
         self.used: set[Place] = set()
         self._responses = 0
         self._seen: dict[int | str, Counter[str]] = {"equal": Counter(), "unexplained": Counter()}
-        """"equal", "unexplained" or the number of a known difference -> the messages of the reference."""
+        """The reference's messages by verdict, which is "equal", "unexplained" or a known difference's number."""
         self._differences: dict[str, list[str]] = {}
 
     def add(self, case: str, left: Sequence[Step], right: Sequence[Step]) -> list[Difference]:
@@ -68,7 +68,7 @@ class TextCard:
         return unexplained
 
     def as_json(self) -> dict[str, Any]:
-        """The counts. A distinct message is equal only if it is equal in every response."""
+        """Return the counts. A distinct message counts as equal only if it is equal in every response."""
         differing = {words for verdict, seen in self._seen.items() if verdict != "equal" for words in seen}
         explained = {verdict: seen for verdict, seen in self._seen.items() if isinstance(verdict, int)}
         return {

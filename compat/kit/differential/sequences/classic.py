@@ -18,7 +18,10 @@ _Assigned = ConsumerProtocolAssignment.TopicPartition
 
 
 class ClassicMember:
-    """Mostly does what a consumer does next. `chosen_id`: the member id to join with, if the group accepts any."""
+    """A classic group member that usually acts like a real consumer.
+
+    `chosen_id` is the member id to join with, for groups that accept any id.
+    """
 
     def __init__(
         self, sequence: WithClassicMembers, name: str, instance: str | None = None, chosen_id: str = ""
@@ -29,17 +32,18 @@ class ClassicMember:
         self.topics = [sequence.topic]
         self.owned: dict[str, list[int]] = {}
         self.followers: list[str] = []
-        """All members, if this one is the leader."""
+        """The ids of all members if this member is the leader, and otherwise empty."""
         self.next = self.join
 
     def act(self) -> None:
-        """One request, or several that are pipelined."""
+        """Send one request, or several pipelined ones."""
         sequence = self.sequence
-        # Requests behind waiting ones are served while other connections are, so only one of them may change the group.
+        # A request that is queued behind a waiting one races with other connections. So only one client at a time may
+        # pipeline requests that change the group.
         is_alone = all(len(sent) < 2 for sent in sequence.sent.values())
         for _ in sequence.burst() if is_alone else range(1):
             if any(sent.api == "LeaveGroup" for sent in sequence.sent[self.name]):
-                return  # the group may end its rebalance with a timer
+                return  # after a LeaveGroup, a timer may end the rebalance at any moment
             if any(sent.api in ("JoinGroup", "SyncGroup") for sent in sequence.sent[self.name]):
                 if sequence.chance(0.3):
                     self.heartbeat()
@@ -68,7 +72,7 @@ class ClassicMember:
         self.join()
 
     def rejoin(self) -> None:
-        """With other protocols or topics."""
+        """Join again with different protocols or topics."""
         chance = self.sequence.random
         if chance.random() < 0.5:
             self.protocols = chance.choice([["range"], ["range", "sticky"], ["sticky", "range"], ["sticky"]])
@@ -141,7 +145,8 @@ class ClassicMember:
         self.sequence.commit(self.name, self.id, self.generation, self.instance)
 
     def leave(self, client: str | None = None) -> None:
-        """`client`: the tool that removes the member, which names a static one by its instance id."""
+        """Leave the group, or let the admin `client` remove this member. An admin names static members by instance
+        id."""
         member = {"member_id": "" if client and self.instance else self.id, "group_instance_id": self.instance}
         is_syncing = any(one.api == "SyncGroup" for sent in self.sequence.sent.values() for one in sent)
         if is_syncing and (client or not self.id):
@@ -163,10 +168,10 @@ def _partitions(assignment: bytes) -> dict[str, list[int]] | None:
 
 
 class WithClassicMembers(GroupSequence):
-    """Compares their assignments by content."""
+    """The base class of sequences with classic members. It decodes their assignments before comparing them."""
 
     may_lack_leader = True
-    """The leader may have left since the last rebalance, or the group was of another type."""
+    """Whether the group may have no leader, because the leader has left or the group had another type."""
 
     def normal(self, api: str, response: Json) -> Json:
         if api == "SyncGroup" and isinstance(response, dict):
@@ -187,7 +192,10 @@ class WithClassicMembers(GroupSequence):
 
     def inspect(self) -> None:
         def described(side: Side) -> Json:
-            """A rebalance without members ends with a timer of 0 ms, unless it waits for a pending member."""
+            """Describe the group, after waiting briefly for a rebalance without members to end.
+
+            A timer of 0 ms ends such a rebalance, unless the group is waiting for a pending member.
+            """
             end = time.monotonic() + _TIMER_S
             while True:
                 response = self.normal("DescribeGroups", side.call("DescribeGroups", 6, groups=[self.name]))
@@ -200,7 +208,7 @@ class WithClassicMembers(GroupSequence):
 
 
 class ClassicSequence(WithClassicMembers):
-    """Two of the members have the same instance id."""
+    """A classic group. In some sequences, two members have the same instance id."""
 
     def begin(self) -> None:
         self.topic = next(iter(LASTING))

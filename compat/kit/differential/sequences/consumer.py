@@ -1,4 +1,4 @@
-"""Groups of the consumer protocol, also with classic members, which downgrade and upgrade them."""
+"""Consumer protocol groups. Classic members also join them, which causes downgrades and upgrades."""
 
 from __future__ import annotations
 
@@ -57,10 +57,12 @@ class Consumer(EpochMember):
 
 
 class ConsumerSequence(WithClassicMembers):
-    """Assignments depend on the hashes of topic ids and member ids, so these are the same on both servers.
+    """A consumer group whose assignments are reproducible on both servers.
 
-    A sequence has one topic that grows, or the two lasting ones. Members choose their ids,
-    except static ones of the classic protocol: with them all members are static and use the range assignor.
+    Assignments depend on the hash order of topic ids and member ids, so that order must be the same on both servers. A
+    sequence therefore uses either one topic that grows, or the two topics in `LASTING`, and members choose their own
+    ids. Static classic members cannot choose theirs, so in their groups all members are static and use the range
+    assignor.
     """
 
     def begin(self) -> None:
@@ -80,11 +82,11 @@ class ConsumerSequence(WithClassicMembers):
             self._classics = [ClassicMember(self, name, chosen_id=name) for name in "xy"]
             del self._consumers[self.random.randrange(1, 4) :]
         if self.chance(0.2):
-            # Assignments wait from the second on, until the interval is changed again.
+            # This delays every assignment after the first, until `move` resets the interval.
             self.configure_group({"consumer.assignment.interval.ms": 15000})
 
     def assignor(self) -> str | None:
-        """One for each sequence: if two have as many members, Kafka raises the epoch with every heartbeat."""
+        """Return the sequence's only assignor, or None. With a tie of two, Kafka bumps the epoch on every heartbeat."""
         return self._assignor if self._is_static or self.chance(0.25) else None
 
     def subscription(self) -> list[str]:
@@ -94,7 +96,7 @@ class ConsumerSequence(WithClassicMembers):
 
     def move(self) -> None:
         members: list[Consumer | ClassicMember] = [*self._consumers]
-        # Kafka forgets an empty group, without a record, when it refuses a JoinGroup for its unknown member id.
+        # Avoid a JoinGroup with an unknown member id: Kafka then drops an empty group without writing a record.
         members += (member for member in self._classics if not (self._is_empty and member.id))
         match self.pick({"member": 36, "tool": 2, "grow": self.topic in self.topics, "interval": 0.3}):
             case "member":

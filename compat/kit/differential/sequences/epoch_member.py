@@ -19,7 +19,7 @@ _MUST_JOIN = (
 
 
 class EpochMember(ABC):
-    """Mostly behaves like a client, but loses responses, sends wrong epochs, and restarts."""
+    """A member that usually acts like a real client, but sometimes loses responses, sends wrong epochs or restarts."""
 
     api: str
 
@@ -29,19 +29,19 @@ class EpochMember(ABC):
 
     @abstractmethod
     def joining(self) -> dict[str, Any]:
-        """The fields of a first heartbeat. The member has nothing from then on."""
+        """Drop the member's assignment, and return the fields for its first heartbeat."""
 
     @abstractmethod
     def staying(self) -> dict[str, Any]:
-        """The fields of a later heartbeat."""
+        """Return the fields for a later heartbeat."""
 
     @abstractmethod
     def changed(self) -> dict[str, Any]:
-        """Fields with other values."""
+        """Return heartbeat fields that change something, such as the subscription or the rack."""
 
     @abstractmethod
     def take(self, response: Json) -> None:
-        """A response without an error has arrived."""
+        """Apply a successful heartbeat response."""
 
     def beat(self) -> None:
         sequence = self.sequence

@@ -8,16 +8,16 @@ from compat.kit.differential.sequences.sequence import Sequence
 
 
 class GroupSequence(Sequence):
-    """One group, which has the name of the sequence."""
+    """A sequence with one group, which is named after the sequence."""
 
     topic: str
 
     def subscription(self) -> list[str]:
-        """Topics for a member."""
+        """Pick the topics that a member subscribes to."""
         return self.random.choice([[self.topic], [self.topic, "missing"], ["missing"]])
 
     def commit(self, client: str, member_id: str, epoch: int, instance: str | None = None) -> None:
-        """OffsetCommit, at times with another epoch or for a partition that does not exist."""
+        """Send OffsetCommit, sometimes with a wrong epoch or for a partition that does not exist."""
         rows = [
             {"partition_index": index, "committed_offset": self.random.randrange(100), "committed_metadata": client}
             for index in self.random.sample(range(self.topics.get(self.topic, 3) + 1), self.pick({1: 3, 2: 1}))
@@ -39,7 +39,7 @@ class GroupSequence(Sequence):
         self.send(client, "OffsetFetch", 9, groups=[group])
 
     def administer(self) -> None:
-        """A request of a tool."""
+        """Send a random admin request."""
         match self.random.randrange(5):
             case 0:
                 self.ask("DeleteGroups", 2, groups_names=[self.name])
@@ -58,7 +58,7 @@ class GroupSequence(Sequence):
 
     @staticmethod
     def named(topic: str, **more: Any) -> dict[str, Any]:
-        """A topic in a request, for versions with names and with ids."""
+        """Return a request's entry for a topic. It has both name and id, so it suits every version."""
         return {"name": topic, "topic_id": topic, **more}
 
     def end(self) -> None:

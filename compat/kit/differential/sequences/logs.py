@@ -23,7 +23,7 @@ _SETTINGS: Final = {
 
 
 def contents(side: Side, data: bytes | None) -> list[Json]:
-    """Batches, with the offsets and keys of their records."""
+    """Decode record batches into comparable values, with the offset and key of each record."""
     return [
         {
             "offsets": [batch.base_offset, batch.last_offset],
@@ -37,7 +37,7 @@ def contents(side: Side, data: bytes | None) -> list[Json]:
 
 
 class LogSequence(Sequence):
-    """A segment ends by the timestamps of its records, so `compact` alone gives the cleaner something to do."""
+    """A sequence with one topic. Segments roll by record timestamp, so the cleaner has work only after `compact`."""
 
     def create_log(self, partitions: int) -> None:
         self.topic = f"{self.name}-t"
@@ -46,18 +46,18 @@ class LogSequence(Sequence):
         self.compactions = Counter[int]()
 
     def partition(self) -> int:
-        """The first one in most cases."""
+        """Pick a partition, most often the first."""
         return self.random.randrange(self.topics[self.topic]) if self.chance(0.5) else 0
 
     def keys(self) -> list[str]:
-        """For a batch. Many of them replace earlier records."""
+        """Pick the keys for a batch. Many of them repeat, so that compaction removes records."""
         first, count = self.random.choice([0, 0, 3, 20, 50]), self.pick({1: 3, 3: 3, 8: 2, 30: 1})
         return [str(key) for key in range(first, first + count)]
 
     def produce(
         self, client: str, partition: int, keys: list[str], then: Then | None = None, version: int = 11, **more: Any
     ) -> None:
-        """`more`: the transactional id, and the producer's fields of the batch."""
+        """Send one batch. `more` has the transactional id and the batch's producer fields."""
         timestamp = self._began_ms + 2 * _SEGMENT_MS * self.compactions[partition]
         records = [Record(offset, timestamp, key.encode(), b"v") for offset, key in enumerate(keys)]
         transactional_id = more.pop("transactional_id", None)
@@ -75,30 +75,30 @@ class LogSequence(Sequence):
         )
 
     def fetching(self, partition: int, offset: int, isolation_level: int = 0, wait_ms: int = 0) -> dict[str, Any]:
-        """The values of a Fetch request of version 12."""
+        """Return the fields for a Fetch request of version 12."""
         row = {"partition": partition, "fetch_offset": offset, "partition_max_bytes": 1 << 20}
         topics = [{"topic": self.topic, "partitions": [row]}]
         return {"max_wait_ms": wait_ms, "min_bytes": 1, "isolation_level": isolation_level, "topics": topics}
 
     def listing(self, partition: int, timestamp: int = -1, isolation_level: int = 0) -> dict[str, Any]:
-        """The values of a ListOffsets request."""
+        """Return the fields for a ListOffsets request."""
         topics = [{"name": self.topic, "partitions": [{"partition_index": partition, "timestamp": timestamp}]}]
         return {"replica_id": -1, "isolation_level": isolation_level, "topics": topics}
 
     def offsets(self, partition: int) -> range:
-        """From the start to the end of a log."""
+        """Return the range from a partition's log start offset to its end offset."""
         responses = (self.ask("ListOffsets", 7, **self.listing(partition, timestamp)) for timestamp in (-2, -1))
         return range(*(response["topics"][0]["partitions"][0]["offset"] for response in responses))
 
     def normal(self, api: str, response: Json) -> Json:
         if api == "Fetch" and isinstance(response, dict):
-            # Kafka's can be below the start of the log (docs/reference/differences.md).
+            # Kafka's last stable offset can be below the log start offset (docs/reference/differences.md).
             row = response["responses"][0]["partitions"][0]
             row["last_stable_offset"] = max(row["last_stable_offset"], row["log_start_offset"])
         return response
 
     def read(self, side: Side, partition: int, offset: int, isolation_level: int = 0) -> Json:
-        """What a consumer gets from an offset on: the batches, and which of them it takes for aborted."""
+        """Read a partition from `offset` as a consumer does. Return its batches, and mark the aborted ones."""
         found: list[Json] = []
         while True:
             response = side.call("Fetch", 12, **self.fetching(partition, offset, isolation_level))
@@ -114,7 +114,7 @@ class LogSequence(Sequence):
                     aborted = [one for one in aborted if one not in own]
 
     def compact(self, partition: int) -> None:
-        """End the segment, and wait until it is compacted. No transaction may be open in it."""
+        """Roll the segment and wait until it is compacted. The partition must have no open transaction."""
         offsets = self.offsets(partition)
         self.produce("admin", partition, ["witness", "witness"])
         self.compactions[partition] += 1
@@ -127,7 +127,7 @@ class LogSequence(Sequence):
             except ConnectionError:
                 if side is not self.sides[1]:
                     raise
-                side.disconnect("admin")  # Kafka can replace a segment while it sends it
+                side.disconnect("admin")  # Kafka's cleaner can replace a segment while a fetch is sending it
                 return False
 
         def compacted(side: Side) -> Json:

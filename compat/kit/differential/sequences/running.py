@@ -34,7 +34,7 @@ class Outcome(NamedTuple):
 
 
 def play(sides: tuple[Side, Side], kind: str, seed: int) -> Outcome:
-    """One sequence. The servers must not have played it before."""
+    """Run one sequence. The servers must not have run the same kind and seed before."""
     sequence = KINDS[kind](sides, f"{kind}-{seed}", seed)
     try:
         sequence.play()
@@ -46,7 +46,7 @@ def play(sides: tuple[Side, Side], kind: str, seed: int) -> Outcome:
 
 
 def play_all(pairs: list[tuple[Side, Side]], kind: str, seeds: Iterable[int]) -> Iterator[tuple[int, Outcome]]:
-    """As many sequences at a time as there are pairs: each one spends most of its time waiting."""
+    """Run one sequence at a time on each pair. Running them in parallel helps because they mostly wait."""
     free = SimpleQueue[tuple[Side, Side]]()
     for pair in pairs:
         free.put(pair)

@@ -22,11 +22,11 @@ _WAITING_APIS: Final = ("JoinGroup", "SyncGroup")
 
 
 class Difference(Exception):
-    """The servers have given different responses."""
+    """The two servers responded differently."""
 
 
 class Undecided(Exception):
-    """Kafka's next responses are no measure: they depend on a random member id, or on a known fault of Kafka."""
+    """The sequence cannot continue: Kafka's next responses depend on a random member id or on a known bug in Kafka."""
 
 
 class _Sent(NamedTuple):
@@ -36,7 +36,7 @@ class _Sent(NamedTuple):
 
 
 class Sequence(ABC):
-    """The steps of one seed. `steps` has them as text, and `compared` counts the responses."""
+    """The steps that one seed generates. `steps` logs them as text, and `compared` counts the compared responses."""
 
     def __init__(self, sides: tuple[Side, Side], name: str, seed: int) -> None:
         self.sides, self.name, self.random = sides, name, random.Random(seed)
@@ -55,16 +55,16 @@ class Sequence(ABC):
 
     @abstractmethod
     def move(self) -> None:
-        """One thing happens, such as a few requests of one member."""
+        """Take one random action, such as a few requests from one member."""
 
     def inspect(self) -> None:  # noqa: B027
         """Compare the state after a move."""
 
     def end(self) -> None:  # noqa: B027
-        """Compare what is left."""
+        """Compare the final state."""
 
     def play(self) -> None:
-        """Raises Difference or Undecided."""
+        """Run the whole sequence and clean up. Raises Difference or Undecided."""
         try:
             self.begin()
             for _ in range(MOVES):
@@ -82,7 +82,7 @@ class Sequence(ABC):
             side.delete_topic(topic)
             del side.topic_ids[topic]
 
-    # Chance
+    # Random choices
 
     def chance(self, probability: float) -> bool:
         return self.random.random() < probability
@@ -91,16 +91,20 @@ class Sequence(ABC):
         return self.random.choices(list(weights), list(weights.values()))[0]
 
     def mostly(self, usual: T, *others: T) -> T:
-        """One of `others` in one of ten cases."""
+        """Return `usual` nine times out of ten, and otherwise one of `others`."""
         return self.random.choice(others) if self.chance(0.1) else usual
 
     def instances(self, *choices: str) -> list[tuple[str, str | None]]:
-        """Names of members, with the instance ids of one of `choices`: a letter for each, or a dash for none."""
+        """Pick one of `choices`, and return its members as (name, instance id).
+
+        A choice has one character per member. For example, "-ii" is one dynamic member, and two static members that
+        share the instance id "i".
+        """
         ids = self.random.choice(choices)
         return [(name, None if one == "-" else one) for name, one in zip("abcd", ids, strict=False)]
 
     def burst(self) -> range:
-        """How many requests a client sends before it reads a response."""
+        """Return a range with one item for each request that a client pipelines before it reads a response."""
         return range(self.pick({1: 8, 2: 1, 3: 1}))
 
     # Steps
@@ -112,7 +116,7 @@ class Sequence(ABC):
         self.sent[client].append(_Sent(api, [side[client].begin(api, version, **values) for side in self.sides], then))
 
     def settle(self) -> None:
-        """Receive all responses but those that wait for other members on both servers."""
+        """Receive and compare all responses, except those that are waiting for other members on both servers."""
         while client := self._next_client():
             api, receive, then = self.sent[client].popleft()
             response = self.compare(f"{client}: {api}", *(self.normal(api, _received(one)) for one in receive))
@@ -135,18 +139,18 @@ class Sequence(ABC):
         )
 
     def ask(self, api: str, version: int, **values: Any) -> Json:
-        """A request of the administrator, and its compared response."""
+        """Send an admin request to both servers, compare the responses, and return Kafka's."""
         self._await_metadata()
         responses = [side["admin"].begin(api, version, **values) for side in self.sides]
         return self.compare(f"{api} v{version} {shown(values)}", *(self.normal(api, one()) for one in responses))
 
     def both(self, step: str, do: Callable[[Side], Json]) -> Json:
-        """A step for which the servers may need different numbers of requests. Its result is compared."""
+        """Run `do` on both servers and compare its results. It may send a different number of requests to each."""
         self._await_metadata()
         return self.compare(step, *self.on_both(do))
 
     def on_both(self, do: Callable[[Side], T]) -> list[T]:
-        """At the same time."""
+        """Run `do` on both servers in parallel, and return both results."""
         left, right = self.sides
         other = self._thread.submit(do, right)
         try:
@@ -156,7 +160,7 @@ class Sequence(ABC):
         return [own, other.result()]
 
     def normal(self, api: str, response: Json) -> Json:
-        """What is compared of a response."""
+        """Normalize a response before it is compared."""
         return response
 
     def compare(self, step: str, left: Json, right: Json) -> Json:
@@ -207,7 +211,7 @@ def _received(receive: Callable[[], Json]) -> Json:
 
 
 def shown(value: Json) -> str:
-    """A value as short text, without the fields that are empty or 0."""
+    """Format a value briefly, without the fields that are empty or 0."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{name}: {shown(inner)}" for name, inner in value.items() if inner or inner == []) + "}"
     if isinstance(value, list):

@@ -21,7 +21,7 @@ _ALL: Final = {"max_records": 5000, "batch_size": 5000}
 
 
 class Sharer(EpochMember):
-    """Fetches one partition at a time: the order in which a fetch takes several is each server's own."""
+    """A share group member. It fetches one partition at a time, because the servers order partitions differently."""
 
     api = "ShareGroupHeartbeat"
     sequence: ShareSequence
@@ -31,7 +31,7 @@ class Sharer(EpochMember):
         self.held: dict[int, list[int]] = {}
         """The offsets that it has acquired, by partition."""
         self._epochs = Counter[Side]()
-        """The next epoch of its share session. A server may need more fetches than the other."""
+        """The next share session epoch on each server. They can differ, because one may need more fetches."""
 
     def joining(self) -> dict[str, Any]:
         return {"subscribed_topic_names": [self.sequence.topic]}
@@ -45,7 +45,7 @@ class Sharer(EpochMember):
         return {"subscribed_topic_names": names} if self.sequence.chance(0.7) else {"rack_id": "x"}
 
     def take(self, response: Json) -> None:
-        """It fetches any partition: leaders do not know the assignment."""
+        """Ignore the assignment: partition leaders do not know it, so the member may fetch any partition."""
 
     def received(self, request: dict[str, Any], response: Json, *, is_lost: bool) -> None:
         super().received(request, response, is_lost=is_lost)
@@ -64,7 +64,7 @@ class Sharer(EpochMember):
         return [{"topic_id": self.sequence.topic, "partitions": rows}]
 
     def fetching(self, partition: int, **limits: int) -> dict[str, Any]:
-        """The values of a ShareFetch request."""
+        """Return the fields for a ShareFetch request."""
         others = [index for index in range(self.sequence.topics[self.sequence.topic]) if index != partition]
         return {
             **self._session(),
@@ -76,7 +76,10 @@ class Sharer(EpochMember):
         }
 
     def fetch(self, partition: int, **limits: int) -> bool:
-        """The first fetch with records, if any. Kafka needs a fetch for each step over what it cannot deliver."""
+        """Fetch until records are acquired or the attempts are used up, and return whether any were acquired.
+
+        Kafka needs an extra fetch for each range of offsets that it cannot deliver.
+        """
         sequence = self.sequence
 
         def acquired(side: Side) -> Json:
@@ -103,7 +106,10 @@ class Sharer(EpochMember):
         self.held[partition] = sorted({*self.held.get(partition, ()), *offsets})
 
     def acknowledge(self, partition: int, kind: int | None = None) -> None:
-        """All that it has with `kind`, or else a part of it, at times with an offset that it does not have."""
+        """Acknowledge all held records as `kind`.
+
+        Without `kind`, acknowledge some of them with random types, and sometimes repeat an acknowledgement.
+        """
         sequence, held = self.sequence, self.held.get(partition, [])
         types = dict.fromkeys(held, kind)
         if kind is None:
@@ -134,7 +140,7 @@ class Sharer(EpochMember):
         sequence.send(self.name, "ShareAcknowledge", 2, **self._session(error=is_wrong), **values)
 
     def close_session(self) -> None:
-        """With all partitions in it, so that all its records are released."""
+        """Add all partitions to the share session and close it, which releases all of the member's records."""
         sequence = self.sequence
         if any(self._epochs.values()):
             rows = [{"partition_index": index, "acknowledgement_batches": []} for index in self.held]
@@ -145,14 +151,14 @@ class Sharer(EpochMember):
             sequence.settle()
             sequence.on_both(sequence.await_states)
             for side in sequence.sides:
-                side.disconnect(self.name)  # only now Kafka forgets a group without sessions
+                side.disconnect(self.name)  # Kafka unloads a group without sessions only after a disconnect
             sequence.await_groups()
             self.held, self._epochs = {}, Counter()
             sequence.has_closed_sessions = True
 
 
 class ShareSequence(LogSequence):
-    """The group coordinator initializes the partitions, as it does for real clients."""
+    """A share group whose partitions the group coordinator initializes, as it does for real clients."""
 
     def begin(self) -> None:
         self.create_log(self.pick({1: 2, 2: 1}))
@@ -170,7 +176,7 @@ class ShareSequence(LogSequence):
         self._initialized: list[int] = []
         self.has_closed_sessions = self.has_repeated = self._has_deleted = False
         self.is_initializing = False
-        """A member has sent a heartbeat, so the group initializes the partitions that are new to it."""
+        """Whether a heartbeat has just succeeded, which makes the group initialize its new partitions."""
         self.empty_fetches_max = 4
         for _ in range(self.random.randrange(6)):
             self._write(0)
@@ -225,14 +231,15 @@ class ShareSequence(LogSequence):
             member.acknowledge(self.random.choice(partitions))
 
     def _close_sessions(self) -> None:
-        """The leader forgets the group, and reads its state again."""
+        """Close all share sessions, so that the leader unloads the group's state and has to read it again."""
         for member in self._members:
             member.close_session()
 
     def _delete_records(self, partition: int) -> None:
-        """Whole batches, while no member has records.
+        """Delete only whole batches, and only while no member holds records.
 
-        Kafka delivers the deleted part of a batch, and forgets acquired records later than klamm.
+        This avoids two differences: Kafka delivers the deleted part of a batch, and it drops acquired records later
+        than klamm does.
         """
         self._close_sessions()
         self._has_deleted = True
@@ -243,7 +250,7 @@ class ShareSequence(LogSequence):
         )
 
     def _wait_for_records(self, member: Sharer, partition: int) -> None:
-        """A request behind a waiting ShareFetch sees the record that ends the wait."""
+        """Check that a request queued behind a waiting ShareFetch sees the record that ends the wait."""
         if not member.fetch(partition, **_ALL) and not self._has_few_locks:
             end, keys = self.offsets(partition).stop, self.keys()
             self.send(member.name, "ShareFetch", 2, **member.fetching(partition, max_wait_ms=2000, **_ALL))
@@ -257,7 +264,7 @@ class ShareSequence(LogSequence):
         return [row for topic in group["topics"] for row in topic["partitions"]]
 
     def await_states(self, side: Side) -> None:
-        """Wait until the share coordinator has served the requests of the leader so far: these take the same way."""
+        """Wait until the share coordinator has served the leader's earlier requests, by queueing more behind them."""
         topics = [{"topic_name": next(iter(LASTING)), "partitions": [0]}]
         for _ in range(2):
             side.call("DescribeShareGroupOffsets", 1, groups=[{"group_id": self.name, "topics": topics}])
@@ -273,14 +280,17 @@ class ShareSequence(LogSequence):
 
     def compare(self, step: str, left: Json, right: Json) -> Json:
         if step.endswith(Sharer.api) and self.topics[self.topic] > 1:
-            # Who gets which partition, and so a new assignment, depends on the hash of the topic id.
+            # The assignment, and whether it changes, depend on the hash of the topic id.
             left, right = ({**response, "assignment": None} for response in (left, right))
         if left != right and (self.compactions or self._reads_committed or self._has_deleted):
             self._excuse(step, left, right)
         return super().compare(step, left, right)
 
     def _excuse(self, step: str, left: Json, right: Json) -> None:
-        """Kafka moves its start offset over offsets without a record only later, and can stop at them for good."""
+        """Raise Undecided if a known behaviour of Kafka explains the difference.
+
+        Kafka is slower than klamm to move its start offset past offsets without a record, and can get stuck there.
+        """
         if self.has_closed_sessions and "acquired" in left and _delivered(left) >= _delivered(right):
             raise Undecided("Kafka delivers less, or nothing, from a stored state with offsets that have no record")
         if (
@@ -291,7 +301,8 @@ class ShareSequence(LogSequence):
             raise Undecided("a repeated acknowledgement is below klamm's start offset, but not yet below Kafka's")
 
     def _beat(self, member: Sharer) -> None:
-        """Compare the group after a heartbeat: which members have partitions, and which are initialized."""
+        """Send a heartbeat, then compare which members have partitions and wait for new partitions to be
+        initialized."""
         self.is_initializing = False
         member.beat()
         self.settle()
@@ -303,7 +314,7 @@ class ShareSequence(LogSequence):
             self._initialized = list(range(count))
 
     def end(self) -> None:
-        """One member gets all records that are left."""
+        """Let one member fetch and accept all remaining records."""
         self._close_sessions()
         member = self._members[0]
         for partition in self._initialized:
@@ -314,7 +325,7 @@ class ShareSequence(LogSequence):
 
 
 def _delivered(fetched: Json) -> set[tuple[int, int]]:
-    """The offsets that have a record, with their delivery counts."""
+    """Return the acquired offsets that have a record, with their delivery counts."""
     found = ((offset, count) for first, last, count in fetched.get("acquired", ()) for offset in range(first, last + 1))
     return {(offset, count) for offset, count in found if offset not in fetched["gaps"]}
 

@@ -63,7 +63,7 @@ class Thread(EpochMember):
 
 
 class StreamsSequence(GroupSequence):
-    """The topology has a subtopology without state, and perhaps one with a changelog."""
+    """A streams group with one stateless subtopology, and sometimes a second one with a changelog."""
 
     def begin(self) -> None:
         self.topic = f"{self.name}-t"
@@ -77,7 +77,7 @@ class StreamsSequence(GroupSequence):
             self._set_standbys()
         self._threads = [Thread(self, *names) for names in self.instances("---", "-ii", "-iji", "ij")]
         if any(thread.instance for thread in self._threads):
-            # With warm-up replicas, Kafka takes the tasks from a static member when it refuses another with that id.
+            # With warm-up replicas, Kafka revokes a static member's tasks when it rejects a duplicate instance id.
             self.configure_group({"streams.num.warmup.replicas": 0})
         self._sent_tasks: dict[str, Json] = {}
 
@@ -97,7 +97,7 @@ class StreamsSequence(GroupSequence):
         if api == "StreamsGroupDescribe" and (topology := response["groups"][0]["topology"]):
             for part in topology["subtopologies"]:
                 for topic in part["state_changelog_topics"]:
-                    del topic["partitions"]  # Kafka shows the number only after the next record of any group
+                    del topic["partitions"]  # Kafka reports this count only after any group has written another record
         return response
 
     def compare(self, step: str, left: Json, right: Json) -> Json:
@@ -105,7 +105,7 @@ class StreamsSequence(GroupSequence):
             if right["active_tasks"] is not None:
                 self._sent_tasks[right["member_id"]] = [right[role] for role in _ROLES]
             elif [left[role] for role in _ROLES] == self._sent_tasks.get(right["member_id"]):
-                # klamm repeats the last tasks for a member that names others (docs/reference/differences.md).
+                # klamm resends the tasks to a member that reports different ones (docs/reference/differences.md).
                 left = {**left, **dict.fromkeys(_ROLES)}
         return super().compare(step, left, right)
 

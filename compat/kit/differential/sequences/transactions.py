@@ -15,13 +15,17 @@ from klamm.kproto import errors
 from klamm.proxy.normalize import Json
 
 _VERIFYING: Final = Lock()
-"""Kafka verifies the writes of all sequences together, and gives all the error codes for the version of the first."""
+"""Lets only one sequence write transactionally at a time.
+
+Kafka verifies concurrent writes together, and picks the error codes for all of them by the first request's version.
+"""
 
 
 class Producer:
-    """`is_modern`: it uses version 2 of the protocol (KIP-890), in which every transaction has its own epoch.
+    """A transactional producer.
 
-    `errs`: how often it sends a wrong epoch or misses a new one.
+    With `is_modern`, it uses transaction version 2 (KIP-890), in which every transaction has its own epoch. `errs` is
+    the probability that it sends a wrong epoch or misses a new one.
     """
 
     def __init__(
@@ -33,7 +37,10 @@ class Producer:
         self._sequences = Counter[int]()
 
     def err(self) -> None:
-        """At times the next requests have a wrong epoch. All of them: klamm verifies pipelined batches together."""
+        """Decide whether the next requests have a wrong epoch.
+
+        They all get the same epoch, because klamm verifies pipelined batches together.
+        """
         self._error = self.sequence.pick({-1: 2, 1: 1}) if self.sequence.chance(self._errs) else 0
 
     def _identity(self) -> dict[str, Any]:
@@ -41,7 +48,7 @@ class Producer:
         return {"transactional_id": self.transactional_id, "producer_id": self.id, "producer_epoch": max(epoch, 0)}
 
     def _follow(self, response: Json) -> None:
-        """InitProducerId or EndTxn may have given it another epoch."""
+        """Adopt the producer id and epoch from an InitProducerId or EndTxn response, unless the producer misses it."""
         if not response["error_code"] and "producer_epoch" in response and not self.sequence.chance(self._errs):
             self.id, self.epoch = response["producer_id"], response["producer_epoch"]
             self._sequences.clear()
@@ -51,7 +58,7 @@ class Producer:
         values = {"transactional_id": self.transactional_id, "transaction_timeout_ms": LONG_MS, **known}
 
         def initialized(side: Side) -> Json:
-            """The first request aborts an open transaction, and is repeated when that is done."""
+            """Send InitProducerId. Return False while the server is still aborting an open transaction."""
             response = side[self.name].call("InitProducerId", 5, **values)
             return response["error_code"] != errors.CONCURRENT_TRANSACTIONS and response
 
@@ -104,7 +111,7 @@ class Producer:
 
 
 def states(side: Side, transactional_ids: list[str]) -> Json:
-    """The transactions, once all that have ended have their markers."""
+    """Describe the transactions, after waiting until the markers of all ended ones are written."""
 
     def complete() -> Json:
         rows = side.call("DescribeTransactions", 0, transactional_ids=transactional_ids)["transaction_states"]
@@ -114,7 +121,8 @@ def states(side: Side, transactional_ids: list[str]) -> Json:
 
 
 class TransactionSequence(LogSequence):
-    """Two of three producers have the same transactional id. The group of the offsets may have a member."""
+    """Three producers, two of which share a transactional id. They commit offsets for a group that may have a
+    member."""
 
     def begin(self) -> None:
         self.create_log(2)
@@ -169,7 +177,7 @@ class TransactionSequence(LogSequence):
                     producer.commit_offset()
                 case _:
                     producer.end(commit=self.chance(0.6))
-                    return  # the next response would depend on how fast the markers are
+                    return  # the next response would depend on how quickly the markers are written
 
     def _commit_plainly(self) -> None:
         rows = [{"partition_index": self.partition(), "committed_offset": self.random.randrange(100)}]
@@ -188,7 +196,7 @@ class TransactionSequence(LogSequence):
         self.both(f"read_committed of partition {partition}", lambda side: self.read(side, partition, start, 1))
 
     def _wait_for_records(self, partition: int) -> None:
-        """A request behind a waiting Fetch sees the record that ends the wait."""
+        """Check that a request queued behind a waiting Fetch sees the record that ends the wait."""
         self.send("reader", "Fetch", 12, **self.fetching(partition, self.offsets(partition).stop, wait_ms=LONG_MS))
         self.send("reader", "ListOffsets", 7, **self.listing(partition))
         self.await_groups()
