@@ -1,0 +1,1 @@
+"""Smoke tests of Quix Streams, FastStream, Faust and Spark. Begin with `suite.py`."""

@@ -1,0 +1,1 @@
+"""Tests with MirrorMaker 2. Begin with `suite.py`."""

@@ -1,0 +1,1 @@
+"""Tests with Spring for Apache Kafka. Begin with `suite.py`."""

@@ -1,0 +1,1 @@
+"""Tests with aiokafka. Begin with `suite.py`."""

@@ -1,0 +1,1 @@
+"""Tests with franz-go, a Go client. Begin with `suite.py`."""

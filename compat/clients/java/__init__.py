@@ -1,0 +1,1 @@
+"""Tests with Kafka's own Java clients and command line tools. Begin with `suite.py`."""

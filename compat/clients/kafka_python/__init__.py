@@ -1,0 +1,1 @@
+"""Tests with kafka-python. Begin with `suite.py`."""

@@ -1,0 +1,1 @@
+"""Tests with kafkajs, a Node client. Begin with `suite.py`."""

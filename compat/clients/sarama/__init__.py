@@ -1,0 +1,1 @@
+"""Tests with sarama, a Go client. Begin with `suite.py`."""
