@@ -1,10 +1,8 @@
-"""Cases that call every API as users with one permission each, to compare which parts are served and which
-are denied.
-"""
+"""Cases that call every API as users with one permission each, to compare what is allowed and what is denied."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
@@ -18,14 +16,24 @@ from klamm.kproto.messages.create_acls import CreateAclsRequest
 LITERAL, ALLOW = 3, 3
 NO_PRODUCER = 999_999
 
+Requests = Iterator[tuple[str, dict[str, Any]]]
 
-def requests(mine: Topic, other: Topic, group: str, txn: str) -> Iterator[tuple[str, dict[str, Any]]]:
-    """API and values. Each names a resource that the user may have a right to, and one that it has none to."""
-    topics = mine, other
+
+def requests(mine: Topic, other: Topic, group: str, txn: str) -> Requests:
+    """Yield each request as (API, fields). Most name one resource that the user may have access to, and one other."""
+    topics, groups, txns = (mine, other), [group, f"{group}-other"], [txn, f"{txn}-other"]
+    yield from _record_requests(topics)
+    yield from _coordinator_requests(topics, groups, txns)
+    yield from _admin_requests(topics, groups)
+
+
+def _first_partitions(topics: Sequence[Topic]) -> list[dict[str, Any]]:
+    return [{"name": t.name, "partition_indexes": [0]} for t in topics]
+
+
+def _record_requests(topics: Sequence[Topic]) -> Requests:
+    mine = topics[0]
     names = [{"name": topic.name} for topic in topics]
-    indexed = [{"name": t.name, "partition_indexes": [0]} for t in topics]
-    groups = [group, f"{group}-other"]
-    txns = [txn, f"{txn}-other"]
     records = batch(b"1")
     produced = [
         {"name": t.name, "topic_id": t.topic_id, "partition_data": [{"index": 0, "records": records}]} for t in topics
@@ -41,6 +49,10 @@ def requests(mine: Topic, other: Topic, group: str, txn: str) -> Iterator[tuple[
         yield "Metadata", {"topics": wanted, "allow_auto_topic_creation": False}
     new = [{"name": f"{mine.name}-auto"}]
     yield "Metadata", {"topics": new, "allow_auto_topic_creation": True, "include_topic_authorized_operations": True}
+
+
+def _coordinator_requests(topics: Sequence[Topic], groups: list[str], txns: list[str]) -> Requests:
+    group, indexed = groups[0], _first_partitions(topics)
     offset = {"partition_index": 0, "committed_offset": 1, "committed_metadata": ""}
     committed = [{"name": t.name, "topic_id": t.topic_id, "partitions": [offset]} for t in topics]
     for one in groups:
@@ -83,6 +95,10 @@ def requests(mine: Topic, other: Topic, group: str, txn: str) -> Iterator[tuple[
                                      "transactions": [{**producer, "verify_only": True, "topics": added}]}  # fmt: skip
     yield "DescribeTransactions", {"transactional_ids": txns}
     yield "ListTransactions", {"state_filters": [], "producer_id_filters": []}
+
+
+def _admin_requests(topics: Sequence[Topic], groups: list[str]) -> Requests:
+    (mine, other), indexed = topics, _first_partitions(topics)
     yield "DescribeProducers", {"topics": indexed}
     epochs = [{"topic": t.name, "partitions": [{"partition": 0, "leader_epoch": 0}]} for t in topics]
     yield "OffsetForLeaderEpoch", {"replica_id": -2, "topics": epochs}
@@ -106,8 +122,8 @@ def requests(mine: Topic, other: Topic, group: str, txn: str) -> Iterator[tuple[
     yield "DeleteAcls", {"filters": []}
     yield "DescribeCluster", {"include_cluster_authorized_operations": True}
     yield "DescribeQuorum", {"topics": [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]}
-    for name in names:  # Kafka returns several refused topics in any order
-        yield "DescribeTopicPartitions", {"topics": [name]}
+    for topic in topics:  # one request each, because Kafka returns several denied topics in any order
+        yield "DescribeTopicPartitions", {"topics": [{"name": topic.name}]}
     yield "UpdateFeatures", {"feature_updates": [], "validate_only": True}
     yield "UnregisterBroker", {"broker_id": 99}
     elected = [{"topic": t.name, "partitions": [0]} for t in topics]
@@ -126,14 +142,14 @@ def requests(mine: Topic, other: Topic, group: str, txn: str) -> Iterator[tuple[
 
 
 def _ask(user: str, run: Run) -> None:
-    """Each request in its lowest and its highest version."""
+    """Send each request as this user, in its lowest and its highest version."""
     right = USERS[user]
     group, txn = run.new_name("group"), run.new_name("txn")
     if right is not None:
         mine = run.new_name()
         names = {TOPIC: mine, GROUP: group, CLUSTER: "kafka-cluster", TRANSACTIONAL_ID: txn}
     create_internal_topics(run)
-    run.producer_id()  # Kafka has none at first
+    run.producer_id()  # a new Kafka broker has no producer ids yet
     peer = run.user(user)
     for take in (min, max):
         topics = run.topic(), run.topic()
@@ -146,7 +162,7 @@ def _ask(user: str, run: Run) -> None:
             run.settle()
         for api, values in requests(*topics, group, txn):
             request = message_class(f"{api}Request")
-            # Metadata has no list of nothing before version 1.
+            # Before version 1, Metadata cannot ask for an empty list of topics.
             if versions := peer.versions(request, low=int(api == "Metadata")):
                 peer.ask(request, take(versions), **values)
 
