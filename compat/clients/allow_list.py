@@ -23,11 +23,11 @@ from typing import NamedTuple
 from compat.clients.suites import Result, read_list
 
 Run = Callable[[Collection[str] | None], Result]
-"""Runs the named tests, None: all."""
+"""A function that runs the named tests, or all tests if it is given None."""
 
 
 class Lists(NamedTuple):
-    """The lists of one suite: test -> reason."""
+    """The lists of one suite. Each maps a test to the reason why it is listed."""
 
     allow: Mapping[str, str]
     later: Mapping[str, str]
@@ -36,7 +36,7 @@ class Lists(NamedTuple):
 
     @classmethod
     def of(cls, folder: Path) -> Lists:
-        """From the files `tests.*` of a folder. ValueError when a test stands on two of them."""
+        """Read the `tests.*` files in a folder. Raises ValueError if a test is on two lists."""
         files = [folder / f"tests.{name}" for name in cls._fields]
         lists = cls(*(read_list(file) if file.exists() else {} for file in files))
         counted = Counter(name for one in lists for name in one)
@@ -45,15 +45,15 @@ class Lists(NamedTuple):
         return lists
 
     def required(self, target: str) -> set[str]:
-        """What must pass on "klamm" or "kafka"."""
+        """Return the tests that must pass on `target`, which is "klamm" or "kafka"."""
         return {*self.allow, *self.later, *self.explained} if target == "kafka" else {*self.allow}
 
     def reason(self, test: str) -> str:
-        """Why it need not pass on klamm; "" if no list says so."""
+        """Return why a test need not pass on klamm, or "" if no list gives a reason."""
         return self.later.get(test) or self.explained.get(test) or self.unfit.get(test) or ""
 
     def sorted_out(self, target: str, result: Result) -> Result:
-        """For the score card: failures that are no loss are shown as skipped, each with its reason."""
+        """Turn expected failures into skips with their reasons, for the score card."""
         known = {name for name in result.failed if name not in self.required(target)}
         return Result(
             result.passed,
@@ -63,7 +63,7 @@ class Lists(NamedTuple):
 
 
 def merged(first: Result, second: Result) -> Result:
-    """Both runs; what the second one ran counts as it went there."""
+    """Combine two runs. If a test ran in both, its second result counts."""
     again = {*second.passed, *second.failed, *second.skipped}
     return Result(
         [name for name in first.passed if name not in again] + list(second.passed),
@@ -75,12 +75,11 @@ def merged(first: Result, second: Result) -> Result:
 def run_and_check(
     suite: str, version: str, target: str, lists: Lists, run: Run, wanted: Collection[str] | None = None
 ) -> int:
-    """Run the tests and print what is not plainly well, then a line of JSON with the totals.
+    """Run the tests, print all results other than expected passes, and then print the totals as a line of JSON.
 
-    The status is 1 if a test is lost, or if none has passed.
-
-    A test that must pass and did not gets one more try, without the others: clients' own tests have limits of a second
-    or two, which a busy machine does not always keep.
+    Returns the exit status, which is 1 if a required test did not pass or if no test passed. Required tests that did
+    not pass are retried once without the others, because clients' own tests have timeouts of a second or two that a
+    busy machine can miss.
     """
     began = time.monotonic()
     required = lists.required(target) if wanted is None else lists.required(target) & set(wanted)

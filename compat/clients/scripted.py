@@ -39,7 +39,7 @@ _NOT_ON_GUARDED = {
 
 
 class Script(NamedTuple):
-    """`run(bootstrap, name)` goes through all steps; `name` is a prefix for topics and groups that nobody else uses."""
+    """A script of client calls. `run(bootstrap, name)` runs all steps; `name` is a unique prefix for its resources."""
 
     name: str
     version: str
@@ -48,10 +48,10 @@ class Script(NamedTuple):
     needs: Sequence[str] = ()
     packages: Sequence[str] = ()
     is_confined: bool = False
-    """It changes only topics, groups and transactional ids with that prefix, so it runs on a guarded server."""
+    """Whether it changes only resources with that prefix, and so may run on a guarded server."""
 
     def recorded(self) -> Outcomes:
-        """The outcomes on real Kafka by step; none before the first `--record`."""
+        """Return each step's outcome on real Kafka. The result is empty before the first `--record`."""
         file = self._file()
         found: Outcomes = json.loads(file.read_text()).get(self.name, {}) if file.exists() else {}
         return found
@@ -66,7 +66,7 @@ class Script(NamedTuple):
         return self.folder / "outcomes.json"
 
     def lists(self) -> Lists:
-        """Every recorded step must pass, save those on the folder's other lists (as `script::step`)."""
+        """Return the script's lists. Every recorded step must pass, unless another list has it as `script::step`."""
         lists = Lists.of(self.folder)
         steps = {self.test(step) for step in self.recorded()}
         others = {
@@ -80,10 +80,10 @@ class Script(NamedTuple):
         return f"{self.name}::{step}"
 
     def compare(self, bootstrap: str) -> Result:
-        """Run it; a step passes if its outcome is the recorded one."""
+        """Run the script. A step passes if its outcome equals the recorded one."""
         recorded = self.recorded()
         try:
-            # As JSON has it: no tuples, and keys that are texts.
+            # Convert to JSON and back, as for the recording: tuples become lists, and keys become strings.
             seen = json.loads(json.dumps(self.run(bootstrap, free_name(self.name.replace("_", "-")))))
         except (StepsFailed, subprocess.TimeoutExpired) as error:
             why = str(error).strip().splitlines()[-1][:300]
@@ -97,16 +97,16 @@ class Script(NamedTuple):
         return Result([self.test(step) for step in seen if self.test(step) not in failed], failed)
 
     def compare_confined(self, target: Target) -> Result:
-        """Run it through the gate of a guarded server, where some steps cannot have the recorded outcome."""
+        """Run the script through a guarded server's gate. Steps that cannot match there are reported as skipped."""
         result = self.lists().sorted_out(target.name, self.compare(target.bootstrap))
         reasons = {self.test(step): why for step, why in _NOT_ON_GUARDED.items() if self.test(step) in result.failed}
         failed = {test: why for test, why in result.failed.items() if test not in reasons}
         return Result(result.passed, failed, {**result.skipped, **reasons})
 
     def suite(self) -> Suite:
-        """As a suite of the kit; steps that need not be equal are shown as skipped when they differ.
+        """Return the script as a suite of the kit. Steps that are allowed to differ are reported as skipped if they do.
 
-        A script that needs a capability to come for every step is not run on klamm: it would wait until it gives up.
+        If all its steps are in `tests.later`, the script is not run on klamm, where it would only wait for a timeout.
         """
 
         def run(target: Target) -> Result:
@@ -128,11 +128,11 @@ def _short(outcome: object) -> str:
 
 
 class StepsFailed(RuntimeError):
-    """A script ended badly: what it said."""
+    """A script's program failed. The message has the end of its output."""
 
 
 def steps_of(command: Sequence[str], *, directory: Path | None = None, timeout_s: float = SCRIPT_TIMEOUT_S) -> Outcomes:
-    """Run a program that prints a line {"step", "outcome"} for each step. StepsFailed unless it ends with status 0."""
+    """Run a program that prints one JSON line {"step", "outcome"} per step. Raises StepsFailed if it fails."""
     done = subprocess.run(
         command, cwd=directory, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout_s, check=False
     )
@@ -143,24 +143,24 @@ def steps_of(command: Sequence[str], *, directory: Path | None = None, timeout_s
 
 
 def module_steps(module: str, bootstrap: str, name: str) -> Outcomes:
-    """Run `python -m module`, from the root of the repository: a client's threads and warnings stay out of ours."""
+    """Run a script with `python -m module`, to keep the client's threads and warnings out of this process."""
     return steps_of([sys.executable, "-m", module, bootstrap, name], directory=ROOT)
 
 
 def print_outcomes(outcomes: Outcomes) -> None:
-    """Print what `steps_of` reads."""
+    """Print outcomes in the format that `steps_of` reads."""
     for step, outcome in outcomes.items():
         print(json.dumps({"step": step, "outcome": outcome}))
 
 
 def all_scripts() -> dict[str, Script]:
-    """The scripts of all folders, by name: `SCRIPTS` in `<folder>/suite.py`."""
+    """Return all scripts by name. Each folder lists its own as `SCRIPTS` in its `suite.py`."""
     modules = [importlib.import_module(module) for module in suite_modules().values()]
     return {script.name: script for module in modules for script in getattr(module, "SCRIPTS", ())}
 
 
 def check(script: Script, target: Target) -> int:
-    """Compare and print, with one more run for steps that differ. Status 1: a step that must be equal is not."""
+    """Run a script and print the result, retrying once if steps differ. Return 1 if a required step still differs."""
 
     def run(names: Collection[str] | None) -> Result:
         result = script.compare(target.bootstrap)

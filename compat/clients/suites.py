@@ -30,7 +30,7 @@ _COMMENT = re.compile(r"(?:^|\s+)#")
 
 @dataclass(frozen=True)
 class Result:
-    """The outcomes of a suite's tests by name; `failed` and `skipped` have the reason, in one line."""
+    """The outcomes of a suite's tests. `failed` and `skipped` map each test's name to a one-line reason."""
 
     passed: Sequence[str]
     failed: Mapping[str, str] = field(default_factory=dict)
@@ -54,16 +54,16 @@ class Suite:
     packages: Sequence[str] = ()
     """Python packages that must be installed."""
     run_confined: Callable[[Target], Result] | None = None
-    """Runs those of its tests that use only names of `scenario.free_name`: no others run on a guarded server."""
+    """Runs only the tests whose resources are named by `scenario.free_name`. No others may run on a guarded server."""
 
     def missing(self) -> list[str]:
-        """The programs and packages that are not installed."""
+        """Return the required programs and packages that are not installed."""
         programs = [program for program in self.needs if shutil.which(program) is None]
         return programs + [f"{name} (pip install {name})" for name in self.packages if not version_of(name)]
 
 
 def version_of(package: str) -> str:
-    """The version of an installed Python package, "" if there is none."""
+    """Return the version of a Python package, or "" if it is not installed."""
     try:
         return version(package)
     except PackageNotFoundError:
@@ -80,7 +80,7 @@ class Judgement(NamedTuple):
 
 
 def read_list(path: Path) -> dict[str, str]:
-    """Test -> reason, from a file with lines `test` or `test  # reason`."""
+    """Read a file with lines like `test` or `test  # reason`, and return the reason for each test."""
     tests: dict[str, str] = {}
     for line in path.read_text().splitlines():
         test, *reason = _COMMENT.split(line, maxsplit=1)
@@ -101,13 +101,13 @@ def judge(suite: Suite, result: Result) -> Judgement:
 
 
 def suite_modules() -> dict[str, str]:
-    """The names of the modules `suite.py`, by folder."""
+    """Return the module name of each folder's `suite.py`."""
     paths = sorted(_HERE.parent.glob("*/*/suite.py"), key=lambda path: path.parent.name)
     return {path.parent.name: f"compat.{path.parts[-3]}.{path.parent.name}.suite" for path in paths}
 
 
 def all_suites() -> list[Suite]:
-    """The suites of all folders that have a `suite.py`, by folder."""
+    """Return the suites of all folders that have a `suite.py`, sorted by folder."""
     suites: list[Suite] = []
     for folder, module in suite_modules().items():
         try:
@@ -124,7 +124,7 @@ def _not_run(target: Target) -> Result:
 
 
 def run_pytest(target: Target, *arguments: str, timeout_s: float = 540) -> Result:
-    """The result of `pytest ... --target HOST:PORT` with a broker of the run, or with the gate of a guarded one.
+    """Run pytest against a broker that the kit started, or against the gate of a guarded server.
 
     Tests that restart their broker (fixture `fresh_target`) are skipped.
     """
@@ -148,7 +148,7 @@ def run_pytest(target: Target, *arguments: str, timeout_s: float = 540) -> Resul
 def pytest_suite(
     folder: str, version: str, needs: Sequence[str] = (), tests: str = "", packages: Sequence[str] = ()
 ) -> Suite:
-    """The steps that all clients run (`test_clients.py`), and `tests` of the folder, with its list `pytest.allow`."""
+    """Return a client's suite: the shared `test_clients.py`, and the files in `folder` that match `tests`."""
     paths = [_HERE / "test_clients.py", *sorted((_HERE / folder).glob(tests) if tests else ())]
     return Suite(
         folder,
@@ -162,7 +162,7 @@ def pytest_suite(
 
 
 def read_junit(path: Path) -> Result:
-    """The result in a JUnit report (pytest, gotestsum, and many others write them)."""
+    """Read a JUnit report, such as those that pytest and gotestsum write."""
     passed, failed, skipped = [], {}, {}
     for test in ET.parse(path).getroot().iter("testcase"):
         name = f"{test.get('classname', '').rpartition('.')[2]}::{test.get('name', '')}"

@@ -31,7 +31,7 @@ TIMEOUT_S = 30.0
 
 
 async def outcomes(steps: dict[str, Step]) -> Outcomes:
-    """What each step returns, or the name of the error it raises."""
+    """Run the steps, and return each one's result or the name of the error that it raised."""
     found: Outcomes = {}
     for name, step in steps.items():
         try:
@@ -42,7 +42,7 @@ async def outcomes(steps: dict[str, Step]) -> Outcomes:
 
 
 class Session:
-    """The clients of one run and their names."""
+    """The admin client and resource names for one run. It also creates the run's producers and consumers."""
 
     def __init__(self, bootstrap: str, name: str, admin: AIOKafkaAdminClient) -> None:
         self.bootstrap = bootstrap
@@ -72,7 +72,7 @@ class Session:
 
 
 def errors_of(response: Any) -> list[int]:
-    """The error codes of a CreateTopics, CreatePartitions or DeleteTopics response."""
+    """Return the error codes of a CreateTopics, CreatePartitions or DeleteTopics response."""
     rows = next(value for name, value in response.to_object().items() if isinstance(value, list))
     return [next(value for key, value in row.items() if key.endswith("error_code")) for row in rows]
 
@@ -87,7 +87,7 @@ async def collect(consumer: AIOKafkaConsumer, count: int) -> list[Any]:
 
 
 def shown(s: Session, records: Sequence[Any]) -> list[Any]:
-    """How many, and all of them in a few characters."""
+    """Summarize records as their count and a short hash."""
     rows = sorted(
         (r.partition, r.offset, r.timestamp - s.began_ms, r.timestamp_type, str(r.key), str(r.value), str(r.headers))
         for r in records
@@ -176,7 +176,7 @@ async def produce_steps(s: Session) -> Outcomes:
         "produce-too-large": lambda: one(s.topic, b"x" * 2_000_000, partition=3, max_request_size=4_000_000),
         "produce-acks-0": lambda: one(s.topic, b"v", partition=3, acks=0),
         "produce-auto-created": lambda: one(f"{s.name}-auto", b"v"),
-        # It asks for the topic again and again, until it is told to stop.
+        # aiokafka retries an invalid topic forever, so this step needs its own timeout.
         "produce-bad-topic": lambda: asyncio.wait_for(one("a b", b"v"), 3),
     }
     return await outcomes(steps)
@@ -233,7 +233,7 @@ async def read_steps(s: Session) -> Outcomes:
 
 
 async def shares(consumers: Sequence[AIOKafkaConsumer], wanted: Sequence[int]) -> list[int]:
-    """Poll all members until they have as many partitions as `wanted`; what they had at the end."""
+    """Poll the members until their partition counts equal `wanted` or time runs out, and return the counts."""
     deadline = time.monotonic() + TIMEOUT_S / 2
     while True:
         await asyncio.gather(*(consumer.getmany(timeout_ms=50) for consumer in consumers))
@@ -323,7 +323,7 @@ async def end_steps(s: Session) -> Outcomes:
             consumer.assign(s.at(3))
             consumer.seek(s.at(3)[0], 52)
             values = [r.value.decode() for r in await collect(consumer, 4)]
-        # The second transaction began when the markers of the first one were written: its offset is committed.
+        # The first transaction's offset is visible, as the second could not begin before its markers were written.
         return [values, [at.offset for at in (await s.admin.list_consumer_group_offsets(group)).values()]]
 
     async def delete_records(offset: int) -> int:
@@ -359,7 +359,7 @@ async def _run(bootstrap: str, name: str) -> Outcomes:
 
 
 def run(bootstrap: str, name: str) -> Outcomes:
-    """All steps, in order."""
+    """Run all steps in order."""
     return asyncio.run(_run(bootstrap, name))
 
 

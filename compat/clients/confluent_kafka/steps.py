@@ -31,7 +31,7 @@ TIMEOUT_S = 30.0
 
 
 def outcome_of(step: Callable[[], Any]) -> Any:
-    """What a step returns, or the name of the error it raises."""
+    """Run a step, and return its result or the name of the error that it raised."""
     try:
         return step()
     except KafkaException as error:
@@ -45,7 +45,7 @@ def digest(values: Iterable[object]) -> str:
 
 
 class Session:
-    """The clients of one run and their names."""
+    """The admin client and resource names for one run. It also creates the run's producers and consumers."""
 
     def __init__(self, bootstrap: str, name: str) -> None:
         self.bootstrap = bootstrap
@@ -75,12 +75,12 @@ class Session:
 
 
 def sole(futures: dict[Any, Any]) -> Any:
-    """The result of the only future."""
+    """Wait for the only future in an admin call's result, and return its value."""
     return next(iter(futures.values())).result(TIMEOUT_S)
 
 
 def deliver(producer: confluent_kafka.Producer, records: Sequence[dict[str, Any]], topic: str) -> list[Any]:
-    """Produce and wait: offset, or the error's name, of each record."""
+    """Produce records, wait for their delivery, and return each record's offset or error name."""
     results: list[Any] = [None] * len(records)
 
     def on_delivery(number: int) -> Callable[[Any, Any], None]:
@@ -96,7 +96,7 @@ def deliver(producer: confluent_kafka.Producer, records: Sequence[dict[str, Any]
 
 
 def messages(consumer: confluent_kafka.Consumer, count: int) -> list[Any]:
-    """`count` messages, or fewer when no more came in time."""
+    """Consume `count` messages, or as many as arrive before the timeout."""
     found: list[Any] = []
     deadline = time.monotonic() + TIMEOUT_S
     while len(found) < count and time.monotonic() < deadline:
@@ -136,7 +136,7 @@ def admin_steps(s: Session) -> Outcomes:
 
 
 def _listed(s: Session, partitions: int) -> list[list[Any]]:
-    """The topic's partitions, when they are as many: the broker that created them may not know at once."""
+    """Wait until the topic has this many partitions, and describe them. Metadata can lag behind their creation."""
     deadline = time.monotonic() + TIMEOUT_S
     while True:
         found = s.admin.list_topics(s.topic, TIMEOUT_S).topics[s.topic].partitions
@@ -150,7 +150,7 @@ def _configs(s: Session) -> dict[str, list[Any]]:
 
 
 def _altered(s: Session, operation: AlterConfigOpType, name: str, value: str | None) -> list[Any]:
-    """The setting when it has changed: real Kafka's answer may be ahead of what its broker shows."""
+    """Change a setting and return its new value. Polls for it, because Kafka can respond before it has applied it."""
     before = _setting(s, name)
     resource = s.resource()
     resource.add_incremental_config(ConfigEntry(name, value, incremental_operation=operation))
@@ -206,7 +206,7 @@ def produce_steps(s: Session) -> Outcomes:
 
 
 def _shown(s: Session, found: Iterable[Any]) -> list[list[Any]]:
-    """Everything of each message, by partition and offset."""
+    """Return each message's fields, sorted by partition and offset."""
     return sorted(
         [m.partition(), m.offset(), str(m.key()), str(m.value()), str(m.headers()), m.timestamp()[1] - s.began_ms]
         for m in found
@@ -298,7 +298,7 @@ def _max_timestamp(s: Session) -> list[int]:
 
 
 def _joined(consumers: Sequence[confluent_kafka.Consumer], shares: Sequence[int]) -> list[int]:
-    """Poll all members until they have as many partitions each as `shares` says; what they had at the end."""
+    """Poll the members until their partition counts equal `shares` or time runs out, and return the counts."""
     deadline = time.monotonic() + TIMEOUT_S
     while True:
         for consumer in consumers:
@@ -327,7 +327,7 @@ def _rebalances(s: Session, strategy: str) -> list[Any]:
 
 
 def _static_member(s: Session) -> list[Any]:
-    """A member with a name comes back within its session: it keeps its partitions, and its group does not rebalance."""
+    """Restart a static member within its session timeout, which keeps its partitions without a rebalance."""
     outcomes: list[Any] = []
     for _ in range(2):
         consumer = s.consumer("static", group_instance_id="one", session_timeout_ms=10_000)
@@ -392,7 +392,7 @@ def group_steps(s: Session) -> Outcomes:
 
 
 def _member(s: Session, group: str) -> confluent_kafka.Consumer:
-    """A member of the group protocol of KIP-848."""
+    """Create a subscribed consumer that uses the KIP-848 group protocol."""
     settings = {"group.id": f"{s.name}-{group}", "group.protocol": "consumer", "auto.offset.reset": "earliest"}
     consumer = confluent_kafka.Consumer(
         {"bootstrap.servers": s.bootstrap, "enable.auto.commit": False, "log_level": 0, **settings}
@@ -415,7 +415,7 @@ def _consumer_protocol(s: Session) -> list[int]:
 
 
 def _offsets_in_a_transaction(s: Session) -> list[Any]:
-    """The member epoch fences the offsets that a member commits in a transaction."""
+    """Commit and abort offsets in transactions as a KIP-848 member, whose epoch the coordinator checks."""
     consumer, producer = _member(s, "848-tx"), s.producer(transactional_id=f"{s.name}-848-tx")
     try:
         outcomes: list[Any] = [len(messages(consumer, 150 + 52))]
@@ -460,7 +460,7 @@ def end_steps(s: Session) -> Outcomes:
 
 
 def run(bootstrap: str, name: str) -> Outcomes:
-    """All steps, in order."""
+    """Run all steps in order."""
     session = Session(bootstrap, name)
     parts = (admin_steps, produce_steps, read_steps, group_steps, end_steps)
     return {step: outcome for part in parts for step, outcome in part(session).items()}

@@ -47,7 +47,7 @@ MAINS = {
 
 @dataclass(frozen=True)
 class Run:
-    """How a tool ended. `status` is its exit status, None when it had to be stopped."""
+    """The result of running a tool. `status` is its exit status, or None if it had to be stopped."""
 
     tool: str
     status: int | None
@@ -56,12 +56,12 @@ class Run:
 
     @property
     def lines(self) -> list[str]:
-        """The lines of the output that are not empty."""
+        """The output's non-empty lines."""
         return [line for line in self.out.splitlines() if line.strip()]
 
     @property
     def events(self) -> list[dict[str, Any]]:
-        """The output's JSON lines, for the verifiable clients."""
+        """The JSON events that kafka-verifiable-producer or kafka-verifiable-consumer printed."""
         return [json.loads(line) for line in self.out.splitlines() if line.startswith("{")]
 
 
@@ -76,7 +76,7 @@ class Tools:
         return Jvm("ToolRunner", kafka_jars.KAFKA, self.directory)
 
     def run(self, tool: str, *arguments: object, stdin: str = "", timeout_s: float = TOOL_TIMEOUT_S) -> Run:
-        """Run a tool to its end; on the timeout it is stopped as Ctrl-C would stop it."""
+        """Run a tool until it exits. After the timeout, it is interrupted as if by Ctrl-C."""
         self._jvm.write(
             json.dumps(
                 {
@@ -94,7 +94,7 @@ class Tools:
             answer = json.loads(self._jvm.read())
         except JvmGone as gone:
             self._jvm.close()
-            self._jvm = self._started()  # later tests use the same tools
+            self._jvm = self._started()  # later tests share this object and need a working JVM
             raise JvmGone(f"{tool}: {gone}") from None
         finally:
             guard.cancel()
@@ -105,9 +105,9 @@ class Tools:
 
 
 def has_caught_up(run: Callable[..., Run], node_id: int) -> bool:
-    """Whether the leader counts a controller as caught up. `add-controller` is refused before that.
+    """Return whether the leader considers a controller caught up, which `add-controller` requires.
 
-    `run`: that of `Cli`, or another method that runs a tool on a cluster.
+    `run` runs a tool against the cluster, as `Cli.run` does.
     """
     rows = {row[0]: row for row in map(str.split, run("kafka-metadata-quorum", "describe", "--replication").lines)}
     # NodeId DirectoryId LogEndOffset Lag LastFetchTimestamp LastCaughtUpTimestamp Status
@@ -115,44 +115,44 @@ def has_caught_up(run: Callable[..., Run], node_id: int) -> bool:
 
 
 class Cli:
-    """The tools with the address of one broker."""
+    """Runs the tools against one broker."""
 
     def __init__(self, tools: Tools, bootstrap: str) -> None:
         self.tools = tools
         self.bootstrap = bootstrap
 
     def run(self, tool: str, *arguments: object, stdin: str = "", timeout_s: float = TOOL_TIMEOUT_S) -> Run:
-        """Run a tool to its end, however it ends."""
+        """Run a tool and return its result, whatever its exit status."""
         address = ("--bootstrap-server", self.bootstrap)
-        # kafka-cluster takes its options after the sub-command only, the others before or after.
+        # kafka-cluster accepts options only after its subcommand. The other tools also accept them before it.
         line = (*arguments, *address) if tool == "kafka-cluster" else (*address, *arguments)
         return self.tools.run(tool, *line, stdin=stdin, timeout_s=timeout_s)
 
     def ok(self, tool: str, *arguments: object, stdin: str = "", timeout_s: float = TOOL_TIMEOUT_S) -> Run:
-        """Run a tool that must end with status 0."""
+        """Run a tool that must exit with status 0."""
         run = self.run(tool, *arguments, stdin=stdin, timeout_s=timeout_s)
         assert run.status == 0, f"{tool} {arguments}: status {run.status}\n{run.out}\n{run.err}"
         return run
 
     def refused(self, tool: str, *arguments: object) -> str:
-        """Run a tool that must end with status 1; what it said."""
+        """Run a tool that must exit with status 1, and return its output."""
         run = self.run(tool, *arguments)
         assert run.status == 1, f"{tool} {arguments}: status {run.status}\n{run.out}\n{run.err}"
         return run.out + run.err
 
     def create_topic(self, topic: str, partitions: int = 1, **configs: str) -> None:
-        """Create a topic; `configs` are names with "_" for "."."""
+        """Create a topic. Write the names in `configs` with underscores, as in `retention_ms="1000"`."""
         settings = [arg for name, value in configs.items() for arg in ("--config", f"{name.replace('_', '.')}={value}")]
         self.ok("kafka-topics", "--create", "--topic", topic, "--partitions", partitions, *settings)
 
     def produce(self, topic: str, count: int) -> None:
-        """Produce `count` records "0", "1", ... with an acknowledgement of each."""
+        """Produce `count` records "0", "1", ..., and check that each is acknowledged."""
         sent = self.ok("kafka-verifiable-producer", "--topic", topic, "--max-messages", count, "--throughput", -1)
         acknowledged = [event for event in sent.events if event["name"] == "producer_send_success"]
         assert len(acknowledged) == count, sent.out
 
     def node_id(self) -> int:
-        """The id of the one broker."""
+        """Return the id of the cluster's only broker."""
         header, *nodes = self.ok("kafka-cluster", "list-endpoints").lines
         assert header.split() == ["ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE"]
         assert len(nodes) == 1, nodes

@@ -25,7 +25,7 @@ USER, PASSWORD = "alice", "alice-secret"
 HOST = "127.0.0.1"
 _TARGETS = {"klamm": KlammTarget, "kafka": KafkaTarget}
 
-# `test_group` has sessions of three seconds, below the default minimum; node 0 is what `create_partitions` assigns.
+# `test_group` uses a 3 s session timeout, below the default minimum. `create_partitions` assigns replicas to node 0.
 SETTINGS = {
     "node.id": "0",
     "group.min.session.timeout.ms": "1000",
@@ -37,7 +37,7 @@ _MODULE = "org.apache.kafka.common.security"
 
 
 class ExternalBroker:
-    """What the tests use of a broker fixture, over a target: plain, SASL_PLAINTEXT (one mechanism) or SSL."""
+    """Replaces kafka-python's broker fixture with a target that speaks PLAINTEXT, SASL_PLAINTEXT or SSL."""
 
     kind = "klamm"
 
@@ -53,7 +53,7 @@ class ExternalBroker:
         self._target.dump_logs = lambda: print(self._target.log_tail())
         self.ssl_dir = str(self._target.directory)
         self.port = self._target.port
-        # The listener's name is spelt out, as the tests expect `advertised.listeners` to be set in the broker's file.
+        # List the listener explicitly, because the tests expect `advertised.listeners` in the broker's config file.
         listeners = {"PLAINTEXT": self._target.port}
         if transport != "PLAINTEXT":
             self.port = listeners[transport] = free_port()
@@ -65,12 +65,12 @@ class ExternalBroker:
     @classmethod
     def instance(cls, broker_id: int, transport: str = "PLAINTEXT", sasl_mechanism: str | None = None,
                  partitions: int = 4, tmp_dir: object = None) -> ExternalBroker:  # fmt: skip
-        """The call by which the tests get a broker. `tmp_dir` is theirs to offer: a target has its own directory."""
+        """Start a broker for the tests. `tmp_dir` is ignored, because a target has its own directory."""
         assert broker_id == 0
         return cls(transport, sasl_mechanism, partitions)
 
     def start(self) -> None:
-        """It runs since it was made."""
+        """Do nothing: the constructor has started the broker."""
 
     def close(self) -> None:
         self._target.stop()
@@ -86,7 +86,7 @@ class ExternalBroker:
             return list(admin.list_topics())
 
     def _enrich_client_params(self, params: Mapping[str, Any], **defaults: Any) -> dict[str, Any]:
-        """Client settings that reach this broker, under those given (the name is one the tests call)."""
+        """Return the client settings for this broker, overridden by `params`. The tests call this method by name."""
         ours: dict[str, Any] = {"bootstrap_servers": self.bootstrap_server(), "security_protocol": self.transport}
         if self.sasl_mechanism:
             ours |= {"sasl_mechanism": self.sasl_mechanism}
@@ -119,7 +119,7 @@ class ExternalBroker:
             self._target.overrides.update(settings)
 
     def _make_certificates(self) -> Path:
-        """A certificate authority and a server's key and certificate, as one PEM file; the path of the latter."""
+        """Create a CA and a server certificate. Return the path of a PEM file with the server's key and certificate."""
         folder: Path = self._target.directory
         make_ca = "req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=compat -keyout ca-key -out ca-cert"
         request = "req -newkey rsa:2048 -nodes -subj /CN=localhost -keyout key -out request"
@@ -152,12 +152,12 @@ def create_topics(broker: ExternalBroker, topic_names: Iterable[str], num_partit
 
 
 def client_params(broker: ExternalBroker, client_id: str = "client", **overrides: Any) -> dict[str, Any]:
-    """Settings of a client for the broker, with a client id that tells the test."""
+    """Return the settings for a client of this broker, with the given client id."""
     return broker._enrich_client_params(overrides, client_id=client_id)
 
 
 def install(sdist: Path, broker: type[ExternalBroker] = ExternalBroker) -> None:
-    """Make `test` mean the distribution's folder (not the standard library's) and its fixtures module mean ours."""
+    """Make `import test` find kafka-python's folder instead of the standard library's, and replace its fixtures."""
     package = types.ModuleType("test")
     package.__path__ = [str(sdist / "test")]
     fixtures = types.ModuleType("test.integration.fixtures")
@@ -184,7 +184,7 @@ _outcomes: dict[str, dict[str, str]] = {}
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """Keep the worst outcome of a test's phases, and its first line of explanation."""
+    """Record the worst outcome of a test's setup, call and teardown, with the first line of the reason."""
     name = report.nodeid.rpartition("test/integration/")[2]
     if report.when == "call" or report.outcome != "passed":
         text = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longreprtext

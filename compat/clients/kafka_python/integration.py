@@ -29,7 +29,7 @@ TIMEOUT_S = 540
 
 
 def sdist() -> Path:
-    """The unpacked source distribution, downloaded on first use."""
+    """Return the folder with the unpacked source distribution, which is downloaded on first use."""
     name = f"kafka_python-{VERSION}"
     place = cache_dir() / name
     with cache_lock(name):
@@ -44,7 +44,7 @@ def sdist() -> Path:
 
 
 def run(target: str, arguments: Sequence[str] = (), tests: Collection[str] | None = None) -> Result:
-    """How the named tests went, None: all; the tests' kafka is the distribution's."""
+    """Run the named tests, or by default all. They import `kafka` from the source distribution."""
     source = sdist()
     paths = [str(source / "test" / "integration" / test) for test in (("",) if tests is None else tests)]
     with tempfile.TemporaryDirectory(prefix="compat-kafka-python-") as folder:
@@ -72,7 +72,7 @@ def main() -> int:
     parser.add_argument("--target", choices=["klamm", "kafka"], default="klamm")
     parser.add_argument("pytest", nargs="*", help="for pytest, after --; then a test that did not run is no failure")
     options = parser.parse_args()
-    # With a selection of tests, only those that it ran count.
+    # If pytest arguments select some of the tests, check only those.
     first = run(options.target, options.pytest) if options.pytest else None
     wanted = None if first is None else {*first.passed, *first.failed, *first.skipped}
 

@@ -27,7 +27,7 @@ from compat.harness.counts import at_least_one
 
 POLL_S, GIVE_UP_S = 0.05, 10.0
 _BUSY = "import select\nwhile not select.select([0], [], [], 0)[0]: sum(range(100_000))"
-"""It exits when its standard input closes, so it never outlives this process."""
+"""A busy loop. It exits when its standard input closes, so it never outlives this process."""
 
 
 def _seconds_until(began: float, poll: Callable[[], object]) -> float | None:

@@ -8,7 +8,7 @@ from compat.harness.targets import Target
 
 
 def _integration(target: Target) -> Result:
-    """On brokers of the target's kind: these tests need settings, listeners and users that a given one has not."""
+    """Run the tests on new brokers of the target's kind, because they need their own settings, listeners and users."""
     lists = integration.LISTS
     if target.name not in ("klamm", "kafka"):
         return Result([], {}, dict.fromkeys(lists.allow, "needs brokers of its own"))

@@ -1,6 +1,4 @@
-"""Defines the suites for old Java clients: one for releases that Kafka 4 supports, and one for those that KIP-896
-dropped.
-"""
+"""Defines the suites for old Java clients, both those that Kafka 4 supports and those that KIP-896 dropped."""
 
 from __future__ import annotations
 

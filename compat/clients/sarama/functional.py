@@ -34,11 +34,11 @@ TIMEOUT_S = 1500
 _VERDICT = re.compile(r"^--- (PASS|FAIL|SKIP): (\w+) \(")
 _BEGUN = re.compile(r"^=== (?:RUN|CONT)   ?(\w+)$")
 SLOW = "slow"
-"""What stands behind `#` in tests.allow for a test of more than two seconds."""
+"""The comment in tests.allow that marks a test which takes more than two seconds."""
 
 
 def results(output: str) -> Result:
-    """What `go test -v` printed, by top-level test; one that was begun and has no end has failed."""
+    """Parse the output of `go test -v` by top-level test. A test that started but never finished counts as failed."""
     passed: list[str] = []
     failed: dict[str, str] = {}
     skipped: dict[str, str] = {}
@@ -60,7 +60,7 @@ def results(output: str) -> Result:
 
 
 def _why(said: list[str]) -> str:
-    """The reason in what a test said last: testify's error and the line below it, or what has a line number."""
+    """Find the reason in a test's last output: testify's error and the next line, or a message with a line number."""
     lines = [line.strip() for line in said]
     for number in reversed(range(len(lines))):
         if lines[number].startswith(("Error:", "panic:")):
@@ -71,7 +71,7 @@ def _why(said: list[str]) -> str:
 
 
 def run(cluster: KlammCluster | KafkaCluster, pattern: str, log: Path) -> Result:
-    """The tests whose names match, on a cluster of their own."""
+    """Start `cluster`, and run the tests whose names match `pattern`."""
     tests = go_test_binary(HERE, "github.com/IBM/sarama", "functional")
     with tempfile.TemporaryDirectory(prefix="compat-sarama-") as folder, cluster:
         with FunctionalEnvironment(cluster, go_tool(TOXIPROXY), Path(folder)) as around:
@@ -87,12 +87,12 @@ def run(cluster: KlammCluster | KafkaCluster, pattern: str, log: Path) -> Result
 
 
 def chosen(names: Collection[str]) -> str:
-    """The pattern of exactly these tests."""
+    """Return a pattern that matches exactly these tests."""
     return f"^({'|'.join(sorted(names))})$"
 
 
 def check(target: str, names: Collection[str], log: Path) -> int:
-    """Run the named tests and hold them to the lists; the status."""
+    """Run the named tests, check their results against the lists, and return the exit status."""
     return run_and_check(
         "sarama", VERSION, target, LISTS,
         lambda some: run(CLUSTERS[target](), chosen(names if some is None else some), log), names,
@@ -100,7 +100,7 @@ def check(target: str, names: Collection[str], log: Path) -> int:
 
 
 def short() -> set[str]:
-    """The tests that must pass and take less than two seconds each."""
+    """Return the tests that must pass and take less than two seconds each."""
     return {name for name, reason in LISTS.allow.items() if reason != SLOW}
 
 

@@ -1,5 +1,4 @@
-"""The environment that sarama's functional tests expect: toxiproxy in front of each broker, and a fake `docker`
-command.
+"""Provides what sarama's functional tests expect: toxiproxy in front of each broker, and a fake `docker` command.
 
 Broker n advertises its proxy at 127.0.0.1:2909n to clients. Brokers reach each other directly, on a separate listener.
 `docker compose stop kafka-n` and `start kafka-n` are forwarded to this process over a socket.
@@ -38,7 +37,7 @@ with socket.create_connection(("127.0.0.1", {port})) as runner:
     answer = runner.makefile().readline().strip()
 sys.exit(answer if answer != "done" else 0)
 """
-# As sarama's own cluster of containers has them; a coordinator must live on when one of its two replicas is stopped.
+# The settings of sarama's own test cluster. A coordinator must keep working when one of its two replicas is stopped.
 SETTINGS: Final = {
     "default.replication.factor": "2",
     "offsets.topic.replication.factor": "2",
@@ -51,7 +50,7 @@ SETTINGS: Final = {
 
 
 def _listeners(node_id: int, inside: str, outside: int, controller: str) -> dict[str, str]:
-    """Three listeners: for brokers, for clients (behind the proxy), for controllers."""
+    """Return the settings for three listeners: for brokers, for clients (behind the proxy), and for controllers."""
     return {
         "listeners": f"INSIDE://{inside},OUTSIDE://127.0.0.1:{outside},CONTROLLER://{controller}",
         "advertised.listeners": f"INSIDE://{inside},OUTSIDE://127.0.0.1:{FIRST_PORT - 1 + node_id}",
@@ -84,7 +83,7 @@ CLUSTERS: Final[dict[str, Callable[[], Cluster]]] = {"klamm": klamm_cluster, "ka
 
 
 def outside_port(cluster: Cluster, node_id: int) -> int:
-    """The port behind the proxy of a node."""
+    """Return the port of a node's client listener, to which its proxy forwards."""
     node = cluster.nodes[node_id]
     text = (node.directory / "server.properties").read_text()
     listeners = next(line for line in text.splitlines() if line.startswith("listeners="))
@@ -92,7 +91,7 @@ def outside_port(cluster: Cluster, node_id: int) -> int:
 
 
 class FunctionalEnvironment:
-    """Toxiproxy and `docker` for a running cluster; `environment` is what the tests need to find them."""
+    """Runs toxiproxy and a fake `docker` for a cluster. The variables in `environment` let the tests find them."""
 
     def __init__(self, cluster: Cluster, toxiproxy: Path, folder: Path) -> None:
         self._cluster = cluster
@@ -168,7 +167,7 @@ class FunctionalEnvironment:
         return Docker
 
     def _compose(self, verb: str, node_id: int) -> str:
-        """Start or stop a broker, as often as one likes; "done", or what went wrong in a line."""
+        """Start or stop a broker, unless it is already in that state. Return "done" or a one-line error."""
         try:
             if verb == "start":
                 self._cluster.start([node_id])

@@ -13,9 +13,10 @@ HERE = Path(__file__).resolve().parent
 
 
 def _functional(target: Target) -> Result:
-    """On a cluster of the target's kind: these tests stop brokers, so a given one will not do.
+    """Run the tests on a new cluster of the target's kind, because they stop brokers.
 
-    What waits for a capability to come, and would take half of the time to give up, is not run on klamm.
+    Tests in `tests.later` are not run on klamm. They need features that it lacks, and waiting for them to time out
+    would take half of the run.
     """
     lists = functional.LISTS
     names = {name for names in lists for name in names}

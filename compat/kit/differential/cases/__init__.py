@@ -15,23 +15,23 @@ from compat.kit.differential.run import Run
 CaseFunction = Callable[[Run], None]
 _cases: dict[str, CaseFunction] = {}
 SPECIAL: dict[str, str] = {}
-"""Case -> the kind of brokers that it needs (`compat.kit.pairs.KINDS`), for those that need special ones."""
+"""The kind of broker (`compat.kit.pairs.KINDS`) for each case that needs special settings."""
 
 
 def case(function: CaseFunction) -> CaseFunction:
-    """Put a function on the list of cases."""
+    """Register a function as a case."""
     module = function.__module__.rpartition(".")[2]
     _cases[f"{module}.{function.__name__}"] = function
     return function
 
 
 def lively_case(function: CaseFunction) -> CaseFunction:
-    """The same for a case that needs brokers whose upkeep of logs runs several times a second."""
+    """Register a case that needs brokers whose log maintenance runs several times a second."""
     return _case_on("lively", function)
 
 
 def guarded_case(function: CaseFunction) -> CaseFunction:
-    """The same for a case that needs brokers with an authorizer. The client is a super user."""
+    """Register a case that needs brokers with an authorizer. The case's client is a super user."""
     return _case_on("guarded", function)
 
 
@@ -47,14 +47,14 @@ def _case_on(kind: str, function: CaseFunction) -> CaseFunction:
 
 
 def add_case(name: str, function: CaseFunction, kind: str = "") -> None:
-    """Put a case that is made rather than written on the list. `kind`: that of its brokers."""
+    """Register a generated case under `name`. `kind` is the kind of broker that it needs."""
     _cases[name] = function
     if kind:
         SPECIAL[name] = kind
 
 
 def all_cases() -> dict[str, CaseFunction]:
-    """Name -> case, of all modules of this folder."""
+    """Return the cases of all modules in this folder, by name."""
     _import_all()
     return dict(_cases)
 

@@ -31,7 +31,7 @@ _FILTER: dict[str, Any] = {
 
 
 def _changed(rule: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
-    """The rule or filter with each of its numbers unknown, then out of range."""
+    """Return variants of a rule or filter, each with one enum field set to UNKNOWN or out of range."""
     numbers = [name for name, value in rule.items() if isinstance(value, int)]
     return [(f"{name} {value}", {**rule, name: value}) for name in numbers for value in (0, 99, -1)]
 

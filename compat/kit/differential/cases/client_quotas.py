@@ -38,7 +38,7 @@ def _describe(run: Run, version: int, note: str, *components: tuple[str, int, st
 
 
 def _forget(run: Run) -> None:
-    """Remove every quota: what is set here holds for the whole broker."""
+    """Remove all quotas, because they apply to the whole broker and would affect other cases."""
     run.settle()
     found = run.quiet(DescribeClientQuotasRequest, 1, components=[], strict=False).entries or []
     rows = [

@@ -30,7 +30,7 @@ JOINS, LEAVES, LEAVES_FOR_A_WHILE = 0, -1, -2
 
 
 class Group:
-    """A group without an assignment interval, and the partitions that its members have."""
+    """A consumer group with no assignment interval. It tracks each member's epoch and partitions."""
 
     def __init__(self, run: Run, version: int) -> None:
         self.run, self.version = run, version
@@ -57,7 +57,7 @@ class Group:
         return self.ask(note, member, JOINS, **values)
 
     def beat(self, note: str, member: str, **more: Any) -> Any:
-        """With the partitions that the member has."""
+        """Send a heartbeat that reports the partitions that the member owns."""
         return self.ask(note, member, self.epochs[member], topic_partitions=self.owned.get(member, []), **more)
 
     def settle(self, note: str, *members: str) -> None:
@@ -255,7 +255,7 @@ def administration(run: Run) -> None:
 
 
 class ClassicMember:
-    """A member with the classic protocol in the group of others."""
+    """A classic protocol member in a group that also has consumer protocol members."""
 
     def __init__(self, group: Group, topic: Topic, instance: str | None = None) -> None:
         self.group, self.topic, self.instance = group, topic, instance
@@ -292,7 +292,7 @@ class ClassicMember:
             self.owned = [partition for topic in topics for partition in topic.partitions]
 
     def beat(self, note: str) -> None:
-        """A heartbeat, and a rebalance if it is requested."""
+        """Send a heartbeat, and rejoin if the response announces a rebalance."""
         values = {**self._values(), "generation_id": self.generation}
         if self.group.run.ask(HeartbeatRequest, 4, note, **values).error_code == errors.REBALANCE_IN_PROGRESS:
             self.join(f"{note}: join")

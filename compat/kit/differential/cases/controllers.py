@@ -25,7 +25,7 @@ NO_DIRECTORY = b"\x33" * 16
 
 
 def registration(run: Run, broker: int, **more: Any) -> dict[str, Any]:
-    """The values of a BrokerRegistration that is taken."""
+    """Return the fields for a valid BrokerRegistration request."""
     values = {
         "broker_id": broker, "cluster_id": cluster_id(run), "incarnation_id": bytes(15) + bytes([broker & 0x7F]),
         "listeners": [LISTENER], "features": _features(), "rack": None, "log_dirs": [b"\x44" * 16],
@@ -34,7 +34,7 @@ def registration(run: Run, broker: int, **more: Any) -> dict[str, Any]:
 
 
 def _features() -> list[dict[str, Any]]:
-    """Ranges that hold every level that a cluster of today can have."""
+    """Return feature ranges that include every level that a current cluster can have."""
     return [
         {"name": name, "min_supported_version": low, "max_supported_version": high}
         for name, low, high in (
@@ -78,7 +78,7 @@ def register_brokers(run: Run) -> None:
 
 
 def _registered(run: Run, peer: Peer, broker: int) -> int:
-    """The epoch of a broker that is registered and stays fenced."""
+    """Register a broker that stays fenced, and return its epoch."""
     newest = peer.versions(BrokerRegistrationRequest)[-1]
     directory = {"log_dirs": [bytes(15) + bytes([100 + broker])]}
     answer = peer.ask(BrokerRegistrationRequest, newest, "a broker", **registration(run, broker, **directory))
@@ -124,7 +124,7 @@ def heartbeats(run: Run) -> None:
 
 @case
 def isr_changes(run: Run) -> None:
-    """Leaders that are none: a broker of its own leads nothing."""
+    """Send AlterPartition from a registered broker that leads no partition."""
     peer = run.controller()
     topic = run.topic(2)
     epoch = _registered(run, peer, 80)
@@ -206,7 +206,7 @@ def register_controllers(run: Run) -> None:
 
 @case
 def envelopes(run: Run) -> None:
-    """Only brokers may send one; without authorization everybody may, and the inside is looked at."""
+    """Envelope is meant for brokers. Without an authorizer anyone may send it, so its content gets validated."""
     peer = run.controller()
     principal = b"\0\0\5User\x0aANONYMOUS\0\0"
     inside = struct.pack(">hhih", 19, 4, 7, 3) + b"odd" + struct.pack(">ii", 0, 30000) + b"\0"

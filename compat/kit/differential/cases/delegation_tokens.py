@@ -18,7 +18,7 @@ from klamm.kproto.messages.renew_delegation_token import RenewDelegationTokenReq
 from klamm.proxy.normalize import Json
 
 OWNER, RENEWER, STRANGER = "nobody", "topic-read", "topic-write"
-"""Users of `compat.kit.users`."""
+"""These users are defined in `compat.kit.users`."""
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 TOKEN, USER = 6, 7
 DESCRIBE, CREATE_TOKENS, DESCRIBE_TOKENS = 8, 13, 14
@@ -54,7 +54,7 @@ def _described(response: Any) -> Json:
 
 
 def _expiring(response: Any) -> Json:
-    """The new time of expiry in hours from now, as the brokers are asked seconds apart."""
+    """Show the new expiry time in whole hours from now, because the brokers get the request seconds apart."""
     at_ms = response.expiry_timestamp_ms
     return [response.error_code, round((at_ms / 1000 - time.time()) * 1000 / HOUR_MS) if at_ms > 0 else at_ms]
 
@@ -129,7 +129,7 @@ def odd_requests(run: Run) -> None:
 
 @guarded_case
 def tokens_of_others(run: Run) -> None:
-    """A user creates tokens for another one, and sees tokens of others, with the rights of KIP-373."""
+    """With the permissions from KIP-373, a user can create tokens for other users and describe theirs."""
     owner, requester, stranger = (run.user(name) for name in ("group-read", "group-all", "group-delete"))
 
     def allow(kind: int, name: str, operation: int, user: str) -> None:

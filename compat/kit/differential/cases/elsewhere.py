@@ -36,18 +36,18 @@ from klamm.proxy.normalize import normal_form
 
 PREFERRED, UNCLEAN = 0, 1
 _FAR = 1 << 40
-"""An offset of the metadata that no broker is behind."""
+"""A metadata offset so high that a broker which reports it counts as caught up."""
 
 
 class Played(NamedTuple):
-    """The other broker."""
+    """The simulated broker."""
 
     peer: Peer
     broker_id: int
     epoch: int
 
     def beat(self, *, fenced: bool) -> None:
-        """Tell the controller what it wants, until it is so."""
+        """Send a heartbeat that asks the controller to fence or unfence this broker."""
         version = self.peer.versions(BrokerHeartbeatRequest)[-1]
         values: dict[str, Any] = {
             "broker_id": self.broker_id,
@@ -59,7 +59,7 @@ class Played(NamedTuple):
 
 @contextmanager
 def another_broker(run: Run, broker_id: int, brokers: int = 2) -> Iterator[Played]:
-    """One more broker that is alive, as far as the controller knows: there are `brokers` then."""
+    """Register and unfence a simulated broker, and wait until the cluster has `brokers` brokers."""
     peer = run.controller()
     newest = peer.versions(BrokerRegistrationRequest)[-1]
     values = registration(run, broker_id, log_dirs=[bytes(15) + bytes([100 + broker_id])])
@@ -81,7 +81,7 @@ def _await_brokers(run: Run, count: int) -> None:
 
 
 def _create(run: Run, *replicas: int) -> Topic:
-    """A topic of one partition on those brokers."""
+    """Create a topic with one partition, whose replicas are on the given brokers."""
     name = run.new_name()
     asked = {"name": name, "num_partitions": -1, "replication_factor": -1, "configs": [],
              "assignments": [{"partition_index": 0, "broker_ids": list(replicas)}]}  # fmt: skip
@@ -95,7 +95,7 @@ def _create(run: Run, *replicas: int) -> Topic:
 
 
 class _Layout(NamedTuple):
-    """Topics by where their replicas are, the preferred leader first."""
+    """Topics that differ in which brokers hold and lead their only partition."""
 
     elsewhere: Topic
     led_elsewhere: Topic
@@ -128,7 +128,7 @@ def asked_of_the_wrong_broker(run: Run) -> None:
         _written_and_read(run, layout.elsewhere, "elsewhere")
         _written_and_read(run, layout.led_elsewhere, "led elsewhere")
         for version in run.versions(ProduceRequest):
-            # The follower is in sync and never fetches.
+            # The follower is in the ISR but never fetches, so acks=all times out.
             values = records_for(layout.led_here, batch(b"x"), acks=-1) | {"timeout_ms": 100}
             run.ask(ProduceRequest, version, "led here, nobody follows", **values)
 
@@ -149,7 +149,7 @@ def asked_of_a_broker_when_nobody_leads(run: Run) -> None:
 
 
 def _shown(run: Run, layout: _Layout, note: str) -> None:
-    """What descriptions tell."""
+    """Record how the describing APIs show these topics and the cluster."""
     names = [{"name": topic.name} for topic in layout]
     for version in run.versions(MetadataRequest):
         run.client.ask(MetadataRequest, version, note, _but_for_the_controller(run, version), topics=names,
@@ -163,7 +163,7 @@ def _shown(run: Run, layout: _Layout, note: str) -> None:
 
 
 def _but_for_the_controller(run: Run, version: int) -> Show:
-    """Any broker that is alive may be named as the controller: Kafka draws lots (KIP-590)."""
+    """Omit the controller id from a response, because Kafka reports a random live broker there (KIP-590)."""
 
     def show(answer: Any) -> Any:
         return {
@@ -174,7 +174,7 @@ def _but_for_the_controller(run: Run, version: int) -> Show:
 
 
 def _written_and_read(run: Run, topic: Topic, note: str) -> None:
-    """Everything that only a leader does."""
+    """Send each request that only a partition's leader can serve."""
     for version in run.versions(ProduceRequest):
         for acks in (-1, 1):
             run.ask(ProduceRequest, version, f"{note}, acks {acks}", **records_for(topic, batch(b"x"), acks=acks))
@@ -212,14 +212,14 @@ def _elections(run: Run, layout: _Layout) -> None:
 
 
 class _Isr:
-    """The in-sync replicas of a topic's only partition, as their leader wants them."""
+    """Sends AlterPartition for a topic's only partition as its leader, and tracks the partition's epochs."""
 
     def __init__(self, leader: Played, topic: Topic) -> None:
         self._leader, self._topic = leader, topic
         self.leader_epoch = self.partition_epoch = 0
 
     def ask(self, version: int, note: str, *isr: tuple[int, int], sender: Played | None = None, **more: Any) -> None:
-        """`isr`: (broker, broker epoch). What the answer tells of the epochs counts from then on."""
+        """Propose an ISR of (broker id, broker epoch) pairs. If it is accepted, keep the epochs in the response."""
         sender = sender or self._leader
         row = {"partition_index": 0, "leader_epoch": self.leader_epoch, "partition_epoch": self.partition_epoch,
                "new_isr": [broker for broker, _ in isr],
@@ -234,7 +234,7 @@ class _Isr:
 
 @case
 def isr_changes_of_a_leader(run: Run) -> None:
-    """What a leader may tell of its replicas that are in sync, and in which order its mistakes are told."""
+    """Check which ISR changes a leader may propose, and which error wins if a request has several mistakes."""
     with another_broker(run, 92) as leader, another_broker(run, 93, brokers=3) as follower:
         topic = _create(run, leader.broker_id, follower.broker_id)
         fenced = _registered_only(run, leader.peer, 94)
@@ -262,7 +262,7 @@ def isr_changes_of_a_leader(run: Run) -> None:
             isr.ask(version, "shrunk, with the epoch before", one, partition_epoch=isr.partition_epoch - 1)
             isr.ask(version, "grown again", one, two)
         follower.beat(fenced=True)
-        isr.partition_epoch += 1  # it has left the ISR
+        isr.partition_epoch += 1  # the fenced follower has left the ISR
         for version in leader.peer.versions(AlterPartitionRequest):
             isr.ask(version, "with a fenced replica", one, two)
             isr.ask(version, "without it", one)
@@ -271,7 +271,7 @@ def isr_changes_of_a_leader(run: Run) -> None:
 
 
 def _registered_only(run: Run, peer: Peer, broker_id: int) -> int:
-    """A broker that stays fenced; its id."""
+    """Register a broker that stays fenced, and return its id."""
     newest = peer.versions(BrokerRegistrationRequest)[-1]
     values = registration(run, broker_id, log_dirs=[bytes(15) + bytes([100 + broker_id])])
     peer.ask(BrokerRegistrationRequest, newest, "a fenced one", **values)
@@ -280,7 +280,7 @@ def _registered_only(run: Run, peer: Peer, broker_id: int) -> int:
 
 @case
 def reassignments(run: Run) -> None:
-    """A replica is added on a broker that never fetches: under way until it is taken back."""
+    """Add a replica on a broker that never fetches, so that the reassignment stays active until it is cancelled."""
     with another_broker(run, 95) as other, _layout(run, other.broker_id) as layout:
         here, there, wide = run.target.node_id, other.broker_id, layout.led_here.name
         topic, second = _create(run, here), _create(run, here)

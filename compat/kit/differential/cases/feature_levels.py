@@ -54,7 +54,7 @@ def down_and_up(run: Run) -> None:
             _update(run, version, f"{feature} down again", (feature, 0, SAFE))
             _update(run, version, f"{feature} up", (feature, 1, UPGRADE))
             _update(run, version, f"{feature} up again", (feature, 1, UPGRADE))
-            # Version 0 cannot go down: Kafka does not look at its own word for that.
+            # Version 0 cannot downgrade, because Kafka ignores its `allow_downgrade` field.
             _update(run, 2, "as it was", (feature, LEVELS[feature], UPGRADE))
             _finalized(run)
 

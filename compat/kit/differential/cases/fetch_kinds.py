@@ -13,11 +13,11 @@ from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.kproto.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
 
 NAMES_END, IDS_BEGIN = 12, 13
-"""The last version of Fetch that names topics, and the first one with their ids."""
+"""The last Fetch version that identifies topics by name, and the first that uses ids."""
 
 
 def _ask(run: Run, version: int, note: str, topic: Topic | None, **more: Any) -> Any:
-    """One partition, from its beginning; None: nothing but what the session holds."""
+    """Fetch a topic's first partition, by default from offset 0. Without a topic, fetch only what the session has."""
     row = {"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1 << 20}
     row |= {name: more.pop(name) for name in ("current_leader_epoch", "fetch_offset") if name in more}
     wanted = [] if topic is None else [{"topic": topic.name, "topic_id": topic.topic_id, "partitions": [row]}]
@@ -27,7 +27,7 @@ def _ask(run: Run, version: int, note: str, topic: Topic | None, **more: Any) ->
 
 @case
 def compressed(run: Run) -> None:
-    """Versions from before zstd are refused a log that has it (KIP-110), and no other."""
+    """Fetch versions that predate zstd get an error for zstd data (KIP-110), but can read all other codecs."""
     codecs = {"gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
     topics = {name: run.topic() for name in codecs}
     for name, topic in topics.items():
@@ -42,7 +42,7 @@ def compressed(run: Run) -> None:
 
 @case
 def by_replicas(run: Run) -> None:
-    """Followers that are none, the leader itself, and the ids that debuggers and copies of logs use."""
+    """Fetch with the replica ids of non-followers, of the leader itself, of a debugging client and of a future log."""
     topic = run.topic()
     run.produce(topic, batch(b"a", b"b"))
     for version in run.versions(FetchRequest):
@@ -70,7 +70,7 @@ def by_replicas(run: Run) -> None:
 
 @case
 def sessions_of_names_and_ids(run: Run) -> None:
-    """A session's topics are named one way or the other: a request of the other kind ends it."""
+    """A session identifies topics either by name or by id. A request that uses the other form ends the session."""
     topic = run.topic()
     run.produce(topic, batch(b"a"))
     for begun, then in ((NAMES_END, IDS_BEGIN), (IDS_BEGIN, NAMES_END)):
@@ -82,7 +82,7 @@ def sessions_of_names_and_ids(run: Run) -> None:
 
 @case
 def sessions_whose_topic_is_replaced(run: Run) -> None:
-    """The topic goes, and another one of its name comes: sessions by name go on, those by id do not."""
+    """Delete a topic and create it again. Sessions that use its name continue, but those that use its id do not."""
     for version in run.versions(FetchRequest, low=7):
         topic = run.topic()
         run.produce(topic, batch(b"a"))

@@ -25,9 +25,9 @@ PROTOCOLS = [{"name": "range", "metadata": b"r"}, {"name": "roundrobin", "metada
 
 
 def coordinator(run: Run, group: str) -> str:
-    """Wait until the group has a coordinator that has loaded it, and return the group.
+    """Wait until a coordinator has loaded the group, and return the group's name.
 
-    While Kafka loads a group, it accepts every heartbeat; afterwards it refuses that of an unknown member.
+    Kafka accepts every heartbeat while it is loading, so this waits until it rejects one from an unknown member.
     """
     for _ in run.attempts("a new group has no coordinator that rejects an unknown member"):
         if _has_coordinator(run, 0, group):
@@ -38,7 +38,7 @@ def coordinator(run: Run, group: str) -> str:
 
 
 def create_internal_topics(run: Run) -> None:
-    """Have Kafka create the internal topics, which it does behind an error that one is to try again."""
+    """Make the broker create its internal topics. Kafka returns a retriable error until they exist."""
     for kind, key, api in (
         (0, "g", HeartbeatRequest),
         (1, "t", EndTxnRequest),
@@ -62,7 +62,7 @@ def join_values(group: str, member: str = "", **more: Any) -> dict[str, Any]:
 
 
 def joined(peer: Peer, version: int, group: str, note: str = "join", **more: Any) -> Any:
-    """Join, the second time with the member id that the first answer gives; the last answer."""
+    """Join a group, again with the assigned member id if one is required. Return the last response."""
     answer = peer.ask(JoinGroupRequest, version, note, **join_values(group, **more))
     if answer.error_code == MEMBER_ID_REQUIRED:
         answer = peer.ask(JoinGroupRequest, version, f"{note} again", **join_values(group, answer.member_id, **more))
@@ -489,7 +489,7 @@ def pending_member(run: Run) -> None:
 
 @case
 def interrupted_rebalance(run: Run) -> None:
-    """A new member's join fails a waiting SyncGroup request, and its leave fails its own waiting JoinGroup request."""
+    """A third member's join aborts a waiting SyncGroup. That member then leaves, which aborts its own JoinGroup."""
     group = coordinator(run, run.new_name("group"))
     first, second, third = (Member(run, group, name) for name in ("first", "second", "third"))
     first.enter().sync("assigns", assignments=_assignments(first))
@@ -575,7 +575,7 @@ def other_protocol_type(run: Run) -> None:
 
 @small_groups_case
 def full_group(run: Run) -> None:
-    """During a rebalance, group.max.size counts the members that have joined. So even the leader can be too late."""
+    """During a rebalance, group.max.size counts only members that have rejoined, so even the leader can be rejected."""
 
     def without_leader(answer: Any) -> Any:
         """Omit the new leader, which Kafka picks by the order of a hash table."""

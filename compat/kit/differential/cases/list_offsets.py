@@ -11,7 +11,7 @@ from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.kproto.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
 
 AGES = (0, 1000, 1, 5, 2000, 3, 7, 8, 1500, 2000, 12, 2500, 14)
-"""Of the batches of `over_segments`, in ms after TIMESTAMP. Each has two records."""
+"""The timestamp of each two-record batch in `over_segments`, in ms after TIMESTAMP."""
 
 
 def _ask(run: Run, version: int, note: str, *topics: tuple[str, list[dict[str, Any]]], isolation: int = 0) -> None:
@@ -99,7 +99,7 @@ def log_append_time(run: Run) -> None:
 
 @case
 def over_segments(run: Run) -> None:
-    """By time and by the highest timestamp, over segments whose timestamps do not rise, some of them hidden."""
+    """Look up offsets by time and by maximum timestamp, across segments with unordered and partly deleted records."""
     one = batch(b"a" * 50, b"b" * 50)
     topic = run.topic(internal_segment_bytes=str(3 * len(one)), index_interval_bytes="0")
     for at in AGES:

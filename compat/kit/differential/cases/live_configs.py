@@ -23,7 +23,7 @@ CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
 def alter(run: Run, topic: Topic, **configs: str | None) -> None:
-    """Set settings (None: back to the default) and wait until the broker has taken them up."""
+    """Change topic settings and wait until the broker applies them. None restores a setting's default."""
     rows = [
         {"name": name.replace("_", "."), "config_operation": 1 if value is None else 0, "value": value}
         for name, value in configs.items()
@@ -46,21 +46,21 @@ def read_back(run: Run, topic: Topic, note: str) -> None:
 
 
 def segments(run: Run, topic: Topic, note: str) -> list[Path]:
-    """Record the base offsets of the segments on the disk; gives the files."""
+    """Record the base offsets of the segments on disk, and return their files."""
     found = sorted((run.target.data_dir / f"{topic.name}-0").glob("*.log"))
     run.record("files", 0, note, [int(path.stem) for path in found])
     return found
 
 
 def indexes(run: Run, topic: Topic, bases: Iterable[int]) -> None:
-    """Record the entries of the indexes of sealed segments, which are written behind the roll."""
+    """Record the index entries of closed segments. Waits for the files, which are written after the roll."""
     for base in bases:
         for suffix, size, form in ((".index", 8, ">ii"), (".timeindex", 12, ">qi")):
             path = run.target.data_dir / f"{topic.name}-0" / f"{base:020d}{suffix}"
             data: bytes | None = None
             before: bytes | None = None
             for _ in run.attempts(f"{path.name} is not written"):
-                # A file of Kafka's is cut to its entries by the roll, one of klamm's appears and is filled then.
+                # Wait for a stable file: after the roll, Kafka trims its index file, and klamm creates and fills one.
                 data, before = path.read_bytes() if path.exists() else None, data
                 if data is not None and data == before and len(data) < 1 << 20:
                     break
@@ -98,7 +98,7 @@ def compression_type(run: Run) -> None:
 
 @case
 def compression_levels(run: Run) -> None:
-    """Every level is taken, and a higher one does not make more of the same records."""
+    """Check that each level is accepted, and compare the relative sizes that the levels give for the same records."""
     values = [b"%d a value that repeats itself, itself, itself %d" % (n, n * n) for n in range(400)]
     for codec, levels in (("gzip", ("-1", "1", "9")), ("lz4", ("1", "9", "17")), ("zstd", ("-7", "1", "3", "22"))):
         topic = run.topic(compression_type=codec)
@@ -225,13 +225,13 @@ def segment_jitter(run: Run) -> None:
 
 @case
 def index_settings(run: Run) -> None:
-    """How often and how much is indexed is what a segment was begun with."""
+    """A segment keeps the index interval and index size that were set when it was created."""
     topic = run.topic(segment_ms="1000")
     one = [batch(b"x" * 90, timestamp=TIMESTAMP + n) for n in range(8)]
     run.produce(topic, *one)
     alter(run, topic, index_interval_bytes="100")
     run.produce(topic, *one)
-    run.produce(topic, batch(b"r", timestamp=TIMESTAMP + 2000))  # rolls
+    run.produce(topic, batch(b"r", timestamp=TIMESTAMP + 2000))  # this timestamp rolls the segment
     run.produce(topic, *[batch(b"x" * 90, timestamp=TIMESTAMP + 2000 + n) for n in range(8)])
     run.produce(topic, batch(b"r", timestamp=TIMESTAMP + 4000))
     segments(run, topic, "changed before a roll")
@@ -285,7 +285,7 @@ def min_insync_replicas(run: Run) -> None:
 
 @case
 def described(run: Run) -> None:
-    """What a change leaves behind is what the topic is described with."""
+    """DescribeConfigs shows a topic's current settings after each change."""
     topic = run.topic()
     for configs in ({"retention_ms": "5000"}, {"retention_bytes": "100", "retention_ms": None},
                     {"file_delete_delay_ms": "10", "flush_messages": "1", "flush_ms": "50"}):  # fmt: skip

@@ -21,14 +21,14 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest
 
 PRODUCE = 10
-"""The highest version whose transactions the leader does not add to the coordinator's itself."""
+"""The last Produce version in which the leader does not add the partition to the transaction itself."""
 _VERIFY = "transaction.partition.verification.enable"
 _BROKER = 4
 
 
 @contextmanager
 def unverified(run: Run) -> Iterator[None]:
-    """The brokers take the first batch of a transaction without asking its coordinator."""
+    """Disable verification, so that brokers accept a transaction's first batch without asking its coordinator."""
 
     def alter(operation: int) -> None:
         config = {"name": _VERIFY, "config_operation": operation, "value": None if operation else "false"}
@@ -46,7 +46,7 @@ def unverified(run: Run) -> Iterator[None]:
 
 
 def write(run: Run, topic: Topic, producer: int, note: str, sequence: int = 0, **more: Any) -> None:
-    """Two records in a transaction, or outside of one."""
+    """Produce two records, by default in a transaction."""
     options = {"producer_epoch": 0, "transactional": True, **more}
     data = batch(b"a", b"b", producer_id=producer, base_sequence=sequence, **options)
     transactional_id = "txn" if options["transactional"] else None
@@ -70,7 +70,7 @@ def end(run: Run, topic: Topic, producer: int, note: str, version: int = 1, **mo
 
 
 def look(run: Run, topic: Topic, note: str, offset: int = 0) -> None:
-    """What both kinds of consumers and an administrator see."""
+    """Record the partition as seen by consumers of both isolation levels and by an admin client."""
     for isolation in (0, 1):
         row = {"partition": 0, "fetch_offset": offset, "partition_max_bytes": 1 << 20}
         wants = [{"topic": topic.name, "topic_id": topic.topic_id, "partitions": [row]}]
@@ -85,7 +85,7 @@ def look(run: Run, topic: Topic, note: str, offset: int = 0) -> None:
 
 @case
 def places(run: Run) -> None:
-    """Markers for partitions that exist and that do not, for producers that the log does not know."""
+    """Write markers to existing and unknown partitions, for producers that the log has never seen."""
     topic = run.topic(2)
     for version in run.versions(WriteTxnMarkersRequest):
         one, other = run.producer_id(), run.producer_id()
@@ -112,7 +112,7 @@ def places(run: Run) -> None:
 
 @case
 def epochs(run: Run) -> None:
-    """Which epochs of producers and coordinators end a transaction, by the version of transactions."""
+    """Check which producer and coordinator epochs can end a transaction, in each transaction version."""
     with unverified(run):
         for version in run.versions(WriteTxnMarkersRequest):
             for transactions in (0, 1, 2) if version >= 2 else (0,):
@@ -136,7 +136,7 @@ def epochs(run: Run) -> None:
 
 @case
 def committed_and_aborted(run: Run) -> None:
-    """Several producers beside each other; what is stable ends with the oldest open transaction."""
+    """Interleave several producers. The last stable offset stays at the start of the oldest open transaction."""
     with unverified(run):
         topic = run.topic()
         one, two, three = (run.producer_id() for _ in range(3))
@@ -161,7 +161,7 @@ def committed_and_aborted(run: Run) -> None:
 
 @case
 def records_deleted(run: Run) -> None:
-    """DeleteRecords goes up to the high watermark, over open and aborted transactions."""
+    """DeleteRecords can delete up to the high watermark, including records of open and aborted transactions."""
     with unverified(run):
         topic = run.topic()
         one, two = run.producer_id(), run.producer_id()

@@ -14,13 +14,13 @@ from klamm.proxy.normalize import Json
 
 
 def _codes(response: Any) -> Json:
-    """The errors, and whether the client must wait. Which topics are refused depends on Kafka's order."""
+    """Show the sorted errors and whether the client is throttled. Which topics Kafka rejects is unpredictable."""
     rows = next(getattr(response, name) for name in ("topics", "responses", "results") if hasattr(response, name))
     return [sorted([row.error_code, bool(row.error_message)] for row in rows), response.throttle_time_ms > 0]
 
 
 def _limited(run: Run, name: str) -> Peer:
-    """A client with a burst of 11 partitions, and one more each second."""
+    """Return a client whose quota allows a burst of 11 partitions, and then one per second."""
     entity = [{"entity_type": "client-id", "entity_name": name}]
     ops = [{"key": "controller_mutation_rate", "value": 1.0, "remove": False}]
     run.quiet(AlterClientQuotasRequest, 1, entries=[{"entity": entity, "ops": ops}], validate_only=False)
@@ -40,7 +40,7 @@ def topics(run: Run) -> None:
         rows = [_new(name) for name in names]
         note = "four with 10 partitions"
         peer.ask(CreateTopicsRequest, version, note, _codes, topics=rows, timeout_ms=20_000, validate_only=False)
-        peer.close()  # Kafka does not read its connection for a while
+        peer.close()  # Kafka stops reading from a throttled connection for a while
 
 
 @case
@@ -67,7 +67,7 @@ def deletions(run: Run) -> None:
         peer = _limited(run, f"mutation-deletions-{version}")
         names = [run.topic(10).name for _ in range(3)]
         values = {"topics": [{"name": name} for name in names], "topic_names": names, "timeout_ms": 20_000}
-        # Which of them is refused depends on Kafka's order.
+        # Sort the error codes, because which topic Kafka rejects is unpredictable.
         peer.ask(
             DeleteTopicsRequest, version, "three", lambda r: sorted(row.error_code for row in r.responses), **values
         )

@@ -260,7 +260,7 @@ def offsets_while_members_change(run: Run) -> None:
 
 @case
 def groups_without_members(run: Run) -> None:
-    """Read back what a commit from outside has stored, and describe the group that it has created."""
+    """Commit offsets without being a member, read them back, and describe the group that the commit created."""
     topic = run.topic()
     group = coordinator(run, run.new_name("group"))
     _commit(run, 4, "retention", group, (topic, [{}]), retention_time_ms=3600000)

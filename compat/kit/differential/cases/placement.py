@@ -17,7 +17,7 @@ Places = Sequence[tuple[str, Sequence[int]]]
 
 
 def _places(name: str, other: str) -> tuple[tuple[str, Places], ...]:
-    """What can be named in a request that lists partitions by topic."""
+    """Return valid and invalid ways to list partitions by topic, each with its note."""
     return (
         ("one partition", [(name, [0])]),
         ("two partitions", [(name, [0, 1])]),
@@ -40,7 +40,7 @@ def _places(name: str, other: str) -> tuple[tuple[str, Places], ...]:
 
 
 def _both(run: Run) -> tuple[Peer, Peer]:
-    """The client of the broker, and one of the controller."""
+    """Return a client for the broker and one for the controller."""
     return run.client, run.controller()
 
 
@@ -63,7 +63,7 @@ def elect_leaders(run: Run) -> None:
 
 @case
 def elect_all_leaders(run: Run) -> None:
-    """Nothing is to be done anywhere: the list of results is empty or not, but has no topics of other cases."""
+    """Request elections for all partitions, none of which needs one. Compare only codes: other cases' topics vary."""
     for version in run.versions(ElectLeadersRequest):
         for kind in (0, 1) if version else (0,):
             answer = run.quiet(

@@ -30,7 +30,7 @@ def _read_back(run: Run, topic: Topic, note: str = "read back", partition: int =
 
 
 def patched(data: bytes, at: int, form: str, value: int, checksum: bool = True) -> bytes:
-    """A version 2 batch with one field of its header changed, and its checksum made right again."""
+    """Return a version 2 batch with one header field changed. By default, its checksum is recomputed."""
     changed = bytearray(data)
     struct.pack_into(form, changed, at, value)
     if checksum:
@@ -39,7 +39,7 @@ def patched(data: bytes, at: int, form: str, value: int, checksum: bool = True) 
 
 
 def legacy(magic: int, value: bytes, key: bytes | None = None) -> bytes:
-    """One record as a message of version 0 or 1."""
+    """Encode one record in message format version 0 or 1."""
     parts = [struct.pack(">bb", magic, 0)]
     if magic:
         parts.append(struct.pack(">q", TIMESTAMP))
@@ -146,19 +146,19 @@ def bad_records(run: Run) -> None:
 
 def record(delta: int = 0, timestamp: int = 0, *, key: bytes | None = b"k", headers: bytes = b"\0",
            size: int | None = None) -> bytes:  # fmt: skip
-    """One record, with each of its parts as it is given."""
+    """Encode one record from the given parts, without validating them."""
     named = write_varint(-1) if key is None else write_varint(len(key)) + key
     body = b"\0" + write_varint(timestamp) + write_varint(delta) + named + b"\2v" + headers
     return write_varint(len(body) if size is None else size) + body
 
 
 TWO = record(0) + record(1, 1)
-"""What the header of `careless` is right for."""
+"""Two records that match the default header of `careless`."""
 
 
 def careless(body: bytes = TWO, codec: int = 0, *, first: int = TIMESTAMP, highest: int = TIMESTAMP + 1, count: int = 2,
              attributes: int = 0, is_packed: bool = False) -> bytes:  # fmt: skip
-    """A batch whose header says what it is told to, whatever the records are; its checksum is right."""
+    """Build a batch with a valid checksum and the given header fields, even if they do not match its records."""
     packed = body if is_packed else compress(codec, body)
     checked = struct.pack(">hiqqqhii", codec | attributes, count - 1, first, highest, -1, -1, -1, count) + packed
     return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, records.crc32c(checked)) + checked
@@ -185,13 +185,13 @@ BROKEN = {
 
 @case
 def broken_content(run: Run) -> None:
-    """Records that do not fit their batch, whose checksum is right, under every codec and to other codecs."""
+    """Produce batches with a valid checksum but malformed records, in every codec, with and without recompression."""
     for kind in ("producer", "uncompressed", "gzip"):
         topic = run.topic(compression_type=kind)
         for codec in range(5):
             for note, body in BROKEN.items():
                 if "too long" in note and codec and kind not in ("producer", NAMES[codec]):
-                    continue  # Kafka allocates what the length says before it looks for the bytes
+                    continue  # Kafka allocates the stated length before it checks that the bytes exist
                 _ask(run, 9, f"codec {codec} to {kind}, {note}", topic, careless(body, codec))
         _read_back(run, topic, f"read back {kind}")
     topic = run.topic()
@@ -205,7 +205,8 @@ def broken_content(run: Run) -> None:
 
 @case
 def careless_headers(run: Run) -> None:
-    """Batches as some clients make them: the highest timestamp is missing or wrong, the first one is odd."""
+    """Produce batches like those of some real clients, with a missing or wrong maximum timestamp or an odd first
+    one."""
     odd = {
         "no highest timestamp": careless(highest=-1),
         "highest timestamp 1": careless(highest=1),
@@ -243,7 +244,7 @@ def careless_headers(run: Run) -> None:
 
 
 def recompressed(data: bytes, codec: int) -> bytes:
-    """An uncompressed batch with its records under a codec."""
+    """Compress the records of an uncompressed batch with `codec`."""
     packed = compress(codec, data[records.HEADER_SIZE :])
     checked = struct.pack(">h", data[21] << 8 | data[22] | codec) + data[23 : records.HEADER_SIZE] + packed
     return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, records.crc32c(checked)) + checked
@@ -251,7 +252,7 @@ def recompressed(data: bytes, codec: int) -> bytes:
 
 @case
 def repeated_without_a_timestamp(run: Run) -> None:
-    """An idempotent batch that names no highest timestamp is known when it comes again."""
+    """A retried idempotent batch is recognized as a duplicate even if its header has no maximum timestamp."""
     topic = run.topic()
     for version in run.versions(ProduceRequest):
         own = batch(b"v", producer_id=run.producer_id(), producer_epoch=0, base_sequence=0)
@@ -374,7 +375,7 @@ def compression_types(run: Run) -> None:
 @case
 def compacted(run: Run) -> None:
     topic = run.topic(cleanup_policy="compact")
-    both = run.topic(cleanup_policy="compact,delete", retention_ms="-1")  # or the cleaner may delete the old records
+    both = run.topic(cleanup_policy="compact,delete", retention_ms="-1")  # retention must not delete the old records
     for version in run.versions(ProduceRequest):
         for where in (topic, both):
             _ask(run, version, "no keys", where, batch(b"a", b"b", b"c"))

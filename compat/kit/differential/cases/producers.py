@@ -1,6 +1,4 @@
-"""Cases for a log's producer state: sequences, epochs and the last five batches, also after deletions and in
-transactions.
-"""
+"""Cases for a log's producer state: sequences, epochs and the last five batches, also with deletes and transactions."""
 
 from __future__ import annotations
 
@@ -33,7 +31,7 @@ def describe(run: Run, topic: Topic, note: str) -> None:
 
 @case
 def five_batches(run: Run) -> None:
-    """Each of the last five is a duplicate, by its whole range; all else is out of order."""
+    """A batch is a duplicate only if its sequence range equals one of the last five. Others are out of order."""
     topic = run.topic()
     producer = run.producer_id()
     sizes = (1, 3, 2, 5, 1, 4, 2)
@@ -95,7 +93,7 @@ def wrap_around(run: Run) -> None:
 
 @case
 def records_deleted(run: Run) -> None:
-    """Deleted records leave the producer known: its duplicates are, and a gap is one."""
+    """The log remembers a producer after its records are deleted, so it still detects duplicates and gaps."""
     topic = run.topic()
     producer = run.producer_id()
     for n in range(4):
@@ -124,7 +122,7 @@ def beside_each_other(run: Run) -> None:
 
 @case
 def transactional_without_a_transaction(run: Run) -> None:
-    """A transaction that no coordinator knows of: the leader asks before it takes the first batch (KIP-890)."""
+    """Produce in a transaction that no coordinator knows. The leader verifies it before the first batch (KIP-890)."""
     topic = run.topic()
     producer = run.producer_id()
     for version in run.versions(ProduceRequest):

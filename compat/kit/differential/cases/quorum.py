@@ -26,7 +26,6 @@ METADATA_TOPIC_ID = bytes(15) + b"\1"
 
 
 def cluster_id(run: Run) -> str:
-    """The id of the cluster."""
     return str(run.quiet(DescribeClusterRequest, 0).cluster_id)
 
 
@@ -41,7 +40,7 @@ def _clusters(run: Run) -> tuple[tuple[str, str | None], ...]:
 
 @case
 def wrong_voters(run: Run) -> None:
-    """Voters that are refused: a quorum of one keeps its voter."""
+    """Send voter changes that must be rejected, so that the quorum keeps its only voter."""
     for peer in (run.client, run.controller()):
         for version in peer.versions(AddRaftVoterRequest):
             for cluster_note, cluster in _clusters(run):
@@ -52,7 +51,7 @@ def wrong_voters(run: Run) -> None:
                     ("negative voter", -1, NOBODY, [LISTENER]),
                 ):
                     if cluster_note != "another cluster" and note in ("negative voter", "the voter there is"):
-                        continue  # the leader would ask that address for its versions, and wait
+                        continue  # the leader would send ApiVersions to that address and wait for a response
                     peer.ask(AddRaftVoterRequest, version, f"{note}, {cluster_note}", cluster_id=cluster,
                              voter_id=voter, voter_directory_id=directory, listeners=listeners,
                              timeout_ms=1000)  # fmt: skip
@@ -84,7 +83,7 @@ def wrong_updates(run: Run) -> None:
 
 
 def _topics(**partition: Any) -> tuple[tuple[str, list[dict[str, Any]]], ...]:
-    """One partition, under right and wrong names of the topic."""
+    """Return valid and invalid ways to name the metadata partition, each with its note."""
     one = {"partition_index": 0, **partition}
     return (
         ("the log", [{"topic_name": METADATA, "partitions": [one]}]),
@@ -98,7 +97,7 @@ def _topics(**partition: Any) -> tuple[tuple[str, list[dict[str, Any]]], ...]:
 
 @case
 def votes(run: Run) -> None:
-    """Votes of old epochs, of strangers and for others; none that would unseat the leader."""
+    """Request votes with old epochs, from non-voters and for other voters. None of them can unseat the leader."""
     peer = run.controller()
     for version in peer.versions(VoteRequest):
         epoch = _leader_epoch(run)
@@ -124,7 +123,7 @@ def votes(run: Run) -> None:
 
 @case
 def epochs_of_others(run: Run) -> None:
-    """Leaders that begin or end an epoch that is not later than this one."""
+    """Send BeginQuorumEpoch and EndQuorumEpoch for epochs that are not newer than the current one."""
     peer = run.controller()
     for version in peer.versions(BeginQuorumEpochRequest):
         epoch = _leader_epoch(run)
@@ -146,7 +145,7 @@ def epochs_of_others(run: Run) -> None:
 
 @case
 def snapshots(run: Run) -> None:
-    """Snapshots that are not there, and requests that name the wrong log."""
+    """Fetch snapshots that do not exist, and snapshots of the wrong topic or partition."""
     peer = run.controller()
     for version in peer.versions(FetchSnapshotRequest):
         epoch = _leader_epoch(run)
@@ -155,7 +154,7 @@ def snapshots(run: Run) -> None:
                 snapshot = {"end_offset": 1_000_000, "epoch": 1}
                 for note, topics in _topics(current_leader_epoch=at, snapshot_id=snapshot, position=0):
                     if note in ("no topic", "no partition"):
-                        continue  # Kafka's controller looks for the first of them, finds none, and ends
+                        continue  # Kafka's controller crashes if the request has no partition
                     rows = [
                         {"name": t["topic_name"], "partitions": [
                             {**{k: v for k, v in p.items() if k != "partition_index"},
@@ -168,7 +167,7 @@ def snapshots(run: Run) -> None:
 
 @case
 def fetches(run: Run) -> None:
-    """Observers that read the metadata log. What is in it is each broker's own: codes and kinds are compared."""
+    """Fetch the metadata log as an observer. Its content differs between servers, so it is not compared."""
     peer = run.controller()
     for version in peer.versions(FetchRequest):
         epoch = _leader_epoch(run)

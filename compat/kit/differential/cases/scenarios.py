@@ -1,6 +1,4 @@
-"""Cases with longer scenarios: members that join and leave concurrently, a silent member, and a consumer of a shrinking
-log.
-"""
+"""Longer scenarios: members that join and leave concurrently, a silent member, and a consumer of a shrinking log."""
 
 from __future__ import annotations
 
@@ -26,7 +24,7 @@ REBALANCE_IN_PROGRESS = 27
 
 
 class _Member:
-    """One member of a group, with a connection of its own."""
+    """A group member with its own connection."""
 
     def __init__(self, run: Run, group: str, name: str, **more: Any) -> None:
         self.peer: Peer = run.peer(name)
@@ -36,7 +34,7 @@ class _Member:
         self._sent = 0
 
     def come(self) -> None:
-        """Get a member id, and send the join; `joined` takes its answer."""
+        """Get a member id if necessary, and send JoinGroup. `joined` receives the response."""
         if not self.member_id:
             first = self.peer.ask(
                 JoinGroupRequest, 9, f"{self.name} asks for an id", **join_values(self._group, **self._more)
@@ -71,7 +69,7 @@ def _size(run: Run, group: str) -> int:
 
 
 def _rebalance(run: Run, group: str, members: list[_Member], note: str) -> None:
-    """All join, those who are there already last; then all sync."""
+    """Run a rebalance: the new members join, then the existing members rejoin, and then all sync."""
     present = [member for member in members if member.answer is not None]
     coming = [member for member in members if member.answer is None]
     for member in coming:
@@ -106,7 +104,7 @@ def _first(run: Run, group: str, member: _Member) -> None:
 
 @case
 def many_members(run: Run) -> None:
-    """Four come to one, two leave together, two others come while they do, all leave."""
+    """Four members join a group of one. Then two leave while two new ones join, and finally all leave."""
     group = coordinator(run, run.new_name("group"))
     members = [_Member(run, group, f"m{n}") for n in range(5)]
     _first(run, group, members[0])
@@ -142,7 +140,7 @@ def protocols_are_chosen_by_votes(run: Run) -> None:
 
 @case
 def a_member_falls_silent(run: Run) -> None:
-    """Its session ends, the others hear of a rebalance and go on without it."""
+    """A member stops sending heartbeats. Its session expires, and the others rebalance without it."""
     group = coordinator(run, run.new_name("group"))
     members = [_Member(run, group, "m0"), _Member(run, group, "m1"), _Member(run, group, "m2", session_timeout_ms=1500)]
     _first(run, group, members[0])
@@ -155,7 +153,7 @@ def a_member_falls_silent(run: Run) -> None:
 
 @case
 def a_consumer_behind_a_shrinking_log(run: Run) -> None:
-    """It commits, its records are deleted under it, and at last its topic."""
+    """A consumer commits offsets while first its records and then its topic are deleted."""
     topic = run.topic()
     run.produce(topic, *[batch(b"%d" % n, b"x") for n in range(6)])
     group = coordinator(run, run.new_name("group"))

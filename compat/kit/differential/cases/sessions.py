@@ -28,7 +28,7 @@ def _say(run: Run, path: Path) -> None:
     if isinstance(run.target, ExternalTarget) and run.plan.accepted:
         raise NotServed(NEEDS_LIVE_KAFKA)
     asyncio.run(asyncio.wait_for(_said(run, trace), 3 * run.plan.timeout_s))
-    # The names are the recording's: the next run must find a broker that has never heard of them.
+    # The recording uses fixed names, so delete the topic and the group for the next run.
     run.quiet(DeleteTopicsRequest, 4, topic_names=["orders"], timeout_ms=30000)
     run.quiet(DeleteGroupsRequest, 2, groups_names=["shop"])
 

@@ -1,4 +1,4 @@
-"""Which records members of share groups get, how often, and for how long."""
+"""Cases for which records share group members get, how often, and for how long."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def as_many_as_may_be_locked(run: Run) -> None:
 
 @case
 def share_groups_and_transactions(run: Run) -> None:
-    # Markers have the present time: older records would get a segment of their own, which Kafka reads alone.
+    # Use the current time, as markers do. Older records would get their own segment, which Kafka reads separately.
     now = {"timestamp": int(time.time() * 1000)}
     for level in ("read_committed", "read_uncommitted"):
         shared = Shared(run, share_isolation_level=level)

@@ -1,6 +1,4 @@
-"""Cases for ShareFetch and ShareAcknowledge on the partition leader: sessions, acquired records and
-acknowledgements.
-"""
+"""Cases for ShareFetch and ShareAcknowledge on the leader: sessions, acquired records and acknowledgements."""
 
 from __future__ import annotations
 
@@ -19,14 +17,14 @@ from klamm.kproto.uuids import uuid_text
 OPENS, ENDS = 0, -1
 GAP, ACCEPT, RELEASE, REJECT, RENEW = 0, 1, 2, 3, 4
 SHORT_MS = 150
-"""What a fetch waits where nothing comes."""
+"""The maximum wait for a fetch that may get no records."""
 
 Acknowledged = tuple[int, int, Sequence[int]]
-"""First and last offset, and one type for all or one for each."""
+"""The first offset, the last offset, and either one acknowledgement type for all offsets or one per offset."""
 
 
 class Sharer:
-    """One member of a share group, with a share session on a connection of its own."""
+    """A share group member with its own connection and share session."""
 
     def __init__(self, run: Run, group: str, number: int, topic: Topic, version: int) -> None:
         self.run, self.group, self.topic, self.version = run, group, topic, version
@@ -47,7 +45,7 @@ class Sharer:
         self, note: str, *acknowledged: Acknowledged, epoch: int | None = None, partitions: Sequence[int] | None = None,
         show: Show | None = None, **more: Any,
     ) -> Any:  # fmt: skip
-        """Fetch the session's partitions, which the first request names."""
+        """Fetch from the session's partitions. By default, the request that opens the session adds partition 0."""
         first = 0 if acknowledged else None
         if partitions is None:
             opens = OPENS in (epoch, self.epoch if epoch is None else None)
@@ -88,7 +86,7 @@ class Sharer:
                 return
 
     def leave(self, note: str) -> None:
-        """End the session, and wait until others can have its records."""
+        """Close the session, and wait until other members can acquire its records."""
         self.fetch(f"{note}, ends", epoch=ENDS)
         self.run.settle()
 
@@ -105,13 +103,13 @@ class Sharer:
 
 
 def acquired_only(answer: Any) -> Any:
-    """The acquired records, for batches whose bytes depend on the time."""
+    """Show only the acquired ranges, for batches whose bytes contain the current time."""
     partitions = [partition for topic in answer.responses for partition in topic.partitions]
     return [[(r.first_offset, r.last_offset, r.delivery_count) for r in p.acquired_records] for p in partitions]
 
 
 class Shared:
-    """A share group that reads a topic from its begin."""
+    """A share group with a new topic, which it reads from offset `start`."""
 
     def __init__(self, run: Run, partitions: int = 1, version: int = 2, start: int = 0, **configs: str) -> None:
         self.run, self.version = run, version
@@ -123,20 +121,20 @@ class Shared:
         rows = [{"partition": index, "state_epoch": 0, "start_offset": start} for index in range(partitions)]
         topics = [{"topic_id": self.topic.topic_id, "partitions": rows}]
         for _ in run.attempts("no share state"):
-            # On a busy machine Kafka's share coordinator learns of the new topic late.
+            # Retry, because on a busy machine Kafka's share coordinator may not know the new topic yet.
             response = run.quiet(InitializeShareGroupStateRequest, 0, group_id=self.group, topics=topics)
             if not any(row.error_code for topic in response.results for row in topic.partitions):
                 return
 
     def configure(self, **configs: str) -> None:
-        """Set the group's settings, with _ for a dot."""
+        """Change the group's settings. Write their names with underscores instead of dots."""
         rows = [{"name": k.replace("_", "."), "config_operation": 0, "value": v} for k, v in configs.items()]
         resource = {"resource_type": 32, "resource_name": self.group, "configs": rows}
         self.run.quiet(IncrementalAlterConfigsRequest, 1, resources=[resource], validate_only=False)
         self.run.settle()
 
     def produce(self, *counts: int, partition: int = 0, **options: Any) -> None:
-        """Batches of so many records."""
+        """Produce one batch for each of `counts`, with that many records."""
         for count in counts:
             self.run.produce(self.topic, batch(*[b"v"] * count, **options), partition=partition)
 
@@ -144,7 +142,7 @@ class Shared:
         return Sharer(self.run, self.group, number, self.topic, self.version)
 
     def stay(self) -> None:
-        """Open a session that reads nothing: klamm forgets portions when a group has no members."""
+        """Open a session that reads nothing, because klamm unloads a group's partitions when it has no members."""
         self.member(9).fetch("stays", topics=[])
 
 

@@ -33,7 +33,7 @@ VERSION = 1
 
 
 class ShareGroup:
-    """A group without an assignment interval."""
+    """A share group with no assignment interval."""
 
     def __init__(self, run: Run) -> None:
         self.run = run
@@ -50,7 +50,7 @@ class ShareGroup:
         return self._keep(member, self.run.ask(ShareGroupHeartbeatRequest, VERSION, note, **values))
 
     def _sizes(self, answer: Any) -> Any:
-        """Which of several members gets a partition depends on the ids of topics, which each broker chooses."""
+        """Show only the assignment's size. Who gets which partition depends on topic ids, which differ by broker."""
         assignment = answer.assignment
         size = None if assignment is None else sum(len(topic.partitions) for topic in assignment.topic_partitions)
         return [answer.error_code, answer.member_epoch, answer.heartbeat_interval_ms, size]
@@ -68,7 +68,7 @@ class ShareGroup:
         return self.ask(note, member, self.epochs[member], **more)
 
     def initialized(self, member: str) -> None:
-        """Wait until the share coordinator has the state of new partitions, which the member gets then."""
+        """Send heartbeats until the member gets new partitions, which happens once their state is initialized."""
         for _ in self.run.attempts("no partitions for the share group"):
             values = {"group_id": self.name, "member_id": member, "member_epoch": self.epochs[member]}
             if self._keep(member, self.run.quiet(ShareGroupHeartbeatRequest, VERSION, **values)).assignment is not None:
@@ -85,7 +85,7 @@ class ShareGroup:
         self.run.ask(ShareGroupDescribeRequest, VERSION, note, show=show, **groups)
 
     def _shares(self, answer: Any) -> Any:
-        """The members without their partitions, and how many members each partition has."""
+        """Show the members without their assignments, and the number of members per partition."""
         group = answer.groups[0]
         topics = [topic for member in group.members for topic in member.assignment.topic_partitions]
         shared = Counter((topic.topic_name, partition) for topic in topics for partition in topic.partitions)
@@ -270,7 +270,7 @@ def other_protocols_in_share_groups(run: Run) -> None:
 
 
 class ShareOffsets:
-    """Start offsets of groups, described after each change."""
+    """Changes a share group's start offsets, and describes them after each change."""
 
     def __init__(self, run: Run) -> None:
         self.run = run
@@ -295,14 +295,14 @@ class ShareOffsets:
         self.describe(note)
 
     def describe(self, note: str, *topics: tuple[str, Sequence[int]], group: str | None = None) -> None:
-        """All topics, unless some are given."""
+        """Describe the offsets of the given topics, or by default of all topics."""
         rows = [{"topic_name": name, "partitions": list(partitions)} for name, partitions in topics]
         groups = [{"group_id": self.group if group is None else group, "topics": rows or None}]
         for version in self.run.versions(DescribeShareGroupOffsetsRequest):
             self.run.ask(DescribeShareGroupOffsetsRequest, version, f"describe: {note}", groups=groups)
 
     def state(self, note: str, topic: Topic) -> None:
-        """What the share coordinator has of partition 0."""
+        """Record the share coordinator's state for partition 0."""
         topics = [{"topic_id": topic.topic_id, "partitions": [{"partition": 0, "leader_epoch": -1}]}]
         self.run.ask(ReadShareGroupStateRequest, 0, f"state: {note}", group_id=self.group, topics=topics)
 

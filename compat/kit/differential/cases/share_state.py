@@ -21,13 +21,13 @@ _NOT_YET = (COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDIN
 
 
 class ShareState:
-    """The state of one group, with partition 0 of a topic unless a request names others."""
+    """Reads and writes one group's share state. By default, requests are for partition 0 of `topic`."""
 
     def __init__(self, run: Run, topic: Topic, partitions: int = 1) -> None:
         self.run, self.topic = run, topic
         self.group = run.new_name("group")
         self.leader_epoch = 0
-        """That of the reads after each change. A read with a higher one fences older leaders."""
+        """The leader epoch for the read after each change. A read with a higher epoch fences older leaders."""
         for index in range(partitions):
             self._find(index)
 
@@ -59,7 +59,7 @@ class ShareState:
         self, note: str, *batches: tuple[int, int, int, int], version: int = 1, state_epoch: int = 0,
         leader_epoch: int = 0, start_offset: int = -1, complete: int = -1,
     ) -> None:  # fmt: skip
-        """Each batch is its first and last offset, delivery state and delivery count."""
+        """Write state batches, each given as (first offset, last offset, delivery state, delivery count)."""
         names = ("first_offset", "last_offset", "delivery_state", "delivery_count")
         row = {
             "state_epoch": state_epoch,
@@ -190,7 +190,7 @@ def odd_share_state_requests(run: Run) -> None:
 
 @case
 def many_updates(run: Run) -> None:
-    """More than are kept between two snapshots."""
+    """Write more updates than the coordinator keeps between two snapshots."""
     state = ShareState(run, run.topic())
     state.initialize("new", 0, 0)
     row = {"partition": 0, "state_epoch": 0, "leader_epoch": 0, "start_offset": -1, "delivery_complete_count": -1}
@@ -203,7 +203,7 @@ def many_updates(run: Run) -> None:
 
 @case
 def topic_without_partitions(run: Run) -> None:
-    """Beside a topic that has one."""
+    """Send requests that name one topic without partitions and one with a partition."""
     state = ShareState(run, run.topic())
     state.initialize("new", 1, 5)
     empty = {"topic_id": run.topic().topic_id, "partitions": []}

@@ -47,7 +47,7 @@ def internal(name: str, partitions: int = 0, **configs: str) -> dict[str, Any]:
 
 
 def part(number: int, *sources: str, **more: Any) -> dict[str, Any]:
-    """A subtopology that reads these topics."""
+    """Return a subtopology that reads these topics."""
     empty: dict[str, Any] = {"source_topic_regex": [], "state_changelog_topics": [], "repartition_sink_topics": [],
                              "repartition_source_topics": [], "copartition_groups": []}  # fmt: skip
     return {"subtopology_id": str(number), "source_topics": list(sources), **empty, **more}
@@ -58,7 +58,7 @@ def topology(*parts: dict[str, Any], epoch: int = 0) -> dict[str, Any]:
 
 
 class Group:
-    """A group that assigns tasks at once, and the tasks that its members have."""
+    """A streams group that assigns tasks without delay. It tracks each member's epoch and tasks."""
 
     def __init__(self, run: Run, version: int, **configs: str) -> None:
         self.run, self.version = run, version
@@ -95,7 +95,7 @@ class Group:
         return self.ask(note, member, JOINS, **{"topology": of, **values, **more})
 
     def beat(self, note: str, member: str, **more: Any) -> Any:
-        """With the tasks that the member has."""
+        """Send a heartbeat that reports the tasks that the member owns."""
         return self.ask(note, member, self.epochs[member], **{**NO_TASKS, **self.owned.get(member, {}), **more})
 
     def settle(self, note: str, *members: str) -> None:
@@ -104,7 +104,7 @@ class Group:
                 self.beat(f"{note} {number} {member}", member)
 
     def until_created(self, note: str, member: str) -> None:
-        """Heartbeats until the group has its internal topics. The last response is recorded."""
+        """Send heartbeats until the group's internal topics exist, and record the last response."""
         for _ in self.run.attempts(f"{note}: internal topics are missing"):
             values = {"group_id": self.name, "member_id": member, "member_epoch": self.epochs[member],
                       "endpoint_information_epoch": -1, **self.owned.get(member, NO_TASKS)}  # fmt: skip
@@ -160,7 +160,7 @@ def members_share(run: Run) -> None:
 
 @case
 def slow_members(run: Run) -> None:
-    """A member keeps tasks that others should get."""
+    """A member is slow to give up tasks that are assigned to others."""
     topic = run.topic(4)
     group, of = Group(run, run.versions(StreamsGroupHeartbeatRequest)[-1]), topology(part(0, topic.name))
     group.join("a joins", "a", of)
@@ -186,7 +186,7 @@ def slow_members(run: Run) -> None:
 
 @case
 def lost_responses(run: Run) -> None:
-    """A member that did not get a response repeats its tasks, and learns of the others."""
+    """A member that missed a response reports its old tasks again, and is then told its new ones."""
     topic = run.topic(4)
     for version in run.versions(StreamsGroupHeartbeatRequest):
         group, of = Group(run, version), topology(part(0, topic.name))
@@ -209,7 +209,7 @@ def lost_responses(run: Run) -> None:
 
 @case
 def interrupted_moves(run: Run) -> None:
-    """Members leave while another still gives up tasks: what it has then decides on the next assignment."""
+    """Members leave while another is still giving up tasks. The tasks that it owns then affect the next assignment."""
     topic = run.topic(6)
     group, of = Group(run, run.versions(StreamsGroupHeartbeatRequest)[-1]), topology(part(0, topic.name))
     group.join("a joins", "a", of)
@@ -290,7 +290,7 @@ def missing_topics(run: Run) -> None:
 
 @case
 def refused_topics(run: Run) -> None:
-    """Internal topics that the controller does not create."""
+    """The topology needs an internal topic that the controller refuses to create."""
     topic = run.topic(2)
     group = Group(run, run.versions(StreamsGroupHeartbeatRequest)[-1])
     name = f"{group.name}-store-changelog"
@@ -657,7 +657,7 @@ def other_types(run: Run) -> None:
 
 @case
 def group_with_offsets(run: Run) -> None:
-    """Offsets without members, as `kafka-streams-groups --reset-offsets` leaves them."""
+    """A group has offsets but no members, as after `kafka-streams-groups --reset-offsets`."""
     topic = run.topic(2)
     group = Group(run, run.versions(StreamsGroupHeartbeatRequest)[-1])
     rows = [{"partition_index": 0, "committed_offset": 5, "committed_metadata": ""}]

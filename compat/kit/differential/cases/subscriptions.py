@@ -1,5 +1,4 @@
-"""Cases for groups with valid and invalid subscriptions, and for the requests that a subscription causes to be
-rejected.
+"""Cases for groups with valid and invalid subscriptions, and for requests that are rejected because of a subscription.
 
 The coordinator forwards subscriptions as opaque bytes, but parses those of consumers to learn their topics.
 """
@@ -27,7 +26,7 @@ from klamm.kproto.messages.sync_group import SyncGroupRequest
 
 
 def subscription(topics: Sequence[str], version: int = 0) -> bytes:
-    """What a consumer sends as the metadata of its protocol."""
+    """Encode a subscription, which a consumer sends as its protocol metadata in JoinGroup."""
     return struct.pack(">h", version) + ConsumerProtocolSubscription(topics=list(topics)).encode(version)
 
 
@@ -48,7 +47,7 @@ def _delete(run: Run, note: str, group: str, *names: str) -> None:
 
 @case
 def offsets_of_subscribed_topics(run: Run) -> None:
-    """A group's offsets can be deleted but for the topics that its consumers read."""
+    """A group's offsets can be deleted, except for topics that its consumers subscribe to."""
     read, other = run.topic(), run.topic()
     for version in (0, 1, 2, 3):
         group = coordinator(run, run.new_name("group"))
@@ -69,7 +68,7 @@ def offsets_of_subscribed_topics(run: Run) -> None:
 
 @case
 def offsets_of_other_groups(run: Run) -> None:
-    """Members that are no consumers keep all offsets; a consumer whose subscription nobody can read keeps them, too."""
+    """No offsets can be deleted while the group has a non-consumer, or a consumer with an unreadable subscription."""
     topic = run.topic()
     for note, kind, metadata in (
         ("connect", "connect", b"any"),
@@ -98,7 +97,7 @@ def _join(run: Run, version: int, note: str, metadata: bytes, show: Show | None 
 
 @case
 def odd_subscriptions(run: Run) -> None:
-    """Metadata of consumers that is no subscription, and that nobody minds."""
+    """Join with consumer metadata that is not a valid subscription, but that the coordinator tolerates."""
     right = subscription([run.topic().name])
     for version in run.versions(JoinGroupRequest):
         for note, metadata in (
@@ -117,7 +116,7 @@ def odd_subscriptions(run: Run) -> None:
 
 @case
 def unreadable_subscriptions(run: Run) -> None:
-    """Metadata with a length that is longer than all there is, or a null where none may be."""
+    """Join with a subscription that has a length beyond its end, or a null in a non-nullable field."""
     if run.plan.prefix:
         raise Refused("on Kafka 3.9, an unreadable subscription leaves a group that cannot be deleted")
     right = subscription([run.topic().name])
@@ -136,7 +135,7 @@ def unreadable_subscriptions(run: Run) -> None:
 
 @case
 def requests_in_a_rebalance(run: Run) -> None:
-    """One member is there, another joins and waits for it: what the first may still do."""
+    """Check which requests a member may still send while a new member waits for it to rejoin."""
     topic = run.topic()
     for version in run.versions(SyncGroupRequest):
         group = coordinator(run, run.new_name("group"))
@@ -171,7 +170,7 @@ def _taken(peer: Peer, waiting: int) -> None:
 
 @case
 def fenced_commits(run: Run) -> None:
-    """Commits of a static member that another one with its instance id has replaced."""
+    """Commit as a static member after another member with the same instance id has replaced it."""
     topic = run.topic()
     for version in run.versions(OffsetCommitRequest, low=7):
         group = coordinator(run, run.new_name("group"))

@@ -1,6 +1,4 @@
-"""Cases for the transaction coordinator: initializing producers, adding partitions and ending transactions, in all
-versions.
-"""
+"""Cases for the transaction coordinator: initializing producers, adding partitions and ending transactions."""
 
 from __future__ import annotations
 
@@ -22,7 +20,7 @@ NEWEST = 5
 
 
 class Producer(NamedTuple):
-    """A producer as it identifies itself."""
+    """A producer's transactional id, producer id and epoch."""
 
     name: str
     id: int
@@ -37,7 +35,7 @@ class Producer(NamedTuple):
 
 
 def begin(run: Run, name: str = "") -> Producer:
-    """A transactional id that the coordinator serves, with a new producer."""
+    """Initialize a producer for a transactional id, retrying until the coordinator is ready."""
     name = name or run.new_name("transaction")
     for _ in run.attempts("no transaction coordinator"):
         run.quiet(FindCoordinatorRequest, 3, key=name, key_type=1)
@@ -54,7 +52,7 @@ def init(run: Run, note: str, version: int, name: str | None, **more: Any) -> An
 
 
 def add(run: Run, note: str, producer: Producer, topics: dict[str, list[int]], version: int = 3) -> Any:
-    """AddPartitionsToTxn in the form for clients."""
+    """Send AddPartitionsToTxn in the form that clients use (up to version 3)."""
     values = {f"v3_and_below_{name}": value for name, value in producer.fields.items()}
     rows = [{"name": name, "partitions": partitions} for name, partitions in topics.items()]
     return run.ask(AddPartitionsToTxnRequest, version, note, v3_and_below_topics=rows, **values)
@@ -79,7 +77,7 @@ def end(run: Run, note: str, producer: Producer, commit: bool, version: int = NE
 
 
 def rest(run: Run, name: str) -> str:
-    """Wait until no markers are missing. Returns the state."""
+    """Wait until all of the transaction's markers are written, and return its state."""
     for _ in run.attempts(f"{name} does not end"):
         (found,) = run.quiet(DescribeTransactionsRequest, 0, transactional_ids=[name]).transaction_states
         if not found.transaction_state.startswith("Prepare"):
@@ -93,7 +91,7 @@ def describe(run: Run, note: str, *names: str) -> None:
 
 @case
 def producers(run: Run) -> None:
-    """InitProducerId: new ids, higher epochs, timeouts, and what cannot be."""
+    """Send InitProducerId for new ids, for epoch bumps, with various timeouts, and with invalid values."""
     name = begin(run).name
     for version in run.versions(InitProducerIdRequest):
         init(run, "again", version, name)
@@ -116,7 +114,7 @@ def producers(run: Run) -> None:
 
 @case
 def partitions(run: Run) -> None:
-    """AddPartitionsToTxn by clients."""
+    """Send AddPartitionsToTxn as a client does."""
     topic = run.topic(2)
     for version in run.versions(AddPartitionsToTxnRequest, 0, 3):
         producer = begin(run)
@@ -136,7 +134,7 @@ def partitions(run: Run) -> None:
 
 @case
 def partitions_by_brokers(run: Run) -> None:
-    """AddPartitionsToTxn with several transactions, which are added to or verified."""
+    """Send AddPartitionsToTxn as a broker does, to add or verify partitions for several transactions at once."""
     topic = run.topic(2)
     for version in run.versions(AddPartitionsToTxnRequest, 4):
         one, two = begin(run), begin(run)
@@ -160,7 +158,7 @@ def partitions_by_brokers(run: Run) -> None:
 
 @case
 def offsets(run: Run) -> None:
-    """AddOffsetsToTxn adds the group's partition."""
+    """AddOffsetsToTxn adds the group's `__consumer_offsets` partition to the transaction."""
     for version in run.versions(AddOffsetsToTxnRequest):
         producer = begin(run)
         for note, asked in (
@@ -176,7 +174,7 @@ def offsets(run: Run) -> None:
 
 
 def _started(run: Run, topic: Topic, before: str, version: int) -> Producer:
-    """A producer after nothing, a commit or an abort."""
+    """Return a producer that is new, or whose last transaction was committed or aborted, as `before` says."""
     producer = begin(run)
     if not before:
         return producer
@@ -193,7 +191,7 @@ def _started(run: Run, topic: Topic, before: str, version: int) -> Producer:
 
 @case
 def ends(run: Run) -> None:
-    """EndTxn of an open transaction, then again, by the producer before and after it."""
+    """End an open transaction after some invalid attempts, then repeat the request, and then send its opposite."""
     topic = run.topic(2)
     for version in run.versions(EndTxnRequest):
         for commit in (True, False):
@@ -226,7 +224,7 @@ def ends_without_a_transaction(run: Run) -> None:
 
 @case
 def fencing(run: Run) -> None:
-    """A new producer while a transaction is open: it is aborted, and the old producer is refused."""
+    """A new producer with the same transactional id aborts the open transaction and fences the old producer."""
     topic = run.topic()
     for version in run.versions(InitProducerIdRequest):
         producer = begin(run)
@@ -247,7 +245,7 @@ def fencing(run: Run) -> None:
 
 @case
 def administration(run: Run) -> None:
-    """DescribeTransactions and ListTransactions with each filter."""
+    """Send DescribeTransactions, and ListTransactions with each filter."""
     topic = run.topic(3)
     empty, still_open, done = begin(run), begin(run), begin(run)
     add(run, "open", still_open, {topic.name: [2, 0]})

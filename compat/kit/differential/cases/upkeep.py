@@ -14,11 +14,11 @@ from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConf
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 
 SETTLED_S = 0.9
-"""Several rounds of upkeep: what has not changed in that time does not change any more."""
+"""Long enough for several maintenance runs. A log that is unchanged for this long counts as settled."""
 
 
 def settle(run: Run, topic: Topic, note: str) -> None:
-    """Wait until upkeep has nothing more to do; record the log's bounds and its files."""
+    """Wait until log maintenance has nothing left to do, then record the log's offsets and files."""
     seen: tuple[object, ...] = ()
     since = time.monotonic()
     for _ in run.attempts(f"{topic.name} does not come to rest"):
@@ -41,7 +41,7 @@ def _bounds(run: Run, topic: Topic) -> list[int]:
 
 
 def _filled(run: Run, *timestamps: int, **configs: str) -> Topic:
-    """A topic with three batches a segment, one batch of two records for each timestamp."""
+    """Create a topic with a two-record batch for each timestamp, and three batches per segment."""
     one = len(batch(b"x" * 100, b"y" * 100, key=b"k"))
     topic = run.topic(1, internal_segment_bytes=str(3 * one), **configs)
     for at in timestamps:
@@ -75,7 +75,7 @@ def retention_ms(run: Run) -> None:
     settle(run, topic, "1 ms")
     ahead = _filled(run, now - hour, now - hour, now - hour, now + hour // 2, now - hour, now - hour, now - hour,
                     file_delete_delay_ms="0")  # fmt: skip
-    # Not before: a check between two batches would delete the segments that are there.
+    # Set the retention only now. A check between two batches would have deleted the earlier segments.
     alter(run, ahead, retention_ms="1000")
     settle(run, ahead, "a record of the future keeps its segment")
     old = _filled(run, *[TIMESTAMP] * 7, cleanup_policy="compact,delete", retention_ms="-1")
@@ -97,7 +97,7 @@ def deleted_records(run: Run) -> None:
 
 @lively_case
 def file_delete_delay(run: Run) -> None:
-    """Deleted segments keep their files, under another name, for as long as the topic says then."""
+    """A deleted segment's files are renamed, and kept for the `file.delete.delay.ms` that applied at the time."""
     topic = _filled(run, *[TIMESTAMP] * 7, file_delete_delay_ms="3600000")
     alter(run, topic, retention_bytes="0")
     settle(run, topic, "an hour")
@@ -117,7 +117,7 @@ def _forgotten(run: Run, topic: Topic) -> None:
 
 @lively_case
 def producers_expire(run: Run) -> None:
-    """By the time of their records. Who comes back may go on anywhere, and repeats count as new."""
+    """Producers expire by their records' timestamps. An expired one may resume at any sequence, even a duplicate."""
     topic = run.topic()
     producer = run.producer_id()
     send(run, "old records", topic, producer, 0)
@@ -137,7 +137,7 @@ def producers_expire(run: Run) -> None:
 
 @lively_case
 def producer_expiration_ms(run: Run) -> None:
-    """The time after which producers are forgotten can be changed while the broker runs."""
+    """The producer expiration time can be changed while the broker runs."""
     topic = run.topic()
     producer = run.producer_id()
     send(run, "new records", topic, producer, 0, timestamp=int(time.time() * 1000))

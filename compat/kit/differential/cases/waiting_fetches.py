@@ -15,7 +15,7 @@ from klamm.kproto.messages.fetch import FetchRequest
 
 WAIT_MS = 1200
 AT_ONCE_S = 0.7
-"""Far from both ends: a busy machine delays what comes at once, and nothing that waits comes earlier."""
+"""A faster response counts as immediate. This is generous for a busy machine, but still well below WAIT_MS."""
 _VERSION = 12
 
 
@@ -34,7 +34,7 @@ def _ask(run: Run, topic: Topic, note: str, offset: int, partition_most: int, **
 
 @case
 def limits_with_a_backlog(run: Run) -> None:
-    """Ten batches of a kilobyte and a bit."""
+    """Fetch ten batches of just over a kilobyte each, with every combination of limits."""
     topic = run.topic()
     run.produce(topic, *(batch(b"x" * 1000) for _ in range(10)))
     for least, most, partition_most in product((1, 3000, 100_000), (2500, 1 << 20), (2500, 1 << 20)):
@@ -44,7 +44,7 @@ def limits_with_a_backlog(run: Run) -> None:
 
 @case
 def from_an_older_segment(run: Run) -> None:
-    """What is left of an older segment is all that one read returns, however much is asked for."""
+    """A fetch from an older segment returns only the rest of that segment, however many bytes it asks for."""
     topic = run.topic(1, internal_segment_bytes=str(5 * len(batch(b"x" * 1000))))
     run.produce(topic, *(batch(b"x" * 1000) for _ in range(12)))
     for offset in (0, 4, 9, 10, 11):
