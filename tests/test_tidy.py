@@ -6,7 +6,9 @@ import ast
 import re
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 import pytest
@@ -106,8 +108,26 @@ def functions(node: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]
             yield from functions(child)
 
 
+def kit_sources() -> dict[str, str]:
+    """Read the files of compat/ that the wheel contains."""
+    wheel = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["hatch"]["build"]["targets"]["wheel"]
+    included = [ROOT / name for name in wheel["only-include"] if name.startswith("compat/")]
+    paths = [path for entry in included for path in (entry.rglob("*.py") if entry.is_dir() else [entry])]
+    excluded = [pattern.replace("**/", "*").lstrip("/") + rest for pattern in wheel["exclude"] for rest in ("", "/*")]
+    names = [path.relative_to(ROOT).as_posix() for path in paths]
+    return {
+        name: (ROOT / name).read_text(encoding="utf-8")
+        for name in names
+        if not any(fnmatchcase(name, pattern) for pattern in excluded)
+    }
+
+
 def test_names_and_sizes(sources: dict[str, str]) -> None:
-    for name, text in sources.items():
+    kit = kit_sources()
+    assert "compat/kit/command.py" in kit
+    # The import contracts do not see a folder without an __init__.py.
+    assert {folder for name in kit if f"{(folder := name.rpartition('/')[0])}/__init__.py" not in kit} == set()
+    for name, text in (sources | kit).items():
         assert Path(name).stem not in BANNED_NAMES, f"{name}: the name says nothing"
         tree = ast.parse(text)
         assert ast.get_docstring(tree), f"{name} has no docstring"
