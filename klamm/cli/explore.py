@@ -55,7 +55,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--strict", action="store_true", help="also fail if anything could not be tested")
     add("--accept", type=Path, metavar="FILE", help="known findings that do not fail, as lines or as a --json file")
     add("--replay", action="append", metavar="FAULT", help="run only this fault, and print its timeline")
-    add("--json", type=Path, metavar="FILE", help="write the findings as JSON")
+    add("--json", type=Path, metavar="FILE", help="write the findings as JSON; their records are not redacted")
     add("--html", type=Path, metavar="FILE", help="write the findings with their diagrams as an HTML page")
     add("--jobs", type=int, metavar="N", help="the number of runs at a time (default: several, if that works)")
     add = parser.add_argument_group("the application").add_argument

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING, Final
 
 from klamm.explore.words import Word, words_of
 
@@ -13,63 +13,92 @@ if TYPE_CHECKING:
     from klamm.explore.outputs import Difference, Expectation
     from klamm.schemas.record_json import DecodedRecord
 
+_ID: Final = "_?(?:id|number)"
+"""Matches the end of the name of a field with an id, such as `order_id`."""
+
+
+class _Content:
+    """A record's words and text. `subjects` are further names that an id may have, such as `order`."""
+
+    def __init__(self, record: DecodedRecord, subjects: Collection[str]) -> None:
+        self.record, self.words, self._subjects = record, words_of(record), subjects
+        self.bare_words = {word for _, word in self.words}
+        self.value = frozenset(word for field, word in self.words if word and not field.startswith("key"))
+        self.key = {word for field, word in self.words if word and field.startswith("key") and record.key is not None}
+        self._text = f"{record.key} {record.value}".lower()
+
+    def mentions(self, field: str, word: str) -> bool:
+        """Return whether the record has a word from another record's field.
+
+        A small number may be equal by chance, as in `"attempt": 1`. So it must be the whole key or value, or follow a
+        matching name: `order 2`, `"order_id": 2` or `"id": 2` for the field `order`.
+        """
+        if word not in self.bare_words or not _is_small_number(word):
+            return word in self.bare_words
+        own = re.sub(f"{_ID}$", "", field.rpartition(".")[2].lower())
+        names = "|".join(re.escape(name) for name in (own, *self._subjects) if name)
+        pattern = rf"(?:(?:{names or 'id'})(?:{_ID})?|(?<![a-z_])id)\W{{1,5}}{word}(?!\w)"
+        return {word} in (self.key, self.value) or re.search(pattern, self._text) is not None
+
 
 def are_all_kept(difference: Difference, expectation: Expectation, inputs: Sequence[DecodedRecord]) -> bool:
     """Return whether each missing record has a dead letter among the records in new topics.
 
     A dead letter names the missing record, or keeps an input record from which that record may have come.
     """
-    letters = [each for each in difference.unknown if each.topic not in expectation.topics]
-    counts = Counter(word for each in inputs for word in words_of(each))
-    kept = [each for each in inputs if any(_keeps(letter, each, counts, len(inputs)) for letter in letters)]
-    has_any_input = bool(kept) or any(map(expectation.items_in, letters))
+    subjects = {each.topic.lower().removesuffix("s") for each in inputs}
+    letters = [_Content(each, subjects) for each in difference.unknown if each.topic not in expectation.topics]
+    unnamed = [each for each in difference.missing if not any(_names(letter, each, expectation) for letter in letters)]
+    if not unnamed or any(map(expectation.items_in, unnamed)):
+        return not unnamed
+    sources = [_Content(each, subjects) for each in inputs]
+    keepers = _keepers(sources, letters)
+    true_letters = {letter for each in keepers.values() for letter in each}
+    true_letters.update(letter for letter in letters if expectation.items_in(letter.record))
+    if max(Counter(each.topic for each in difference.missing).values()) > len(true_letters):
+        return False
 
-    def has_letter(missing: DecodedRecord) -> bool:
-        if items := expectation.items_in(missing):
-            return any(expectation.items_in(each) & items for each in letters)
+    def has_kept_source(missing: DecodedRecord) -> bool:
         marks = expectation.marks_of(missing)
-        if any(_mentions(each, mark) for each in letters for mark in marks):
-            return True
-        sources = [each for each in inputs if any(_mentions(each, mark) for mark in marks)]
-        return any(each in kept for each in sources) if sources else has_any_input
+        possible = [each for each in sources if any(each.mentions(*mark) for mark in marks)]
+        return not possible or any(keepers[each] for each in possible)
 
-    return all(map(has_letter, difference.missing))
+    return all(map(has_kept_source, unnamed))
 
 
-def _keeps(letter: DecodedRecord, record: DecodedRecord, counts: Counter[Word], input_count: int) -> bool:
-    """Return whether a letter has the whole value of an input record, or a word that identifies that record."""
-    value = {word for field, word in words_of(record) if field != "key"}
-    if any(word and not _is_small_number(word) for word in value) and value <= {word for _, word in words_of(letter)}:
-        return True
-    # Each word of a single input record is unique, even a field's name. An id has a digit.
-    unique = (word for word in words_of(record) if word[1] and counts[word] == 1)
-    return any(_mentions(letter, word) for word in unique if input_count > 1 or re.search(r"\d", word[1]))
+def _names(letter: _Content, missing: DecodedRecord, expectation: Expectation) -> bool:
+    if items := expectation.items_in(missing):
+        return bool(expectation.items_in(letter.record) & items)
+    return any(letter.mentions(*mark) for mark in expectation.marks_of(missing))
 
 
-def _mentions(record: DecodedRecord, word: Word) -> bool:
-    """Return whether a record has a word of a record with other fields, as an order has the id in its invoice.
+def _keepers(sources: Sequence[_Content], letters: Sequence[_Content]) -> dict[_Content, list[_Content]]:
+    """Return the letters that keep each input record: they have its id, its unique key, or its whole content."""
+    word_counts = Counter(word for each in sources for word in each.words)
+    value_counts = Counter(each.value for each in sources)
 
-    A small number may be equal by chance, as in `"attempt": 1`. So it counts only in a plain key or value, or under a
-    matching name, such as `id`, `order`, `orderId` or `failed_order` for the field `order`.
-    """
-    words, own_name = words_of(record), _name_parts(word[0])
-    fields = [field for field, each in words if each == word[1]]
-    if not _is_small_number(word[1]):
-        return bool(fields)
+    def keepers_of(source: _Content) -> list[_Content]:
+        ids = [word for word in source.words if word_counts[word] == 1 and _is_id(word, source)]
+        content = source.value | (source.key if value_counts[source.value] > 1 else set())
+        field_names = {field.rpartition(".")[2] for field, _ in source.words}
+        words = [word for word in content - field_names if not _is_small_number(word)]
+        # An alert can have a single ordinary word by chance, such as "failed".
+        is_telling = len(words) > 1 or any(re.search(r"\d", word) for word in words)
+        return [
+            letter
+            for letter in letters
+            if (content <= letter.bare_words and (is_telling or letter.value == source.value))
+            or any(letter.mentions(*word) for word in ids)
+        ]
 
-    def is_matching(name: str) -> bool:
-        parts = _name_parts(name)
-        return not parts or not parts.isdisjoint(own_name)
-
-    # JSON inside a string has its field names as words.
-    named = {field for field, each in words if each and not each.isdigit() and is_matching(each)}
-    return any(field in named or field in ("key", "value") or is_matching(field) for field in fields)
+    return {source: keepers_of(source) for source in sources}
 
 
-def _name_parts(field: str) -> set[str]:
-    """Return the words of a field's name, without `id`. For `value.failedOrderId`, they are `failed` and `order`."""
-    name = re.sub("(?<=[a-z])(?=[A-Z])", "_", field.rpartition(".")[2]).lower()
-    return {*re.sub("id$", "", name).split("_")} - {""}
+def _is_id(word: Word, source: _Content) -> bool:
+    """Return whether a word is the record's whole key, or stands in a field such as `order_id` or `order`."""
+    name = word[0].rpartition(".")[2].lower()
+    is_id_field = re.search(f"{_ID}$", name) or name == source.record.topic.lower().removesuffix("s")
+    return {word[1]} == source.key or bool(is_id_field and re.search(r"\d", word[1]))
 
 
 def _is_small_number(word: str) -> bool:

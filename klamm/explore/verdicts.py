@@ -190,7 +190,7 @@ def by_output(
     # The output for an odd record may look like that of another, such as an empty result.
     if (repeated or high) and not fault.odd_records:
         return DUPLICATED
-    if is_diverted and not are_all_kept(difference, expectation, read_inputs()):
+    if is_diverted and missing and not are_all_kept(difference, expectation, read_inputs()):
         return UNKNOWN  # an alert in a new topic is no dead letter, because it does not keep the record
     if difference.wrong_values("other"):
         return UNKNOWN if is_diverted or fault.odd_records else WRONG_VALUE

@@ -156,3 +156,35 @@ def test_a_dead_letter_must_keep_the_input_of_the_missing_record(user, expected)
 
     output = items(1, 3) | {"dead": [record({"user": user}, "dead")]}
     assert verdict(Expectation([items(1, 2, 3)] * 2), output, inputs=orders(1, 2, 3)) == expected
+
+
+@pytest.mark.parametrize(
+    ("value", "alert"),
+    [
+        ({"order": 102, "note": "leave a parcel"}, "could not write a record"),
+        ({"order": 102, "gift": True}, {"retriable": True}),
+        ({"order": 102, "amount": 500}, {"status": 500}),
+        ("failed", "a write has failed"),
+        ({"order": 2}, {"order_count": 2}),
+        ({"order": 2}, "an order has failed after 2 attempts"),
+    ],
+)
+def test_an_alert_that_shares_a_word_with_an_input_is_no_dead_letter(value, alert):
+    inputs = [record(value, "orders", "k1"), record("failed", "orders", "k2")]
+    assert verdict(Expectation(ONE_INVOICE), {"dead": [record(alert, "dead")]}, inputs=inputs) == "unknown"
+
+
+def test_one_dead_letter_beside_alerts_does_not_stand_for_several_records():
+    clean = [{"invoices": [record({"total": 12})] * 2}] * 2
+    first, second, alert = (record(each, "dead") for each in ({"user": "user7"}, {"user": "user8"}, "it has failed"))
+    assert verdict(Expectation(clean), {"dead": [first, alert]}, inputs=orders(7, 8)) == "unknown"
+    assert verdict(Expectation(clean), {"dead": [first, second]}, inputs=orders(7, 8)) == "passed"
+
+
+@pytest.mark.parametrize("letter", [{"order_id": 2}, {"error": "cannot bill order 2"}])
+def test_a_small_id_can_be_named_after_the_input_topic(letter):
+    def with_ids(*numbers):
+        return {"invoices": [record({"id": each}) for each in numbers]}
+
+    output = with_ids(1, 3) | {"dead": [record(letter, "dead")]}
+    assert verdict(Expectation([with_ids(1, 2, 3)] * 2), output, inputs=orders(1, 2, 3)) == "passed"

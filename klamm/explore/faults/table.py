@@ -128,7 +128,7 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
     if behaviour.is_share_member:
         gaps.append(Gap("commits", "klamm has no faults for the acknowledgements of a share group.", _ACCEPT_IT))
     replay_only = [each for each in usual if each.obstacle and each.kind in _ALWAYS_REPLAYED]
-    replay_only += table.at_a_doubtful_commit()
+    replay_only += table.at_a_transaction_without_offsets()
     names = {each.name for each in usual + deeper}
     unusual = (fault for topic in (*between, *options.ignored) for fault in table.at_a_write(topic, 1))
     replay_only += [each for each in unusual if each.name not in names and not each.obstacle]
@@ -231,12 +231,12 @@ class _Table:
 
     @property
     def _has_own_commits(self) -> bool:
-        """Whether the application commits. A transaction without offsets may be the test's own."""
+        """Whether the application commits. Under pytest, a transaction without offsets does not count."""
         return bool(self._behaviour.committed) or (self._behaviour.is_transactional and not self._abilities.is_test)
 
-    def at_a_doubtful_commit(self) -> Iterator[Fault]:
+    def at_a_transaction_without_offsets(self) -> Iterator[Fault]:
         """Yield the faults at the end of a transaction that may be the test's own."""
-        if self._behaviour.is_transactional and not self._has_own_commits:
+        if self._behaviour.is_transactional and not (self._has_own_commits or self._behaviour.is_share_member):
             yield from (fault for fault in self._at_a_commit("", 1) if not fault.obstacle)
 
     def _commit_aim(self, topic: str, nth: int, api: str = "OffsetCommit") -> Aim:

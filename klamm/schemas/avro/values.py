@@ -4,8 +4,8 @@ fastavro gets a rewritten schema with the same binary encoding, in which every t
 makes fastavro call a callback for each item. The callback builds the JSON value, charges the work budget (`budget.py`),
 and lets other threads run.
 
-Each nested record is read in a separate call of fastavro, so that klamm's limit on the nesting depth applies. fastavro
-has no limit before version 1.15, and since then one that allows only 50 optional records.
+Each nested record is read in a separate call of fastavro, and so are deeply nested containers. That way klamm's limit
+on the depth applies: fastavro 1.15 stops at 50 nested optional records, and earlier versions have no limit.
 """
 
 from __future__ import annotations
