@@ -7,15 +7,17 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from compat.chaos.checker import TIMEOUT_S, Checker, replica_differences
-from compat.chaos.ledger import Ledger, Reading
 from compat.chaos.loop import Row, ms_between
 from compat.chaos.probe import Probes
+from compat.chaos.read_back import TIMEOUT_S, ReadBack, replica_differences
+from compat.chaos.recovery_ledger import RecoveryLedger
 from compat.chaos.workers import KafkaPythonGroup, KafkaPythonProducer, LibrdkafkaGroup, LibrdkafkaProducer, Worker
 from compat.harness.cluster import ClusterTarget, NodeTarget
 from compat.harness.cluster_view import view
 from compat.harness.connection import create_topic
 from compat.harness.waiting import wait_until
+from compat.history.checker import Checker
+from compat.history.ledger import Ledger
 
 TOPIC, PROBED = "kill-loop", "probed"
 GROUP, OTHER_GROUP = "group-librdkafka", "group-kafka-python"
@@ -51,12 +53,12 @@ class _Load:
     timeout_s = TIMEOUT_S
 
     def __init__(self, bootstrap: str) -> None:
-        self.ledger = Ledger(PARTITIONS)
+        self.ledger = RecoveryLedger(PARTITIONS)
         self.violations = self.ledger.violations
         self.producers: list[Worker] = []
         self.groups: list[Worker] = []
-        self._checker = Checker(bootstrap, TOPIC, self.ledger)
-        self._reading = Reading()
+        self._read_back = ReadBack(bootstrap, TOPIC, self.ledger)
+        self._checker = Checker(self.ledger, "the reader")
         self._before_round = 0
         self._acknowledged = 0
         self._promised: dict[str, dict[int, int]] = {}
@@ -79,8 +81,8 @@ class _Load:
         """Flush the load, then compare the log from its first offset, and the last committed offsets."""
         for worker in self.producers + self.groups:
             worker.stop()
-        self._checker.read_all()
-        self._checker.check_committed({group.name: self.ledger.committed(group.name) for group in self.groups})
+        self._read_back.read_all()
+        self._read_back.check_committed({group.name: self.ledger.committed(group.name) for group in self.groups})
         commits = sum(self.commits().values())
         return {"sent": self.ledger.sent, "acknowledged": self.ledger.acknowledged, "commits": commits}
 
@@ -124,14 +126,14 @@ class BrokerLoad(_Load):
 
     def check(self) -> Row:
         """`in_flight`: sent and not acknowledged at the fault. `recover_ms`: from then to the next acknowledgement."""
-        self._checker.check_committed(self._promised)  # first, before the groups commit again
+        self._read_back.check_committed(self._promised)  # first, before the groups commit again
         restarted = self.ledger.acknowledged
         self._wait_for(lambda: self.ledger.acknowledged > restarted, "an acknowledgement after the restart")
         return {
             "acknowledged": self._acknowledged,
             "in_flight": self._in_flight,
             "recover_ms": ms_between(self.ledger.marked, time.monotonic()),
-            "read": self._checker.read_on(self._reading),
+            "read": self._read_back.read_on(self._checker),
             "commits": sum(self.commits().values()),
         }
 
@@ -203,8 +205,8 @@ class ClusterLoad(_Load):
         for node in self.cluster.nodes.values():
             if node.has_died:
                 raise RuntimeError(f"{node.name} has died:\n{node.log_tail()}")
-        self._checker.check_committed(self._promised)
-        read = self._checker.read_on(self._reading)
+        self._read_back.check_committed(self._promised)
+        read = self._read_back.read_on(self._checker)
         return {"acknowledged": self._acknowledged, "read": read, "producers_ms": self.ledger.went_on_ms()}
 
     def finish(self) -> Row:

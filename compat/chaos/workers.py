@@ -15,7 +15,7 @@ import confluent_kafka
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.errors import KafkaConnectionError, KafkaError
 
-from compat.chaos.ledger import Ledger, make_value
+from compat.history.ledger import Ledger, make_value
 
 TICK_S = 0.01
 COMMIT_EVERY_S = 0.2
@@ -142,6 +142,9 @@ class _Group(Worker):
         self.poll()
         if self.positions and time.monotonic() >= self._commit_at:
             offsets, self.positions = self.positions, {}
+            committed = self.ledger.committed(self.name)
+            if any(offset < committed.get(partition, 0) for partition, offset in offsets.items()):
+                self.ledger.violate(f"{self.name} was sent back to {offsets} after it had committed {committed}")
             self.ledger.attempt_commit(self.name, offsets)
             if self.commit(offsets):
                 self.ledger.commit(self.name, offsets)

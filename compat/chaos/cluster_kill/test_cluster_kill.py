@@ -10,12 +10,12 @@ from typing import Any, cast
 
 import pytest
 
-from compat.chaos.checker import replica_differences
 from compat.chaos.cluster_kill.__main__ import KILL, PAUSE, run
 from compat.chaos.command import cluster_of
-from compat.chaos.ledger import Ledger
 from compat.chaos.load import TOPIC, ClusterLoad
 from compat.chaos.loop import spread
+from compat.chaos.read_back import replica_differences
+from compat.chaos.recovery_ledger import RecoveryLedger
 from compat.harness.cluster import ClusterTarget
 from compat.harness.cluster_view import Partition, View
 from klamm.kproto.record_encoding import Record
@@ -84,7 +84,7 @@ def test_a_replica_that_differs_is_differences(files: _Files, log: list[bytes]) 
 def test_how_long_producers_could_not_go_on(monkeypatch: pytest.MonkeyPatch) -> None:
     now = [100.0]
     monkeypatch.setattr(time, "monotonic", lambda: now[0])
-    ledger = Ledger(2)
+    ledger = RecoveryLedger(2)
     assert [ledger.send("p") for _ in range(3)] == [0, 1, 2]
     ledger.mark()
     now[0] = 101.0

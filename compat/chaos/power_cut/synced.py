@@ -13,11 +13,11 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from compat.chaos.checker import TIMEOUT_S
-from compat.chaos.ledger import Ledger
 from compat.chaos.load import BrokerLoad
 from compat.chaos.loop import Row
+from compat.chaos.read_back import TIMEOUT_S
 from compat.chaos.workers import Worker
+from compat.history.ledger import Ledger
 
 SETTINGS = {"log.flush.interval.messages": "1"}
 SEGMENT_BYTES = 65_536

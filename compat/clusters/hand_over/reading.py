@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Message, TopicPartition
 
-from compat.chaos.checker import TIMEOUT_S
+from compat.chaos.read_back import TIMEOUT_S
 
 
 def read_all(bootstrap: str, partitions: Mapping[str, int]) -> Iterator[Message]:

@@ -11,8 +11,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from compat.chaos.checker import Checker
 from compat.chaos.loop import Row
+from compat.chaos.read_back import ReadBack
 from compat.chaos.workers import LibrdkafkaProducer
 from compat.clusters.hand_over import existing_data, java_load, workers
 from compat.clusters.hand_over.client_impact import ClientImpact
@@ -167,9 +167,9 @@ class RoundTrip:
     def _finish(self) -> Row:
         for worker in self._workers:
             worker.stop()
-        checker = Checker(self._bootstrap, _LEDGER, self._ledger)
-        checker.read_all()
-        checker.check_committed({workers.GROUP: self._ledger.committed(workers.GROUP)})
+        read_back = ReadBack(self._bootstrap, _LEDGER, self._ledger)
+        read_back.read_all()
+        read_back.check_committed({workers.GROUP: self._ledger.committed(workers.GROUP)})
         self._changes.check()
         self._schemas.check()
         counts = {"records": self._ledger.acknowledged, "schemas": len(self._schemas.ids)}

@@ -12,12 +12,12 @@ from typing import Any
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
-from compat.chaos.ledger import Ledger
 from compat.chaos.workers import LibrdkafkaGroup, Worker
 from compat.clusters.hand_over.client_impact import ClientImpact
 from compat.clusters.hand_over.existing_data import CLOSED, COMPACTED
 from compat.clusters.hand_over.reading import read_all, read_texts
 from compat.harness.connection import run_operation
+from compat.history.ledger import Ledger
 from klamm.client import producing, topics
 from klamm.kproto import errors
 

@@ -1,4 +1,4 @@
-"""Checks brokers against the ledger: their logs, committed offsets and, after the last round, replica files.
+"""Reads the brokers' logs and committed offsets for the checker, and compares the replicas' files.
 
 It reads with new librdkafka consumers, which know only the bootstrap address.
 """
@@ -12,8 +12,9 @@ from pathlib import Path
 import confluent_kafka
 from confluent_kafka import KafkaError, TopicPartition
 
-from compat.chaos.ledger import Ledger, Reading
 from compat.harness.cluster import ClusterTarget
+from compat.history.checker import Checker, check_committed
+from compat.history.ledger import Ledger
 from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
 
@@ -22,7 +23,7 @@ TIMEOUT_S = 60.0
 LOADING = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError._TIMED_OUT)
 
 
-class Checker:
+class ReadBack:
     """Reads the topic of a ledger."""
 
     def __init__(self, bootstrap: str, topic: str, ledger: Ledger) -> None:
@@ -33,7 +34,7 @@ class Checker:
     def check_committed(self, promised: Mapping[str, Mapping[int, int]]) -> None:
         """Compare the offsets that the broker has for each group with those that it has `promised` before."""
         for group, offsets in promised.items():
-            self.ledger.check_committed(group, offsets, self._committed(group))
+            check_committed(self.ledger, group, offsets, self._committed(group))
 
     def _committed(self, group: str) -> dict[int, int]:
         consumer = self._consumer(group)
@@ -51,29 +52,30 @@ class Checker:
         finally:
             consumer.close()
 
-    def read_on(self, reading: Reading) -> int:
-        """Read from where `reading` stands to the last acknowledged record of each partition, and compare."""
-        ends = self.ledger.ends()
+    def read_on(self, checker: Checker, *, is_last: bool = False) -> int:
+        """Read from the checker's positions to the last acknowledged record of each partition. Returns the count.
+
+        Only the last read can tell whether a record is there that was acknowledged without an offset.
+        """
+        awaited = [each for each in checker.unread() if each.place or is_last]
+        ends = dict(sorted((each.place.partition, each.place.offset or 0) for each in awaited if each.place))
         consumer = self._consumer("reader")
-        partitions = range(self.ledger.partitions)
-        consumer.assign([TopicPartition(self.topic, p, reading.next_offsets.get(p, 0)) for p in partitions])
+        consumer.assign([TopicPartition(self.topic, *position) for position in checker.positions.items()])
         try:
-            return sum(self.ledger.check_read(reading, batch) for batch in self._batches(consumer, reading, ends))
+            return sum(map(checker.read, self._batches(consumer, checker, ends)))
         finally:
             consumer.close()
-            self.ledger.check_end(reading, ends)
+            checker.check_found(awaited)
 
     def read_all(self) -> None:
-        """Once nothing more is sent: every record that ever was is in the log, from its first offset on."""
-        reading = Reading()
-        self.read_on(reading)
-        self.ledger.check_all_there(reading)
+        """Check the whole log, once nothing more is sent."""
+        self.read_on(Checker(self.ledger, "the last reader"), is_last=True)
 
     def _batches(
-        self, consumer: confluent_kafka.Consumer, reading: Reading, ends: dict[int, int]
+        self, consumer: confluent_kafka.Consumer, checker: Checker, last_offsets: dict[int, int]
     ) -> Iterator[list[tuple[int, int, bytes | None]]]:
         deadline = time.monotonic() + TIMEOUT_S
-        while any(reading.next_offsets.get(p, 0) < end for p, end in ends.items()) and time.monotonic() < deadline:
+        while any(checker.positions[p] <= last for p, last in last_offsets.items()) and time.monotonic() < deadline:
             batch = []
             for message in consumer.consume(5_000, timeout=0.2):
                 partition, offset, error = message.partition(), message.offset(), message.error()
