@@ -10,11 +10,13 @@ from typing import Any, Final
 from compat.kit.differential.step import ON_CONTROLLER
 from compat.kit.findings.causes import WORDING
 from compat.kit.findings.grades import rank
+from compat.kit.workload.results import NOT_TESTED
 from klamm.kproto.apis import APIS
 from klamm.system.text_files import decode_text
 
 Report = Mapping[str, Any]
 
+_ADDRESSES: Final = "address/"
 _STEPS_MAX: Final = 100_000
 _SAME_OPTIONS: Final = ("against", "short", "quick", "disposable", "strict")
 
@@ -38,11 +40,13 @@ def read(path: Path, now: Report) -> Report:
         if before.get(key, False) != now[key]:
             values = f"{json.dumps(before.get(key, False))} in the baseline, and {json.dumps(now[key])} now"
             raise ValueError(f"the baseline {path} needs the same --{key} as this run: it is {values}")
+    if before.get("restart") and not now.get("restart"):
+        raise ValueError(f"the baseline {path} is from a run with --restart, so this run needs that option too")
     return dict(before)
 
 
 def compared(before: Report, now: Report) -> dict[str, Any]:
-    """Return what is worse than in the baseline, and the ids of the causes that are gone."""
+    """Return what is worse than in the baseline, the checks that are new, and the ids of the causes that are gone."""
     earlier = {row["case"]: row for row in before["by_case"]}
     shared = [(earlier[row["case"]], row) for row in now["by_case"] if row["case"] in earlier]
     worse = [change for old, new in shared for change in _worse_in_case(old, new, before.get("advertised", {}))]
@@ -60,9 +64,36 @@ def compared(before: Report, now: Report) -> dict[str, Any]:
     known = {cause["id"] for cause in before["causes"]}
     if were - remain or _message_count(now) > _message_count(before):
         known.add(WORDING)  # a fix has added messages, or has uncovered them
-    of_the_server = (cause for cause in now["causes"] if not cause["cases"] and cause["id"] not in known)
-    worse += [_change("the server", cause["id"], f"a new {cause['grade']} difference") for cause in of_the_server]
-    return {"worse": worse, "fixed": sorted(were - remain)}
+    new: list[dict[str, str]] = []
+    for cause in (cause for cause in now["causes"] if not cause["cases"] and cause["id"] not in known):
+        is_new_check = cause["id"].startswith(_ADDRESSES) and "restart" not in before  # klamm 0.3 added both
+        change = _change("the server", cause["id"], f"a new {cause['grade']} difference")
+        (new if is_new_check else worse).append(change)
+    checks = _compared_checks(before, now)
+    return {
+        "worse": worse + checks["worse"],
+        "fixed": sorted(were - remain) + checks["fixed"],
+        "new": new + checks["new"],
+    }
+
+
+def _compared_checks(before: Report, now: Report) -> dict[str, Any]:
+    """Compare the checks of the workload. With a restart, a check is a different one than without."""
+    old_rows, rows = (each.get("workload", {}).get("checks", ()) for each in (before, now))
+    is_comparable = before.get("restart", False) or not now.get("restart")
+    earlier = {row["check"]: row for row in old_rows if is_comparable and row["result"] != NOT_TESTED}
+    known = {cause for row in earlier.values() for cause in row["causes"]}
+    worse, new, fixed = [], [], set()
+    for row in rows:
+        if (old := earlier.get(row["check"])) is None:
+            new += [_change(row["check"], "", row["result"])] * (row["result"] != NOT_TESTED)
+        elif row["result"] == NOT_TESTED:
+            worse.append(_change(row["check"], "", f"it can no longer be tested: {row['reason']}"))
+        else:
+            # A race need not show in each check that it can affect, so a cause that the baseline has anywhere is known.
+            worse += [_change(row["check"], cause, "a new anomaly") for cause in row["causes"] if cause not in known]
+            fixed.update(old["causes"])
+    return {"worse": worse, "new": new, "fixed": sorted(fixed.difference(*(row["causes"] for row in rows)))}
 
 
 def _change(case: str, cause: str, why: str) -> dict[str, str]:

@@ -1,8 +1,8 @@
-"""`klamm compat run` sends the same requests to two servers, and reports how their responses differ.
+"""`klamm compat run` compares two servers' responses to the same requests, and checks one's guarantees under load.
 
-The exit status is 0 if every difference is known and every allow-listed client test passed, 1 otherwise, and 2 if the
-run could not take place. With `--baseline`, it is 1 only if something has got worse. Error message texts are counted
-separately, and affect the status only for klamm.
+The exit status is 0 if every difference is known, no guarantee is broken and every allow-listed client test passed.
+It is 1 otherwise, and 2 if the run could not take place. With `--baseline`, it is 1 only if something has got worse.
+Error message texts are counted separately, and affect the status only for klamm.
 """
 
 from __future__ import annotations
@@ -33,6 +33,8 @@ from compat.kit.differential.plan import TIMEOUT_S
 from compat.kit.differential.recorded import RECORDED
 from compat.kit.findings.causes import OUTAGE
 from compat.kit.findings.sentences import one_line
+from compat.kit.workload import results as workload
+from compat.kit.workload.checks import CHECKS
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.system.text_files import decode_text
@@ -75,6 +77,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--only", action="append", metavar="PATTERN", help="run only these cases and suites, for example 'fetch.*'")
     add("--skip", action="append", metavar="PATTERN", help="leave these cases and suites out")
     add("--no-suites", action="store_true", help="leave the client suites out")
+    add("--restart", metavar="COMMAND", help="a shell command that kills the server of --bootstrap and starts it "
+        "again; it runs once under load, to test durability")  # fmt: skip
     add("--strict", action="store_true", help="also count differences that the server's settings or size can explain")
     add("--exchange", metavar="CASE:STEP", help="repeat one exchange of a report, and print its request and responses")
     add("--timeout", type=float, default=TIMEOUT_S, metavar="SECONDS",
@@ -102,11 +106,13 @@ def run(options: argparse.Namespace) -> int:
     cases, suites = _chosen(options)
     cases = {name: case for name, case in cases.items() if not _matches(name, options.skip)}
     suites = [suite for suite in suites if not _matches(suite.name, options.skip)]
+    checks = [name for name in CHECKS if _matches(name, options.only or ["*"]) and not _matches(name, options.skip)]
     if options.list:
-        sys.stdout.writelines(f"{name}\n" for name in (*cases, *(f"suite {suite.name}" for suite in suites)))
+        sys.stdout.writelines(f"{name}\n" for name in (*cases, *checks, *(f"suite {suite.name}" for suite in suites)))
         return 0
     try:
-        _check(options, is_empty=not cases and not suites)
+        _check(options, is_empty=not (cases or checks or suites))
+        _check_restart(options, checks)
         interrupt_on_signals()
         if options.exchange:
             step = exchange.parse(options.exchange)
@@ -114,7 +120,7 @@ def run(options: argparse.Namespace) -> int:
             sys.stdout.write(shown)
             return int(differs)
         wanted = _wanted(options)
-        report = _report(options, wanted, cases, suites)
+        report = _report(options, wanted, cases, checks, suites)
     except (MissingTool, ValueError, RuntimeError, OSError, ProtocolError, KafkaError) as error:
         if isinstance(error.__context__, RuntimeError) and error.__cause__ is None:  # the cleanup has failed too
             sys.stderr.write(text.printable(f"klamm compat: {error.__context__}\n"))
@@ -137,7 +143,7 @@ def _check(options: argparse.Namespace, *, is_empty: bool) -> None:
         raise ValueError("--resume needs the --json FILE of the run that ended early")
     if is_empty and not options.random:
         raise ValueError(f"no case or suite matches {', '.join(options.only or ['the options'])}; --list names them")
-    names = [*all_cases(), *(suite.name for suite in all_suites())] if options.skip else []
+    names = [*all_cases(), *CHECKS, *(suite.name for suite in all_suites())] if options.skip else []
     if unknown := [pattern for pattern in options.skip or () if not any(_matches(name, [pattern]) for name in names)]:
         raise ValueError(f"--skip {unknown[0]} matches no case and no suite; --list names them")
     if not _TIMEOUT_MIN_S <= options.timeout <= 3600:
@@ -155,6 +161,17 @@ def _check(options: argparse.Namespace, *, is_empty: bool) -> None:
             raise ValueError(f"the report would overwrite the baseline {path}; write it to another file")
 
 
+def _check_restart(options: argparse.Namespace, checks: Sequence[str]) -> None:
+    if options.restart is None:
+        return
+    if not options.restart.strip():
+        raise ValueError("--restart needs a command")
+    if ":" not in (options.bootstrap or options.target):
+        raise ValueError("--restart requires --bootstrap")
+    if options.exchange or not checks:
+        raise ValueError("--restart needs a check of the workload, such as --only 'load.*'")
+
+
 def _status(report: Mapping[str, Any], do_texts_count: bool) -> int:
     if "baseline" in report:
         if report["baseline"]["worse"]:
@@ -164,7 +181,8 @@ def _status(report: Mapping[str, Any], do_texts_count: bool) -> int:
         other_texts = do_texts_count and report.get("texts", {}).get("unexplained")
         if report["unexplained"] or report["broken"] or other_texts or is_serious or lost:
             return 1
-    if not report["answers"] and not any(suite.get("target", {}).get("passed") for suite in report["suites"]):
+    has_checks = any(row["result"] != workload.NOT_TESTED for row in report.get("workload", {}).get("checks", ()))
+    if not (report["answers"] or has_checks or any(row.get("target", {}).get("passed") for row in report["suites"])):
         sys.stderr.write("klamm compat: nothing was compared, because every case and suite was skipped\n")
         return 2
     return 0
@@ -198,7 +216,7 @@ def _has_few_versions(options: argparse.Namespace) -> bool:
 
 
 def _random_apis(options: argparse.Namespace) -> list[str]:
-    """Those whose cases of random requests --only names; all if it names none."""
+    """Return the APIs whose random requests --only names, or all APIs if it names none."""
     patterns = options.only or ()
     return [api for api in NAMES if any(fnmatchcase(f"random_requests.{api}", p) for p in patterns)] or list(NAMES)
 
@@ -260,11 +278,15 @@ def _save(options: argparse.Namespace, report: Mapping[str, Any]) -> None:
 
 
 def _report(
-    options: argparse.Namespace, wanted: pairs.PairSpec, cases: Mapping[str, CaseFunction], suites: Sequence[Suite]
+    options: argparse.Namespace,
+    wanted: pairs.PairSpec,
+    cases: Mapping[str, CaseFunction],
+    checks: Sequence[str],
+    suites: Sequence[Suite],
 ) -> dict[str, Any]:
-    """The card. It is written to the --json file as it grows, with `unfinished`, until a run has come to its end."""
+    """Run everything, and return the report. After each part, the --json file gets it with the key `unfinished`."""
     report: dict[str, Any] = {"target": wanted.left, "against": wanted.right, "short": options.short}
-    report |= {"quick": options.quick, "is_part": bool(options.only)}
+    report |= {"quick": options.quick, "is_part": bool(options.only), "restart": bool(options.restart)}
     switches = {"disposable": options.disposable, "strict": options.strict}
     earlier = options.baseline and baseline.read(options.baseline, report | switches)
     if before := _unfinished(options, report):
@@ -273,6 +295,9 @@ def _report(
         runs = CaseLoop(wanted, _has_few_versions(options), _rerun(options, wanted), _note)
         random = RandomRequests(options.random, options.seed, _random_apis(options))
         report |= switches | runs.run(cases, random) | {"suites": []}
+        _save(options, report | {"unfinished": True})
+    if checks and "workload" not in report:
+        workload.add_checks(report, wanted, checks, options.restart or "", _rerun(options, wanted), _note)
         _save(options, report | {"unfinished": True})
 
     def save(rows: list[suite_runs.Row]) -> None:
@@ -286,6 +311,7 @@ def _report(
         if not report["answers"] or isinstance(error, MissingTool):
             raise
         report["broken"]["the client suites"] = one_line(str(error))
+    workload.correct_verdicts(report)
     report.pop("unfinished", None)
     report.pop("baseline", None)
     if earlier:
@@ -295,18 +321,18 @@ def _report(
 
 
 def _unfinished(options: argparse.Namespace, same: Mapping[str, Any]) -> dict[str, Any]:
-    """The card of a run that ended before its end, if it was the same run; {} if there is none."""
+    """Return the report that --resume continues, or {}. Raises ValueError if its run had other options."""
     if not options.resume or not options.json.exists():
         return {}
     found: dict[str, Any] = json.loads(options.json.read_text())
     is_same = all(found.get(name, False) == value for name, value in same.items())  # older reports lack `quick`
     if not is_same:
-        raise ValueError(f"{options.json} is the card of another run; leave --resume out to begin anew")
+        raise ValueError(f"{options.json} is the report of another run; leave --resume out to start again")
     return found
 
 
 def _note(what: str) -> None:
-    """What is being done, in one line that the next one takes the place of; lines with an end stay."""
+    """Print progress. On a terminal, the next note overwrites a note that does not end with a newline."""
     if sys.stderr.isatty():
         sys.stderr.write(f"\r\x1b[K{what}")
     elif what.endswith("\n"):

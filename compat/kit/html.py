@@ -39,6 +39,7 @@ td.n { text-align: right; font-variant-numeric: tabular-nums; } td.long { overfl
 .absent { color: var(--faint); outline: 1px dashed var(--line); }
 """
 _CLASSES = {matrix.WORKS: "works", matrix.DIFFERS: "unusual", matrix.BROKEN: "serious"}
+_CHECK_CLASSES = {"passed": "works", "failed": "serious"}
 _MARKS = {
     "equal": ("", "equal"),
     "explained": ("~", "documented difference"),
@@ -58,6 +59,7 @@ def page(report: Report) -> str:
     sections = {
         "Compared with the baseline": _baseline(report),
         "Worst causes": _worst(report),
+        "Under load": _workload(report),
         "Features": _features(report),
         "Clients": _clients(report),
         "Client suites": _suites(report),
@@ -135,10 +137,28 @@ def _baseline(report: Report) -> Iterator[str]:
         return
     causes, changes = text.causes_by_id(report), report["baseline"]
     yield f"<p>{len(changes['worse'])} worse, {counted(len(changes['fixed']), 'cause')} fixed.</p>\n"
+    if new := text.new_in_baseline(report):
+        yield f"<p>New since the baseline: {escape('; '.join(new))}</p>\n"
     for cause, rows in text.worse_by_cause(report).items():
         if cause:
             yield f"<p>{_links([causes[cause][0]])} {escape(causes[cause][1]['summary'])}</p>"
         yield "<ul>" + "".join(f"<li>{escape(row['case'])}: {escape(row['why'])}</li>" for row in rows) + "</ul>\n"
+
+
+def _check_result(report: Report, row: Report) -> str:
+    links = _links(text.cause_numbers(report, row))
+    return f"{row['result']} {links}" if links else escape(text.check_result(report, row))
+
+
+def _workload(report: Report) -> Iterator[str]:
+    if "workload" in report:
+        rows = (
+            f"<td>{escape(row['check'])}</td><td>{escape(row['guarantee'])}</td>"
+            f'<td class="long {_CHECK_CLASSES.get(row["result"], "none")}">'
+            f"{_check_result(report, row)}</td>"
+            for row in report["workload"]["checks"]
+        )
+        yield _table(("check", "guarantee", "result"), rows) + f"<p>{text.durability(report)}</p>"
 
 
 def _verdict_cell(report: Report, cell: Report | None) -> str:

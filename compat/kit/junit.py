@@ -1,4 +1,4 @@
-"""The results of a run as JUnit XML, with one test for each case and for each client suite."""
+"""The results of a run as JUnit XML, with one test for each case, check of the workload and client suite."""
 
 from __future__ import annotations
 
@@ -41,6 +41,9 @@ def _tests(report: Mapping[str, Any]) -> Iterator[Test]:
         not_run = "" if is_compared else row.get("cut") or next(iter(row.get("skipped", ())), "nothing to compare")
         module, _, name = row["case"].partition(".")
         yield module, name, failures.pop(row["case"], []), not_run
+    for row in report.get("workload", {}).get("checks", ()):
+        module, _, name = row["check"].partition(".")
+        yield module, name, failures.pop(row["check"], []), row["reason"]
     for row in report["suites"]:
         yield "suites", row["suite"], failures.pop(f"suite {row['suite']}", []), row.get("not_run", "")
     for name, reasons in failures.items():
@@ -65,6 +68,8 @@ def _failures(report: Mapping[str, Any]) -> dict[str, list[str]]:
                 described(cause) for cause in sorted(row.get("causes", ()), key=lambda one: causes[one][0])
             )
             failures[row["case"]] = list(texts) or row.get("differences", ["responses differ"])
+    for row in report.get("workload", {}).get("checks", ()):
+        failures[row["check"]] = [*map(described, row["causes"])]
     for cause in report.get("causes", ()):
         if cause["grade"] == "serious" and not cause["cases"]:
             failures.setdefault("the server", []).append(described(cause["id"]))

@@ -76,6 +76,27 @@ def feature_of(case: str) -> Feature | None:
     return next(matches, None)
 
 
+def _features_of_uses(client: Mapping[str, Any]) -> dict[str, list[Feature]]:
+    producer = [RECORDS, IDEMPOTENCE] if client["is_idempotent_by_default"] else [RECORDS]
+    features = (producer, [RECORDS, CLASSIC_GROUPS], [RECORDS, IDEMPOTENCE, TRANSACTIONS], [RECORDS, CONSUMER_GROUPS])
+    return dict(zip(USES, features, strict=True))
+
+
+def add_failed_check(
+    report: dict[str, Any], feature: Feature, causes: Sequence[str], *, concerns_clients: bool
+) -> None:
+    """Correct the verdicts that depend on a feature whose check under load has failed, or has not run to its end."""
+    cells = [row for row in report["features"] if row["feature"] == feature.name]
+    for row in report["clients"] if concerns_clients else ():
+        needs = _features_of_uses(clients()[row["client"]])
+        cells += [cell for use, cell in row["uses"].items() if feature in needs[use]]
+    for cell in (cell for cell in cells if cell["verdict"] != NOT_ADVERTISED):
+        if causes:
+            cell |= {"verdict": BROKEN, "causes": sorted({*cell["causes"], *causes})}
+        elif cell["verdict"] != BROKEN:
+            cell["verdict"] = NOT_TESTED
+
+
 def _needs(feature: Feature) -> dict[str, int]:
     return {api: int(lowest or 0) for api, _, lowest in (entry.partition(":") for entry in feature.apis.split())}
 

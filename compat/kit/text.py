@@ -55,6 +55,7 @@ def _lines(report: Mapping[str, Any]) -> Iterator[str]:
     yield ""
     yield from _baseline_lines(report)
     yield from _cause_sections(report)
+    yield from _workload_lines(report)
     yield from _matrix_lines(report)
     if report["api_versions"]:
         yield f"{'API':32} {'responses':>9} {'equal':>8}  versions:  {_LEGEND}"
@@ -100,6 +101,9 @@ def cause_facts(report: Mapping[str, Any], cause: Mapping[str, Any]) -> list[tup
     """Return the labelled details of a cause, for the text and for the page."""
     example, (target, reference) = cause["example"], names(report)
     facts = []
+    if "history" in cause:
+        seen = f"{', '.join(cause['cases'])} ({counted(cause['anomalies'], 'time')})"
+        return [("seen in", seen), *(("" if index else "history", line) for index, line in enumerate(cause["history"]))]
     if example["request"]:
         facts.append(
             ("request", f"{example['api']} v{example['version']}, {example['request'][:200]} ({example['case']})")
@@ -119,9 +123,10 @@ def cause_lines(report: Mapping[str, Any], cause: Mapping[str, Any]) -> Iterator
     yield f"[{cause['grade']}] {cause['summary']}"
     yield f"    {cause['effect']}"
     facts = cause_facts(report, cause)
-    width = max(len(label) for label, _ in facts) + 1
+    width = max(len("repeat it"), *(len(label) for label, _ in facts)) + 1
     for label, value in facts:
-        yield from wrap(value, WIDTH, initial_indent=f"    {label + ':':{width}} ", subsequent_indent=" " * (width + 5))
+        head = f"    {label and label + ':':{width}} "
+        yield from wrap(value, WIDTH, initial_indent=head, subsequent_indent=" " * (width + 5))
     yield f"    {'repeat it:':{width}} {cause['command']}"
 
 
@@ -146,12 +151,43 @@ def _baseline_lines(report: Mapping[str, Any]) -> Iterator[str]:
         return
     worse, causes = report["baseline"]["worse"], causes_by_id(report)
     yield f"Compared with the baseline: {len(worse)} worse, {counted(len(report['baseline']['fixed']), 'cause')} fixed"
+    yield from (f"  new: {line}" for line in new_in_baseline(report))
     for cause, changes in worse_by_cause(report).items():
         if cause in causes:
             first, *rest = cause_lines(report, causes[cause][1])
             yield from ("", f"  {first}", *rest)
         yield from (f"    worse in {change['case']}: {change['why']}" for change in changes[: 3 if cause else None])
     yield ""
+
+
+def new_in_baseline(report: Mapping[str, Any]) -> list[str]:
+    """Describe the checks that the baseline does not know."""
+    return [f"{row['case']} ({row['why']})" for row in report["baseline"].get("new", ())]
+
+
+def check_result(report: Mapping[str, Any], row: Mapping[str, Any]) -> str:
+    """Describe the result of one check of the workload."""
+    counts = [counted(row[f"{noun}s"], noun) for noun in ("record", "transaction", "commit") if row[f"{noun}s"]]
+    details = [f"#{number}" for number in cause_numbers(report, row)] or ([row["reason"]] if row["reason"] else counts)
+    return f"{row['result']} ({', '.join(details)})" if details else str(row["result"])
+
+
+def durability(report: Mapping[str, Any]) -> str:
+    """Say whether the workload has included a restart."""
+    if count := report["workload"]["restarted_brokers"]:
+        return f"The command of --restart restarted {counted(count, 'broker')} during this load."
+    why = "the restart did not take place as it should" if report.get("restart") else "that needs --restart COMMAND"
+    return f"Durability and leader changes were not tested: {why}."
+
+
+def _workload_lines(report: Mapping[str, Any]) -> Iterator[str]:
+    if "workload" not in report:
+        return
+    yield f"{'under load':22} {'guarantee':50} result"
+    for row in report["workload"]["checks"]:
+        head = f"{row['check']:22} {row['guarantee']:50} "
+        yield from wrap(check_result(report, row), WIDTH, initial_indent=head, subsequent_indent=" " * len(head))
+    yield from (durability(report), "")
 
 
 def worse_by_cause(report: Mapping[str, Any]) -> dict[str, list[Mapping[str, str]]]:

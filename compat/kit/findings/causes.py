@@ -61,13 +61,17 @@ class Causes:
             }
             command = f"{self._rerun} --exchange topics.create:1"
             summary = "CreateTopics does not create a topic with one partition."
-            self._of_the_server.append(_row("CreateTopics/unusable", Grade.SERIOUS, summary, effect, example, command))
+            self._of_the_server.append(
+                cause_row("CreateTopics/unusable", Grade.SERIOUS, summary, effect, example, command)
+            )
         if isinstance(target, ExternalTarget) and target.topics.lacks_create_topics:
             effect = "Admin clients cannot create topics. The kit has skipped the cases that choose a topic's settings."
             summary = "The server does not advertise CreateTopics."
             example = {"api": "ApiVersions", "target": "no CreateTopics", "reference": "CreateTopics"}
             command = f"{self._rerun} --exchange api_versions.advertised:1"
-            self._of_the_server.append(_row("CreateTopics/missing", Grade.UNUSUAL, summary, effect, example, command))
+            self._of_the_server.append(
+                cause_row("CreateTopics/missing", Grade.UNUSUAL, summary, effect, example, command)
+            )
 
     def add_wording(self, difference: Difference) -> None:
         """Add one cause for all error messages that are worded differently. No response counts as different for it."""
@@ -78,14 +82,14 @@ class Causes:
             summary = f"Some error messages are worded differently than on {self._reference}."
             command = f"{self._rerun} --exchange {shlex.quote(f'{case}:{number}')}"
             effect = "Clients only display them. The JSON report lists them under texts."
-            self._of_the_server.append(_row(WORDING, Grade.COSMETIC, summary, effect, example, command))
+            self._of_the_server.append(cause_row(WORDING, Grade.COSMETIC, summary, effect, example, command))
 
     def add_outage(self, case: str) -> None:
         summary = f"The server stopped responding during the case {case}."
         example = {"case": case, "api": "ApiVersions", "target": "no response", "reference": "responds"}
         command = f"{self._rerun} --no-suites --only {shlex.quote(case)}"
         effect = f"A client can bring the server down. To run the remaining cases, add --skip {shlex.quote(case)}."
-        self._of_the_server.append(_row(OUTAGE, Grade.SERIOUS, summary, effect, example, command))
+        self._of_the_server.append(cause_row(OUTAGE, Grade.SERIOUS, summary, effect, example, command))
 
     def _command(self, finding: Finding) -> str:
         return f"{self._rerun} --exchange {shlex.quote(f'{finding.case}:{finding.target.number}')}"
@@ -132,7 +136,7 @@ class Causes:
             "reference": reference,
         }
         summary = sentence(example, len(versions), self._reference)
-        return _row(example.cause, example.grade, summary, example.effect, exchange, self._command(example)) | {
+        return cause_row(example.cause, example.grade, summary, example.effect, exchange, self._command(example)) | {
             "responses": len(_steps(findings)),
             "cases": sorted({finding.case for finding in findings}),
             "versions": {api: sorted(numbers) for api, numbers in sorted(versions.items())},
@@ -141,7 +145,7 @@ class Causes:
         }
 
 
-def _row(
+def cause_row(
     cause: str, grade: Grade, summary: str, effect: str, example: Mapping[str, Any], command: str
 ) -> dict[str, Any]:
     blank = {"case": "", "step": 0, "api": "", "version": 0, "request": "", "path": ""}

@@ -1,0 +1,295 @@
+"""Members of classic groups. They join, commit and leave, and some of them die."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from enum import Enum
+from typing import Any, Final
+
+from compat.history.anomalies import Event, Kind
+from compat.history.ledger import now
+from compat.kit.workload.connections import GROUP, Failure
+from compat.kit.workload.offsets import check_offsets, commit, next_offsets
+from compat.kit.workload.ownership import Ownership
+from compat.kit.workload.worker import Scene, SingleTask, Worker
+from klamm.kproto import errors
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
+
+_SESSIONS_S: Final = (6, 10, 30)
+"""The session timeouts that a member tries in turn. The first is the shortest that Kafka allows by default."""
+_REBALANCE_S: Final = 120
+"""Longer than any wait for a dead member, so that only the session timeout can remove it."""
+_MUST_REJOIN: Final = (errors.REBALANCE_IN_PROGRESS, errors.ILLEGAL_GENERATION, errors.UNKNOWN_MEMBER_ID)
+_VERSION_0: Final = bytes(2)
+"""Subscriptions and assignments begin with their version."""
+
+
+class _ClassicMember(Worker):
+    """The requests of a member. As the leader, it deals out the partitions, and tells everyone the group's size."""
+
+    def __init__(self, scene: Scene, name: str, group: str, *, is_old: bool = False, is_static: bool = False) -> None:
+        super().__init__(scene, name, is_old=is_old, wait_s=2 * _SESSIONS_S[0])
+        self.group, self.session_s = group, _SESSIONS_S[0]
+        self._id, self._instance_id, self._generation = "", name if is_static else None, -1
+        self._partitions: Sequence[int] = ()
+        self._size, self._joined_s = 0, 0.0
+        self._last_contact = now("")
+        """The last request that has shown the server that this member is alive, with the time of its sending."""
+
+    def _call(self, api: str, **fields: Any) -> Any:
+        """Send a request once."""
+        fields |= {"group_id": self.group, "member_id": self._id, "group_instance_id": self._instance_id}
+        sent = now(f"{self.name} sent {api}, which succeeded; its session timeout is {self.session_s} s")
+        try:
+            response = self._connections.call(self._connections.coordinator(GROUP, self.group), api, **fields)
+        except Failure as failure:
+            if failure.code == errors.UNKNOWN_MEMBER_ID:
+                self._id, is_early = "", time.monotonic() - self._last_contact.time_s < self.session_s / 2
+                # A coordinator that is loading accepts heartbeats, but does not count them.
+                if api == "Heartbeat" and is_early and self._was_undisturbed_since(self._joined_s):
+                    self._blame(failure, [self._last_contact])
+            raise
+        self._last_contact = sent
+        return response
+
+    def _join(self) -> Any:
+        """Send JoinGroup until it succeeds, and return the response."""
+        subscription = _VERSION_0 + ConsumerProtocolSubscription(topics=[self._topic.name]).encode(0)
+        self._partitions, self._size = (), 0
+        while True:
+            expected = [errors.MEMBER_ID_REQUIRED] * (not self._id)
+            response = self._call(
+                "JoinGroup", expected=expected + [errors.INVALID_SESSION_TIMEOUT] * (self.session_s < _SESSIONS_S[-1]),
+                session_timeout_ms=self.session_s * 1000, rebalance_timeout_ms=_REBALANCE_S * 1000,
+                protocol_type="consumer", protocols=[{"name": "roundrobin", "metadata": subscription}],
+            )  # fmt: skip
+            if response.error_code == errors.INVALID_SESSION_TIMEOUT:
+                self.session_s = next(each for each in _SESSIONS_S if each > self.session_s)
+                continue
+            if not response.member_id:
+                raise Failure("JoinGroup", None, "it has no member id")
+            self._id, self._generation = response.member_id, response.generation_id
+            if not response.error_code:
+                self._joined_s = self._last_contact.time_s
+                return response
+
+    def _sync(self, joined: Any) -> None:
+        members = sorted(each.member_id for each in joined.members) if joined.leader == self._id else []
+        assignments = []
+        for index, member in enumerate(members):
+            partitions = [
+                each for each in range(self._topic.partitions) if (each + self._generation) % len(members) == index
+            ]
+            topic = ConsumerProtocolAssignment.TopicPartition(topic=self._topic.name, partitions=partitions)
+            assignment = ConsumerProtocolAssignment(assigned_partitions=[topic], user_data=b"%d" % len(members))
+            assignments.append({"member_id": member, "assignment": _VERSION_0 + assignment.encode(0)})
+        response = self._call(
+            "SyncGroup", generation_id=self._generation, assignments=assignments,
+            protocol_type="consumer", protocol_name="roundrobin",
+        )  # fmt: skip
+        if len(response.assignment or b"") > len(_VERSION_0):
+            own = ConsumerProtocolAssignment.decode_from(bytes(response.assignment), len(_VERSION_0), 0)[0]
+            self._partitions = [each for topic in own.assigned_partitions for each in topic.partitions]
+            self._size = int(bytes(own.user_data or b"0"))
+
+    def _join_and_sync(self) -> float:
+        """Take part in rebalances until one completes. Returns the time at which the last JoinGroup was sent."""
+        began_s = time.monotonic()
+        while True:
+            sent_s = time.monotonic()
+            try:
+                self._sync(self._join())
+                return sent_s
+            except Failure as failure:
+                if not (failure.is_retriable or failure.code in _MUST_REJOIN) or self._schedule.is_overdue(began_s):
+                    raise
+                self._schedule.pause(0.05)
+
+    def _is_current(self) -> bool:
+        """Send a heartbeat, and return False if the member must join again."""
+        try:
+            self._connections.retrying(lambda: self._call("Heartbeat", generation_id=self._generation))
+        except Failure as failure:
+            if failure.code not in _MUST_REJOIN:
+                raise
+            return False
+        return True
+
+    def _leave(self) -> None:
+        member, self._id, self._partitions = self._id, "", ()
+        if member:
+            self._connections.ask(
+                GROUP, self.group, "LeaveGroup", expected=[errors.UNKNOWN_MEMBER_ID],
+                group_id=self.group, member_id=member, members=[{"member_id": member}],
+            )  # fmt: skip
+
+
+class Member(_ClassicMember):
+    """Gets an assignment in each round, commits its partitions a few times, and sometimes leaves."""
+
+    def __init__(self, scene: Scene, name: str, group: str, ownership: Ownership, *, is_old: bool = False) -> None:
+        super().__init__(scene, name, group, is_old=is_old)
+        self._ownership = ownership
+        self._former: tuple[str, int, Sequence[int]] = ("", -1, ())
+        """The member id, generation and partitions of the previous round."""
+
+    def round(self) -> None:
+        self._ownership.give_up(self.name, range(self._topic.partitions))
+        sent_s = self._join_and_sync()
+        joined = now(f"{self.name} got its assignment for generation {self._generation}")
+        self._ownership.confirm(self.name, self._partitions, sent_s, f"SyncGroup in generation {self._generation}")
+        check_offsets(self.scene, self._connections, self.group)
+        self._commit_late(joined)
+        self._former = self._id, self._generation, self._partitions
+        for _ in range(self._random.randint(2, 8)):
+            if not self._work():
+                return
+            self._schedule.pause(0.04)
+        if self._random.random() < 0.5:
+            self._leave()
+
+    def _work(self) -> bool:
+        """Send a heartbeat and a commit, and return False if the member must join again."""
+        if not self._is_current():
+            return False
+        check_offsets(self.scene, self._connections, self.group)
+        sent_s = time.monotonic()
+        try:
+            if offsets := next_offsets(self.scene, self.group, self._partitions):
+                member = {"member_id": self._id, "generation_id_or_member_epoch": self._generation}
+                commit(self.scene, self._connections, self.group, offsets, **member)
+                # A heartbeat proves less, because a coordinator that is loading accepts any.
+                self._ownership.confirm(self.name, offsets, sent_s, f"a commit in generation {self._generation}")
+        except Failure as failure:
+            if failure.code not in _MUST_REJOIN:
+                raise
+            return False
+        return True
+
+    def _commit_late(self, joined: Event) -> None:
+        """Send a commit of the previous generation, as a slow thread of a consumer would. The server must reject it."""
+        member, generation, partitions = self._former
+        if lost := [each for each in partitions if each not in self._partitions and generation < self._generation]:
+            offsets = dict.fromkeys(lost, 0)
+            self._ledger.attempt_commit(self.group, offsets)
+            sent = now(
+                f"{self.name} sent a commit of generation {generation} for partition {lost[0]}, which it has lost"
+            )
+            with suppress(Failure):
+                fields = {"member_id": member, "generation_id_or_member_epoch": generation}
+                commit(self.scene, self._connections, self.group, offsets, **fields)
+                if self._was_undisturbed_since(joined.time_s):  # a server may count generations anew after a restart
+                    self._ledger.report(Kind.STALE_COMMIT, lambda: [joined, sent, now("the server accepted it")])
+                self._ledger.doubt_commit(self.group, offsets)
+
+    def finish(self) -> None:
+        self._leave()
+
+
+class Death(Enum):
+    """The moment at which a member dies."""
+
+    STABLE = "while the group was stable"
+    STATIC = "as a static member, while the group was stable"
+    BEFORE_JOIN = "just before another member joined"
+    BEFORE_SYNC = "as the leader, between JoinGroup and SyncGroup"
+
+
+class DyingMember(_ClassicMember, SingleTask):
+    """Joins first, and dies without a word once the group has reached the right state."""
+
+    def __init__(self, scene: Scene, death: Death) -> None:
+        name = f"dying-{death.name.lower().replace('_', '-')}"
+        super().__init__(scene, name, f"{scene.topic.name}-{name}", is_static=death == Death.STATIC)
+        self._death, self.has_joined = death, False
+        self.died: Event | None = None
+
+    def round(self) -> None:
+        self._join_and_sync()
+        began_s, self.has_joined = time.monotonic(), self._death != Death.BEFORE_JOIN
+        while self._death != Death.BEFORE_JOIN and self._size < 2:
+            if self._schedule.is_overdue(began_s):
+                raise Failure("JoinGroup", None, "no second member has joined")
+            if self._is_current():
+                self._schedule.pause(0.1)
+                continue
+            joined = self._join()
+            if self._death == Death.BEFORE_SYNC and len(joined.members) > 1:
+                break
+            self._sync(joined)
+        self._connections.cut()
+        self.died = now(f"{self.name} died {self._death.value}; its session timeout is {self.session_s} s")
+        self.has_joined = True
+
+
+class Survivor(_ClassicMember, SingleTask):
+    """Shares a group with a dying member, and must end up as its only member."""
+
+    rounds_needed = 0
+
+    def __init__(self, scene: Scene, other: DyingMember) -> None:
+        super().__init__(scene, other.name.replace("dying", "survivor"), other.group)
+        self._other = other
+
+    def _repeat(self) -> None:
+        while not self._other.has_joined and self._other.is_alive():
+            self._schedule.pause(0.05)
+        self.session_s = self._other.session_s
+        self._connections.wait_s = 2 * self.session_s
+        if self._other.has_joined:
+            super()._repeat()
+
+    def round(self) -> None:
+        while not (self._other.died and self._size == 1) and not self._other.gap:
+            sent_s = time.monotonic()
+            try:
+                if not self._size or not self._is_current():
+                    self._sync(self._join())
+                    continue
+                waiting = f"a heartbeat of {self.name} succeeded, so the group still has both members"
+            except Failure as failure:
+                is_held_back = time.monotonic() - sent_s > self.session_s + self._schedule.timeout_s
+                if not (failure.code is None and is_held_back and self._is_server_quick()):
+                    if self._is_overdue(sent_s - self._schedule.timeout_s):
+                        raise
+                    self._schedule.pause(0.1)
+                    self._schedule.wait_for_restart()
+                    continue
+                waiting = (
+                    f"{failure.api} of {self.name} is still waiting for it, although the server responds to others"
+                )
+                if not self._schedule.has_restarted_since(sent_s):
+                    self._report(waiting)
+                    return
+            is_undisturbed = self._connections.disturbed_s < sent_s - self._patience_s
+            if self._is_overdue(sent_s) and is_undisturbed and self._is_server_quick():
+                self._report(waiting)
+                return
+            if self._is_overdue(sent_s - 2 * self._patience_s):
+                raise Failure("Heartbeat", None, "the server is too slow to judge")
+            self._schedule.pause(0.2)
+
+    @property
+    def _patience_s(self) -> float:
+        return self.session_s + self._schedule.timeout_s
+
+    def _is_overdue(self, at_s: float) -> bool:
+        return at_s > self._schedule.load_ended_s + self._patience_s
+
+    def _is_server_quick(self) -> bool:
+        began_s = time.monotonic()
+        with suppress(Failure):
+            check_offsets(self.scene, self._connections, self.group)
+            return time.monotonic() - began_s < 1 and self._connections.disturbed_s < began_s
+        return False
+
+    def _report(self, waiting: str) -> None:
+        if (died := self._other.died) is None:
+            raise Failure("JoinGroup", None, "the rebalance did not end")
+        self._ledger.report(Kind.STUCK_MEMBER, lambda: [died, now(waiting)])
+
+    def finish(self) -> None:
+        with suppress(Failure):  # the cleanup removes the member otherwise
+            self._leave()

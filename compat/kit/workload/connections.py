@@ -1,0 +1,186 @@
+"""The connections of one client of the workload. They find leaders and coordinators, and retry as libraries do."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple, TypeVar
+
+from compat.harness.fitting import fit
+from compat.kit.guard.client import Client, Server, error_codes
+from compat.kit.workload.schedule import Schedule
+from klamm.kproto import errors
+from klamm.kproto.catalog import message_class
+from klamm.kproto.errors import KafkaError, ProtocolError
+
+R = TypeVar("R")
+
+GROUP, TRANSACTION = 0, 1
+"""The kinds of coordinators."""
+_NEWEST: Final = {
+    "Metadata": 12, "FindCoordinator": 3, "OffsetFetch": 7, "OffsetCommit": 9, "AddPartitionsToTxn": 3,
+    "InitProducerId": 5, "EndTxn": 4, "TxnOffsetCommit": 4,
+}  # fmt: skip
+"""Limits on the versions. Later ones have another structure, or belong to the second transaction protocol."""
+_OLD_CLIENT: Final = {"Produce": 7, "Fetch": 11, "JoinGroup": 5, "SyncGroup": 3, "Heartbeat": 3, "OffsetCommit": 7}
+"""The versions of a library that predates flexible versions and topic ids."""
+_WITHOUT_TOPIC_IDS: Final = {"Produce": 12, "Fetch": 12}
+_BRIEF_WAITS: Final = (errors.CONCURRENT_TRANSACTIONS, errors.UNSTABLE_OFFSET_COMMIT)
+"""Retriable errors that occur in normal operation. Any other suggests that a leader or coordinator has changed."""
+_BACKOFF_S: Final = 0.05
+
+
+class Failure(Exception):
+    """A request has failed. `code` is None if there was no valid response."""
+
+    def __init__(self, api: str, code: int | None, detail: str = "") -> None:
+        cause = f"got no valid response ({detail})" if code is None else f"failed with {errors.name_of(code)} ({code})"
+        super().__init__(f"{api} {cause}")
+        self.api, self.code = api, code
+
+    @property
+    def is_retriable(self) -> bool:
+        return self.code is None or errors.info(self.code).retriable
+
+
+@dataclass(frozen=True)
+class Context:
+    """What all clients know. `versions` has the range that both the server and the kit support, by API name."""
+
+    server: Server
+    versions: Mapping[str, tuple[int, int]]
+    schedule: Schedule
+    has_second_transaction_protocol: bool = False
+
+    def supports(self, api: str, version: int = 0) -> bool:
+        low, high = self.versions.get(api, (0, -1))
+        return high >= version and low <= max(_NEWEST.get(api, high), version)
+
+
+class Topic(NamedTuple):
+    """A topic of the workload. `topic_id` is all zeros if the server has no topic ids."""
+
+    name: str
+    topic_id: bytes
+    partitions: int
+
+
+class Pending(NamedTuple):
+    """A request that has been sent."""
+
+    client: Client
+    api: str
+    version: int
+    number: int
+
+
+class Connections:
+    """One connection to each broker that the client needs. Not thread-safe. Requests raise Failure.
+
+    `disturbed_s` is the last time at which a connection failed, or a leader or coordinator was unavailable.
+    """
+
+    def __init__(self, context: Context, name: str, topic: Topic, *, is_old: bool = False, wait_s: float = 0) -> None:
+        """`wait_s` is the time for which the server may hold back a response on purpose."""
+        self._context, self._name, self._topic = context, name, topic
+        self.wait_s = wait_s
+        self._newest = _NEWEST | ({} if any(topic.topic_id) else _WITHOUT_TOPIC_IDS) | (_OLD_CLIENT if is_old else {})
+        self._clients: dict[int, Client] = {}
+        self._leaders: dict[int, int] = {}
+        self._coordinators: dict[tuple[int, str], int] = {}
+        self.disturbed_s = -math.inf
+        self.working_apis: set[str] = set()
+        """The APIs for which this client has had a response without an error."""
+
+    def cut(self) -> None:
+        """Close all connections, even with requests in flight. The next request opens a new one."""
+        while self._clients:
+            self._clients.popitem()[1].close()
+
+    def version(self, api: str, newest: int | None = None) -> int:
+        low, high = self._context.versions[api]
+        return max(low, min(high, self._newest.get(api, high) if newest is None else newest))
+
+    def send(self, broker: int, api: str, newest: int | None = None, /, **fields: Any) -> Pending:
+        """Send a request without waiting. Fields that its version lacks are left out."""
+        server, version = self._context.server, self.version(api, newest)
+        self._context.schedule.pause(0)
+        request = fit(message_class(f"{api}Request"), version, **fields)
+        if broker not in self._clients:
+            self._clients[broker] = Client(server, self._name, self._context.schedule.timeout_s + self.wait_s, broker)
+        try:
+            return Pending(self._clients[broker], api, version, self._clients[broker].send(request, version))
+        except (OSError, ProtocolError, KafkaError) as error:
+            raise self.failure(api, None, str(error)) from None
+
+    def receive(self, pending: Pending) -> Any:
+        """Wait for a response. The caller must check its error codes."""
+        try:
+            return pending.client.receive(message_class(f"{pending.api}Response"), pending.version, pending.number)
+        except (OSError, ProtocolError, KafkaError) as error:
+            raise self.failure(pending.api, None, str(error)) from None
+
+    def failure(self, api: str, code: int | None, detail: str = "") -> Failure:
+        """Return a Failure, and forget the connections, leaders and coordinators that it puts in doubt."""
+        failure = Failure(api, code, detail)
+        if code is None:
+            self.cut()
+        if failure.is_retriable and code not in _BRIEF_WAITS:
+            self.disturbed_s = time.monotonic()
+            self._leaders, self._coordinators = {}, {}
+        return failure
+
+    def call(
+        self, broker: int, api: str, newest: int | None = None, /, *, expected: Collection[int] = (), **fields: Any
+    ) -> Any:
+        """Send a request once, and return the response. Any error code in it is a Failure, unless it is `expected`."""
+        response = self.receive(self.send(broker, api, newest, **fields))
+        if codes := error_codes(response) - {errors.NONE, *expected}:
+            # OPERATION_NOT_ATTEMPTED only follows from another partition's error.
+            raise self.failure(api, min(codes, key=lambda code: code == errors.OPERATION_NOT_ATTEMPTED))
+        self.working_apis.add(api)
+        return response
+
+    def retrying(self, attempt: Callable[[], R]) -> R:
+        """Repeat `attempt` while it raises a retriable Failure, up to the timeout."""
+        schedule, began_s = self._context.schedule, time.monotonic()
+        while True:
+            try:
+                return attempt()
+            except Failure as failure:
+                if not failure.is_retriable or schedule.is_overdue(began_s):
+                    raise
+                schedule.pause(_BACKOFF_S / 10 if failure.code in _BRIEF_WAITS else _BACKOFF_S)
+
+    def ask(self, kind: int, key: str, api: str, newest: int | None = None, /, **fields: Any) -> Any:
+        """Send a request to a coordinator, with retries."""
+        return self.retrying(lambda: self.call(self.coordinator(kind, key), api, newest, **fields))
+
+    def describe(self) -> Any:
+        """Return the topic's entry in a Metadata response, in which partitions may have errors."""
+        topics = [{"name": self._topic.name}]
+        home = self._context.server.home
+        response = self.receive(self.send(home, "Metadata", topics=topics, allow_auto_topic_creation=False))
+        if code := next((row.error_code for row in response.topics), errors.UNKNOWN_TOPIC_OR_PARTITION):
+            raise self.failure("Metadata", code)
+        return response.topics[0]
+
+    def leader(self, partition: int) -> int:
+        if partition not in self._leaders:
+            rows = [row for row in self.describe().partitions if row.leader_id >= 0]
+            self._leaders = {row.partition_index: self._known(row.leader_id) for row in rows}
+            if partition not in self._leaders:
+                raise self.failure("Metadata", errors.LEADER_NOT_AVAILABLE)
+        return self._leaders[partition]
+
+    def coordinator(self, kind: int, key: str) -> int:
+        if (kind, key) not in self._coordinators:
+            response = self.call(self._context.server.home, "FindCoordinator", key=key, key_type=kind)
+            self._coordinators[kind, key] = self._known(response.node_id)
+        return self._coordinators[kind, key]
+
+    def _known(self, broker: int) -> int:
+        server = self._context.server
+        return broker if broker in server.brokers else server.home

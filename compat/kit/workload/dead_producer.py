@@ -1,0 +1,69 @@
+"""A producer that dies in a transaction. The server must abort that transaction after its timeout."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from typing import Final
+
+from compat.history.anomalies import Kind
+from compat.history.ledger import Transaction, now
+from compat.kit.workload.connections import Failure
+from compat.kit.workload.producers import Identity
+from compat.kit.workload.readers import LogReader
+from compat.kit.workload.transactions import TransactionalProducer
+from compat.kit.workload.worker import Scene
+
+TIMEOUT_S: Final = 2.0
+_SWEEP_S: Final = 10.0
+"""How often Kafka looks for expired transactions by default."""
+
+
+class DeadProducer(TransactionalProducer):
+    """Leaves a transaction open, writes plain records behind it, and waits until `read_committed` returns them."""
+
+    rounds_needed = 1
+
+    def __init__(self, scene: Scene, name: str) -> None:
+        super().__init__(scene, name, timeout_s=TIMEOUT_S)
+        self.partitions = self.partitions[:2]
+        self._abandoned: tuple[Identity, Transaction] | None = None
+
+    def goes_on(self) -> bool:
+        return not self.rounds
+
+    def _transact(self, identity: Identity, transaction: Transaction) -> None:
+        self._fill(identity, transaction, self.partitions)
+        self._connections.cut()
+        transaction.events.append(now(f"{self.name} died; the timeout of {transaction.name} is {TIMEOUT_S:g} s"))
+        self._abandoned = identity, transaction
+
+    def finish(self) -> None:
+        assert self._abandoned is not None
+        identity, transaction = self._abandoned
+        self._transactional_id = None
+        self._connections.retrying(self._write_plain_records)
+        if self._is_released(transaction):
+            transaction.events.append(now(f"a reader got past {transaction.name}, so the server has aborted it"))
+            transaction.is_ended = True
+            self.check_offsets()
+            with suppress(Failure):
+                self._end(identity, transaction, is_commit=True, is_late=True)
+        self._initialize()
+
+    def _is_released(self, transaction: Transaction) -> bool:
+        reader, schedule = LogReader(self.scene, self._connections, "a reader", is_committed=True), self._schedule
+        with self._ledger.lock:
+            behind = [each for each in self._ledger.writes[self.name] if each.place and not each.transaction]
+        while blocked := reader.checker.ahead(behind):
+            asked_s = time.monotonic()
+            self._connections.retrying(reader.fetch)
+            # A coordinator that has just moved needs time to load its transactions.
+            since_s = max(schedule.load_ended_s, self._connections.disturbed_s)
+            if asked_s > since_s + TIMEOUT_S + _SWEEP_S + schedule.timeout_s and reader.checker.ahead(behind):
+                history = [*transaction.events, *blocked[0].history(), reader.last_fetch(blocked[0])]
+                self._ledger.report(Kind.STUCK_TRANSACTION, history.copy)
+                return False
+            if asked_s > schedule.load_ended_s + 3 * (_SWEEP_S + schedule.timeout_s):
+                raise Failure("Fetch", None, "its requests kept failing")
+        return True

@@ -1,0 +1,150 @@
+"""Runs the clients of the chosen checks side by side, and restarts the server in the middle if asked to."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from compat.harness.external import ExternalTarget
+from compat.history.ledger import Ledger, now
+from compat.kit.guard.rules import Refused, new_prefix
+from compat.kit.workload.checks import CHECKS, Check
+from compat.kit.workload.connections import Context, Failure
+from compat.kit.workload.preparation import await_leaders, context_of, create_topics
+from compat.kit.workload.restart import RestartFailed, restart
+from compat.kit.workload.schedule import Schedule
+from compat.kit.workload.worker import Scene, Worker
+from klamm.kproto.errors import KafkaError, ProtocolError
+
+_LOAD_S: Final = 5.0
+"""The shortest duration of the load. A slow server gets more time, until each client has done its rounds."""
+_HEAD_START_S: Final = 0.5
+"""The time before the restart in which clients open the transactions that they keep open across it."""
+NO_RESTART: Final = "pass --restart COMMAND to test this"
+
+
+@dataclass
+class CheckRun:
+    """One check. `ledger` is None if it has not started, and `gap` says why it is incomplete."""
+
+    ledger: Ledger | None = None
+    workers: Sequence[Worker] = ()
+    gap: str = ""
+
+
+@dataclass
+class Outcome:
+    """`restarted` counts the brokers that the command has restarted, and `restart_error` says why it has failed."""
+
+    checks: dict[str, CheckRun] = field(default_factory=dict)
+    restarted: int = 0
+    restart_error: str = ""
+
+
+class Options(NamedTuple):
+    """`restart` is the user's command, or "". `faulty_versions` has the API versions with serious findings."""
+
+    timeout_s: float
+    restart: str = ""
+    faulty_versions: Collection[tuple[str, int]] = ()
+
+
+def run(target: ExternalTarget, names: Sequence[str], options: Options, note: Callable[[str], None]) -> Outcome:
+    """Run the checks on a started target whose topics have been probed."""
+    schedule = Schedule(options.timeout_s, has_restart=bool(options.restart))
+    outcome = Outcome({name: CheckRun() for name in names})
+    try:
+        scenes = _prepare(target, context_of(target, schedule, options.faulty_versions), outcome)
+    except (Failure, Refused, OSError, ProtocolError, KafkaError) as error:
+        scenes = []
+        for each in outcome.checks.values():
+            each.gap = each.gap or f"its topic could not be created: {error}"
+    if not scenes:
+        return outcome
+    workers = [worker for each in outcome.checks.values() for worker in each.workers]
+    try:
+        for worker in workers:
+            worker.start()
+        note("the workload is running")
+        _await_rounds(workers, schedule, _LOAD_S / 2 if options.restart else _LOAD_S)
+        if options.restart:
+            note("the server is being restarted")
+            _restart(options.restart, scenes, outcome)
+            _await_rounds(workers, schedule, _LOAD_S / 2)
+        schedule.end_load()
+        note("the workload waits for the timeouts of dead clients, and reads everything back")
+        for worker in workers:
+            worker.join()
+    finally:
+        schedule.is_cancelled = True
+    for each in outcome.checks.values():
+        each.gap = each.gap or next((worker.gap for worker in each.workers if worker.gap), "")
+    return outcome
+
+
+def _prepare(target: ExternalTarget, context: Context, outcome: Outcome) -> list[Scene]:
+    for name, each in outcome.checks.items():
+        each.gap = _obstacle(CHECKS[name], context) or target.topics.obstacle
+    names = [name for name, each in outcome.checks.items() if not each.gap]
+    if not names:
+        return []
+    prefix = target.server.guard.prefix if target.server.guard else new_prefix()
+    topics = create_topics(target, context, [prefix + name.replace(".", "-").replace("_", "-") for name in names])
+    scenes = [Scene(context, topic, Ledger(topic.partitions)) for topic in topics]
+    for name, scene in zip(names, scenes, strict=True):
+        outcome.checks[name] = CheckRun(scene.ledger, CHECKS[name].clients(scene))
+    return scenes
+
+
+def _obstacle(check: Check, context: Context) -> str:
+    if check.needs_restart and not context.schedule.has_restart:
+        return NO_RESTART
+    for api, _, version in (each.partition(":") for each in check.apis.split()):
+        if not context.supports(api, int(version or 0)):
+            return f"the server does not advertise {api}{version and ' v'}{version}"
+    return ""
+
+
+def _await_rounds(workers: Sequence[Worker], schedule: Schedule, at_least_s: float) -> None:
+    """Wait until each client has done its further rounds. One that makes no progress, or too little, gets a gap."""
+    goals = {worker: worker.rounds + worker.rounds_needed for worker in workers}
+    began_s = progressed_s = time.monotonic()
+    left = 0
+    while not schedule.is_cancelled:
+        behind = [each for each in workers if each.is_alive() and each.goes_on() and each.rounds < goals[each]]
+        if left != (left := sum(goals[each] - each.rounds for each in behind)):
+            progressed_s = time.monotonic()
+        elapsed_s = time.monotonic() - began_s
+        if not behind and elapsed_s >= at_least_s:
+            return
+        if behind and (schedule.is_overdue(progressed_s) or elapsed_s > 3 * schedule.timeout_s):
+            for each in behind:
+                each.gap = f"{each.name} did not finish its work within {elapsed_s:.0f} s"
+                each.gap += (
+                    f": {each.last_failure}" if each.last_failure else "; a slow server needs a longer --timeout"
+                )
+            return
+        time.sleep(0.05)
+
+
+def _restart(command: str, scenes: Sequence[Scene], outcome: Outcome) -> None:
+    context = scenes[0].context
+    schedule = context.schedule
+
+    def note(text: str) -> None:
+        for scene in scenes:
+            scene.ledger.outages.append(now(text))
+
+    schedule.is_restarting = True
+    time.sleep(_HEAD_START_S)
+    try:
+        outcome.restarted = restart(command, context.server, schedule.timeout_s, note)
+        with suppress(Failure):  # the readers report topics that are gone
+            await_leaders(context, [scene.topic.name for scene in scenes])
+    except RestartFailed as error:
+        outcome.restart_error, schedule.is_cancelled = str(error), True
+    schedule.restart_ended_s = time.monotonic()
+    schedule.is_restarting = False

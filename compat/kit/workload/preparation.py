@@ -1,0 +1,101 @@
+"""Finds out what a server supports, and creates the topics of the workload."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+from compat.harness.external import ExternalTarget
+from compat.kit.guard.client import Client
+from compat.kit.workload.connections import Connections, Context, Failure, Topic
+from compat.kit.workload.schedule import Schedule
+from klamm.kproto import errors
+from klamm.kproto.apis import APIS
+from klamm.kproto.errors import KafkaError, ProtocolError
+
+_PARTITIONS: Final = 3
+_REPLICAS_MAX: Final = 3
+_NO_ID: Final = bytes(16)
+_OLDEST: Final = {
+    "Produce": 3, "Fetch": 4, "Metadata": 7, "CreateTopics": 2, "JoinGroup": 2, "SyncGroup": 1, "Heartbeat": 1,
+    "LeaveGroup": 1,
+}  # fmt: skip
+"""The oldest version to which the workload falls back if the cases have found newer ones faulty."""
+
+
+def context_of(target: ExternalTarget, schedule: Schedule, faulty: Collection[tuple[str, int]]) -> Context:
+    """Ask the server for its versions, and avoid the `faulty` ones if possible."""
+    with Client(target.server, timeout_s=schedule.timeout_s) as client:
+        served = ((APIS[key], low, high) for key, (low, high) in client.versions().items() if key in APIS)
+        ranges = {api.name: (max(low, api.low), min(high, api.high)) for api, low, high in served}
+        versions = {name: (low, high) for name, (low, high) in ranges.items() if low <= high}
+        level = 0
+        with suppress(OSError, ProtocolError, KafkaError):
+            response = client.call("ApiVersions", 3, client_software_name="klamm", client_software_version="1")
+            features = {row.name: row.max_version_level for row in response.finalized_features}
+            level = features.get("transaction.version", 0)
+    for api in _OLDEST.keys() & versions.keys():
+        low, high = versions[api]
+        sound = [each for each in range(max(low, _OLDEST[api]), high + 1) if (api, each) not in faulty]
+        versions[api] = low, max(sound, default=high)
+    needs = (("Produce", 12), ("EndTxn", 5), ("TxnOffsetCommit", 5))
+    is_second = level >= 2 and all(versions.get(api, (0, -1))[1] >= version for api, version in needs)
+    return Context(target.server, versions, schedule, is_second)
+
+
+def create_topics(target: ExternalTarget, context: Context, names: Sequence[str]) -> list[Topic]:
+    """Create topics whose partitions are spread over the brokers, and wait for their leaders. Raises Failure."""
+    connections = Connections(context, "setup", Topic(names[0], _NO_ID, 0))
+    try:
+        if target.topics.auto_created_partitions:
+            rows = [{"name": name} for name in names]
+            connections.receive(connections.send(context.server.home, "Metadata", topics=rows))
+        else:
+            _create(target, context, connections, names)
+    finally:
+        connections.cut()
+    return await_leaders(context, names)
+
+
+def _create(target: ExternalTarget, context: Context, connections: Connections, names: Sequence[str]) -> None:
+    server, setup = context.server, target.topics
+    # The server's own minimum of in-sync replicas is part of what is tested.
+    configs = [{"name": key, "value": value} for key, value in setup.pinned.items() if key != "min.insync.replicas"]
+
+    def create(fields: dict[str, Any]) -> None:
+        broker = server.controller if server.controller in server.brokers else server.home
+        rows = [{"name": name, **fields} for name in names]
+        connections.call(broker, "CreateTopics", expected=[errors.TOPIC_ALREADY_EXISTS], topics=rows, timeout_ms=30_000)
+
+    if (replicas := min(len(server.brokers), _REPLICAS_MAX)) > 1:
+        with suppress(Failure):
+            return create({"num_partitions": _PARTITIONS, "replication_factor": replicas, "configs": configs})
+    return connections.retrying(lambda: create(setup.fields(_PARTITIONS, {})))
+
+
+def await_leaders(context: Context, names: Sequence[str]) -> list[Topic]:
+    """Wait until each partition of the topics has a leader. Raises Failure after the timeout."""
+    topics, deadline_s = [], time.monotonic() + context.schedule.timeout_s
+    for name in names:
+        connections = Connections(context, "setup", Topic(name, _NO_ID, 0))
+        try:
+            while not (topic := _with_leaders(connections, name, is_last_try=time.monotonic() > deadline_s)):
+                time.sleep(0.05)
+        finally:
+            connections.cut()
+        topics.append(topic)
+    return topics
+
+
+def _with_leaders(connections: Connections, name: str, *, is_last_try: bool) -> Topic | None:
+    try:
+        row = connections.describe()
+        if not row.partitions or any(each.leader_id < 0 for each in row.partitions):
+            raise Failure("Metadata", errors.LEADER_NOT_AVAILABLE)
+    except Failure as failure:
+        if is_last_try or not failure.is_retriable:
+            raise
+        return None
+    return Topic(name, bytes(row.topic_id), min(len(row.partitions), _PARTITIONS))

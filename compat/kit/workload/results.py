@@ -1,0 +1,116 @@
+"""Runs the workload for `klamm compat run`, and enters its outcome in the report."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from typing import Any, Final
+
+from compat.harness.external import ExternalTarget
+from compat.history.anomalies import Kind
+from compat.kit import matrix
+from compat.kit.findings.causes import OUTAGE, cause_row
+from compat.kit.findings.grades import Grade
+from compat.kit.findings.sentences import one_line
+from compat.kit.pairs import PairSpec
+from compat.kit.workload import load
+from compat.kit.workload.checks import CHECKS
+from compat.kit.workload.load import CheckRun, Outcome
+
+PASSED, FAILED, NOT_TESTED = "passed", "failed", "not tested"
+_SETTINGS: Final = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000"}
+"""For a server that the kit starts. This shortens the wait for a dead producer's transaction."""
+
+
+def add_checks(
+    report: dict[str, Any],
+    wanted: PairSpec,
+    names: Sequence[str],
+    restart: str,
+    rerun: str,
+    note: Callable[[str], None],
+) -> None:
+    """Run the checks, and add `workload` and their causes to the report. `rerun` selects the same server."""
+    if any(cause["id"] == OUTAGE for cause in report["causes"]):
+        outcome = Outcome({name: CheckRun(gap="the server had stopped responding") for name in names})
+    else:
+        outcome = _run(report, wanted, names, restart, note)
+    if outcome.restart_error:
+        report["broken"]["--restart"] = one_line(outcome.restart_error)
+    report["workload"] = {
+        "restarted_brokers": outcome.restarted,
+        "checks": [_check_row(name, each) for name, each in outcome.checks.items()],
+    }
+    rerun += f" --restart {shlex.quote(restart)}" * bool(restart)
+    causes = [row for kind in Kind if (row := _cause(kind, outcome, rerun))]
+    report["causes"][:0] = causes
+    report["grades"][Grade.SERIOUS] += len(causes)
+
+
+def _run(
+    report: dict[str, Any], wanted: PairSpec, names: Sequence[str], restart: str, note: Callable[[str], None]
+) -> Outcome:
+    serious = (cause for cause in report["causes"] if cause["grade"] == Grade.SERIOUS)
+    faulty = {
+        (api, version) for cause in serious for api, versions in cause["versions"].items() for version in versions
+    }
+    outcome = None
+    try:
+        with ExitStack() as stack:
+            target = wanted.make(wanted.left, _SETTINGS)
+            stack.callback(target.remove)
+            target.start()
+            if not isinstance(target, ExternalTarget):
+                target = ExternalTarget(target.bootstrap, is_disposable=True)
+                target.start()
+            if guard := target.server.guard:
+                note(f"the workload changes only what begins with {guard.prefix}, and removes it at the end\n")
+            target.probe_topics(wanted.timeout_s)
+            outcome = load.run(target, names, load.Options(wanted.timeout_s, restart, faulty), note)
+    except RuntimeError as error:
+        if outcome is None and not report["cases"]:
+            raise
+        report["broken"]["the workload" if outcome is None else "the cleanup of the workload"] = one_line(str(error))
+    return outcome or Outcome({name: CheckRun(gap="the workload could not start") for name in names})
+
+
+def _cause_id(kind: Kind) -> str:
+    return f"load/{kind.name.lower().replace('_', '-')}"
+
+
+def _check_row(name: str, run: CheckRun) -> dict[str, Any]:
+    ledger = run.ledger
+    causes = [_cause_id(kind) for kind in Kind if ledger and ledger.anomaly_counts[kind]]
+    row = {
+        "check": name,
+        "guarantee": CHECKS[name].guarantee,
+        "result": FAILED if causes else NOT_TESTED if run.gap else PASSED,
+        "reason": "" if causes else one_line(run.gap),
+        "causes": causes,
+    }
+    counts = (ledger.acknowledged, len(ledger.transactions), ledger.commits()) if ledger else (0, 0, 0)
+    return row | dict(zip(("records", "transactions", "commits"), counts, strict=True))
+
+
+def _cause(kind: Kind, outcome: Outcome, rerun: str) -> dict[str, Any] | None:
+    ledgers = {
+        name: run.ledger for name, run in outcome.checks.items() if run.ledger and run.ledger.anomaly_counts[kind]
+    }
+    if not ledgers:
+        return None
+    name, ledger = next(iter(ledgers.items()))
+    example = min((each for each in ledger.anomalies if each.kind == kind), key=lambda each: len(each.history))
+    history = [one_line(line) for line in example.lines(ledger.start_s)]
+    facts = {"case": name, "target": history[-1].partition(": ")[2], "reference": CHECKS[name].guarantee}
+    row = cause_row(_cause_id(kind), Grade.SERIOUS, kind.summary, kind.effect, facts, f"{rerun} --only {name}")
+    count = sum(each.anomaly_counts[kind] for each in ledgers.values())
+    return row | {"cases": [*ledgers], "anomalies": count, "history": history}
+
+
+def correct_verdicts(report: dict[str, Any]) -> None:
+    """Let a feature or a client "work" only if the checks of its guarantees have passed."""
+    for row in report.get("workload", {}).get("checks", ()) if "features" in report else ():
+        check = CHECKS[row["check"]]
+        if row["result"] == FAILED or (row["result"] == NOT_TESTED and not check.needs_restart):
+            matrix.add_failed_check(report, check.feature, row["causes"], concerns_clients=not check.needs_restart)

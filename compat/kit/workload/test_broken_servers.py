@@ -1,0 +1,314 @@
+"""The workload finds each kind of bug, and blames no server that is slow or lacks a feature.
+
+The server is klamm. A bug is a function that changes its requests or responses on their way.
+"""
+
+import json
+import time
+from contextlib import contextmanager
+from xml.etree import ElementTree
+
+import pytest
+
+from compat.harness.targets import KlammTarget
+from compat.kit.guard.client import Client
+from compat.kit.guard.rules import api_of, structs
+from compat.kit.workload import classic_members, dead_producer, load
+from compat.kit.workload.test_correct_servers import restart_command
+from klamm.cli.main import main
+from klamm.kproto import errors, records
+from klamm.testing import Cluster
+
+SETTINGS = {"group.min.session.timeout.ms": "100", "transaction.abort.timed.out.transaction.cleanup.interval.ms": "200"}
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(config=SETTINGS, process=True) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def run(cluster, monkeypatch, tmp_path):
+    """Return a function that runs one check with short waits, and returns the exit status and the report."""
+    monkeypatch.setattr(load, "_LOAD_S", 0.6)
+    monkeypatch.setattr(dead_producer, "_SWEEP_S", 0.2)
+    monkeypatch.setattr(classic_members, "_SESSIONS_S", (2,))
+
+    def run(check, *options, address=cluster.bootstrap_servers, timeout_s=3):
+        arguments = ["--bootstrap", address, "--against", "recorded", "--only", check, "--timeout", timeout_s, *options]
+        status = main(["compat", "run", *map(str, [*arguments, "--json", tmp_path / "report.json"])])
+        return status, json.loads((tmp_path / "report.json").read_text())
+
+    return run
+
+
+@pytest.fixture
+def plant(monkeypatch):
+    """Return a function that plants a bug. The bug may change a request, and return a function for its response."""
+
+    def plant(bug):
+        send, receive, changes = Client.send, Client.receive, {}
+
+        def changed_send(client, request, version):
+            change = bug(api_of(request), request) if api_of(request) in bug.apis else None
+            number = send(client, request, version)
+            changes[client, number] = change
+            return number
+
+        def changed_receive(client, kind, version, number):
+            response = receive(client, kind, version, number)
+            if change := changes.pop((client, number)):
+                change(response)
+            return response
+
+        monkeypatch.setattr(Client, "send", changed_send)
+        monkeypatch.setattr(Client, "receive", changed_receive)
+
+    return plant
+
+
+def bug_in(*apis, every=1):
+    """Make a function a bug that strikes at each `every`th request of these APIs."""
+
+    def decorate(function):
+        seen = []
+
+        def bug(api, request):
+            seen.append(api)
+            return function(request) if len(seen) % every == 0 else None
+
+        bug.apis, bug.__name__ = apis, function.__name__
+        return bug
+
+    return decorate
+
+
+def with_fields(**fields):
+    def change(message):
+        for struct in structs(message):
+            for name in fields.keys() & {field.name for field in struct.__schema__.fields}:
+                setattr(struct, name, fields[name])
+
+    return change
+
+
+succeed = with_fields(error_code=0)
+
+
+@bug_in("Produce", every=7)
+def acknowledges_without_storing(request):
+    request.acks = 7
+    return succeed
+
+
+@bug_in("Produce")
+def ignores_sequence_numbers(request):
+    for row in request.topic_data[0].partition_data:
+        row.records = bytes(records.build_batch(records.iter_records(next(records.batches(row.records)))))
+
+
+@bug_in("Produce", every=20)
+def rejects_a_retry(request):
+    return with_fields(error_code=errors.OUT_OF_ORDER_SEQUENCE_NUMBER)
+
+
+@bug_in("InitProducerId")
+def has_one_producer_id(request):
+    return with_fields(producer_id=0)
+
+
+@bug_in("Fetch")
+def hides_no_aborted_records(request):
+    return with_fields(aborted_transactions=[])
+
+
+@bug_in("Fetch")
+def keeps_records_back(request):
+    rows = [row for row in structs(request) if getattr(row, "fetch_offset", 0) > 0]
+    return with_fields(records=b"") if rows or request.session_epoch > 0 else None
+
+
+@bug_in("EndTxn", every=3)
+def aborts_in_place_of_a_commit(request):
+    request.committed = False
+
+
+@bug_in("OffsetCommit", every=5)
+def forgets_a_commit(request):
+    request.group_id += "-other"
+
+
+@bug_in("OffsetCommit")
+def accepts_any_commit(request):
+    return succeed
+
+
+@bug_in("SyncGroup")
+def gives_everyone_the_same_partitions(request):
+    for row in request.assignments:
+        row.assignment = request.assignments[0].assignment
+
+
+@bug_in("InitProducerId")
+def has_no_transaction_timeout(request):
+    request.transaction_timeout_ms = 900_000
+
+
+@bug_in("JoinGroup")
+def has_no_session_timeout(request):
+    request.session_timeout_ms = 600_000
+
+
+@pytest.mark.parametrize(
+    ("bug", "check", "cause"),
+    [
+        (acknowledges_without_storing, "writes", "lost-write"),
+        (keeps_records_back, "writes", "blocked-reader"),
+        (ignores_sequence_numbers, "idempotence", "duplicate-write"),
+        (rejects_a_retry, "idempotence", "rejected-request"),
+        (has_one_producer_id, "idempotence", "reused-producer-id"),
+        (hides_no_aborted_records, "transactions", "aborted-read"),
+        (aborts_in_place_of_a_commit, "transactions", "lost-write"),
+        (forgets_a_commit, "offsets", "lost-commit"),
+        (accepts_any_commit, "groups", "stale-commit"),
+        (gives_everyone_the_same_partitions, "groups", "two-owners"),
+        (has_no_transaction_timeout, "dead_producers", "stuck-transaction"),
+        (has_no_session_timeout, "dead_members", "stuck-member"),
+    ],
+)
+def test_a_bug_is_a_serious_cause_with_a_history(run, plant, capsys, bug, check, cause):
+    plant(bug)
+    status, report = run(f"load.{check}")
+    found = {each["id"]: each for each in report["causes"]}[f"load/{cause}"]
+    assert (status, found["grade"], found["cases"]) == (1, "serious", [f"load.{check}"])
+    assert 2 <= len(found["history"]) <= 16
+    assert found["history"][0] in capsys.readouterr().out
+
+
+def test_a_correct_server_passes_all_checks_and_keeps_nothing(run, cluster, capsys):
+    status, report = run("load.*", timeout_s=20)
+    results = {row["check"]: row["reason"] or row["result"] for row in report["workload"]["checks"]}
+    assert results.pop("load.leader_epochs") == load.NO_RESTART
+    assert (status, {*results.values()}) == (0, {"passed"})
+    assert "Durability and leader changes were not tested" in capsys.readouterr().out
+    assert not [name for name in cluster.topics() if name.startswith("kit-")]
+
+
+@bug_in("Produce", "Fetch", "EndTxn")
+def is_slow(request):
+    time.sleep(0.05)
+
+
+def test_a_slow_server_gets_the_time_for_its_rounds(run, plant):
+    plant(is_slow)
+    status, report = run("load.transactions", timeout_s=20)
+    assert (status, report["workload"]["checks"][0]["result"]) == (0, "passed")
+
+
+@bug_in("EndTxn")
+def cannot_end_a_transaction(request):
+    return with_fields(error_code=errors.UNKNOWN_SERVER_ERROR)
+
+
+def test_a_check_that_cannot_finish_is_not_tested_and_nothing_that_needs_it_works(run, plant):
+    plant(cannot_end_a_transaction)
+    _, report = run("load.transactions", "--only", "load.writes")
+    assert [row["result"] for row in report["workload"]["checks"]] == ["passed", "not tested"]
+    assert "EndTxn failed with UNKNOWN_SERVER_ERROR" in report["workload"]["checks"][1]["reason"]
+    assert report["causes"] == []
+
+
+def test_an_anomaly_breaks_the_features_and_clients_that_depend_on_it(run, plant, tmp_path):
+    plant(hides_no_aborted_records)
+    files = ["--junit", tmp_path / "kit.xml", "--html", tmp_path / "kit.html"]
+    _, report = run("load.transactions", "--only", "everyday.produce_and_consume", *files)
+    verdicts = {row["feature"]: row["verdict"] for row in report["features"]}
+    assert (verdicts["Produce and consume"], verdicts["Transactions"]) == ("works", "broken")
+    uses = next(row["uses"] for row in report["clients"] if row["client"] == "librdkafka")
+    assert (uses["produce"]["verdict"], uses["transactions"]["causes"]) == ("works", ["load/aborted-read"])
+    assert ElementTree.parse(tmp_path / "kit.xml").find(".//*[@classname='load'][@name='transactions']/failure").text
+    assert report["causes"][0]["history"][0] in (tmp_path / "kit.html").read_text()
+
+
+def test_a_baseline_knows_an_anomaly_and_one_without_the_workload_lists_it_as_new(run, plant, tmp_path):
+    def compared_with(report):
+        (tmp_path / "baseline.json").write_text(json.dumps(report))
+        status, now = run("load.offsets", "--baseline", tmp_path / "baseline.json")
+        return status, *([row["case"] for row in now["baseline"][key]] for key in ("worse", "new"))
+
+    _, passed = run("load.offsets")
+    plant(forgets_a_commit)
+    _, failed = run("load.offsets")
+    assert compared_with(passed) == (1, ["load.offsets"], [])
+    assert compared_with(failed) == (0, [], [])
+    earlier = {key: value for key, value in passed.items() if key not in ("workload", "restart")}
+    assert compared_with(earlier) == (0, [], ["load.offsets"])
+
+
+@contextmanager
+def restartable(before_start=lambda target: None):
+    def restart():
+        target.kill()
+        before_start(target)
+        target.start()
+
+    with KlammTarget(SETTINGS) as target, restart_command(restart) as command:
+        yield target.bootstrap, command
+
+
+def test_a_correct_server_passes_with_a_restart(run):
+    with restartable() as (address, command):
+        status, report = run("load.*", "--restart", command, address=address, timeout_s=20)
+    assert {row["reason"] or row["result"] for row in report["workload"]["checks"]} == {"passed"}
+    assert (status, report["workload"]["restarted_brokers"]) == (0, 1)
+
+
+def test_records_that_a_restart_has_lost_are_found(run):
+    def empty_a_log(target):
+        next(target.data_dir.glob("*load-writes-0/*.log")).write_bytes(b"")
+
+    with restartable(empty_a_log) as (address, command):
+        _, report = run("load.writes", "--restart", command, address=address)
+    assert report["causes"][0]["id"] == "load/lost-write"
+    assert any("the command of --restart started" in line for line in report["causes"][0]["history"])
+
+
+@bug_in("ListOffsets")
+def lists_the_current_epoch(request):
+    return with_fields(leader_epoch=99)
+
+
+@bug_in("Fetch")
+def leaks_the_brokers_address(request):
+    return with_fields(port=1)
+
+
+@pytest.mark.parametrize(
+    ("bug", "cause"),
+    [(lists_the_current_epoch, "load/wrong-leader-epoch"), (leaks_the_brokers_address, "load/wrong-leader-address")],
+)
+def test_a_bug_in_the_second_leader_epoch_is_found(run, plant, bug, cause):
+    plant(bug)
+    with restartable() as (address, command):
+        _, report = run("load.leader_epochs", "--restart", command, address=address, timeout_s=20)
+    assert report["workload"]["checks"][0]["causes"] == [cause]
+
+
+@pytest.mark.parametrize(
+    ("command", "reason"),
+    [("exit 0", "has closed no connection"), ("echo no such server && exit 3", "3: no such server")],
+)
+def test_a_command_that_restarts_nothing_fails_the_run(run, command, reason):
+    status, report = run("load.writes", "--restart", command)
+    assert (status, report["workload"]["checks"][0]["result"]) == (1, "not tested")
+    assert reason in report["broken"]["--restart"]
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [([], "requires --bootstrap"), (["--bootstrap", "127.0.0.1:1", "--only", "fetch.*"], "needs a check")],
+)
+def test_a_restart_that_would_be_ignored_is_an_error(capsys, options, reason):
+    assert main(["compat", "run", "--restart", "exit 0", *options]) == 2
+    assert reason in capsys.readouterr().err

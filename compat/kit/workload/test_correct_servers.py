@@ -1,0 +1,68 @@
+"""Kafka and klamm keep every guarantee: with one broker and with three, with and without a restart."""
+
+import os
+import socket
+import sys
+import threading
+from contextlib import contextmanager, suppress
+
+import pytest
+
+from compat.harness.external import ExternalTarget
+from compat.harness.kafka_cluster import KafkaCluster
+from compat.harness.klamm_cluster import KlammCluster
+from compat.kit.workload import load
+from compat.kit.workload.checks import CHECKS
+
+RUNS = int(os.environ.get("KLAMM_WORKLOAD_RUNS", "2"))
+
+
+@contextmanager
+def restart_command(restart):
+    """Yield a shell command that makes this process call `restart`, and waits for that."""
+
+    def serve():
+        with suppress(OSError):
+            while True:
+                with listener.accept()[0]:
+                    restart()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=serve, daemon=True).start()
+        yield f'"{sys.executable}" -c "import socket; socket.create_connection({listener.getsockname()}).recv(1)"'
+
+
+def problems(bootstrap, command):
+    with ExternalTarget(bootstrap) as target:
+        target.probe_topics()
+        names = [name for name, check in CHECKS.items() if command or not check.needs_restart]
+        outcome = load.run(target, names, load.Options(20, command), lambda text: None)
+    found = [
+        f"{name}: {text}"
+        for name, run in outcome.checks.items()
+        for text in [*(run.ledger.violations if run.ledger else ()), run.gap, outcome.restart_error]
+        if text
+    ]
+    print(f"{outcome.restarted} restarted: {found}", flush=True)
+    return found
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(200 * RUNS)
+@pytest.mark.parametrize("has_restart", [False, True], ids=["steady", "restart"])
+@pytest.mark.parametrize("brokers", [1, 3], ids=["one", "three"])
+@pytest.mark.parametrize("kind", [KlammCluster, KafkaCluster], ids=["klamm", "kafka"])
+def test_no_anomaly_and_no_gap(kind, brokers, has_restart):
+    turns = []
+
+    def restart():
+        """Kill all brokers in every second run, and one of them otherwise."""
+        turns.append(None)
+        nodes = [*cluster.nodes] if len(turns) % 2 else [[*cluster.nodes][len(turns) // 2 % brokers]]
+        for node in nodes:
+            cluster.kill(node)
+        cluster.start(nodes)
+
+    with kind(brokers) as cluster, restart_command(restart) as command:
+        bootstrap = cluster.brokers[0].bootstrap
+        assert [problems(bootstrap, command if has_restart else "") for _ in range(RUNS)] == [[]] * RUNS

@@ -1,0 +1,108 @@
+"""The base of the workload's clients. Each has its own thread and its own connections."""
+
+from __future__ import annotations
+
+import random
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from compat.history.anomalies import Event, Kind
+from compat.history.ledger import Ledger, now
+from compat.kit.guard.rules import Refused
+from compat.kit.workload.connections import Connections, Context, Failure, Topic
+from compat.kit.workload.schedule import Cancelled
+from klamm.kproto import errors
+
+_FAILURES_MAX: Final = 4
+"""A client gives up after this many errors in a row that libraries would not retry."""
+_PAUSE_S: Final = 0.05
+"""The longest pause between two rounds."""
+_NOT_A_BUG: Final = ("AUTHORIZATION", "AUTHENTICATION", "POLICY", "QUOTA", "UNSUPPORTED", "GROUP_MAX_SIZE")
+"""Parts of the names of errors that the server's settings can explain."""
+
+
+class Scene(NamedTuple):
+    """What the clients of one check share. Their groups and transactional ids begin with the topic's name."""
+
+    context: Context
+    topic: Topic
+    ledger: Ledger
+
+
+class Worker(threading.Thread, ABC):
+    """Repeats `round` until the load is over, and then calls `finish`.
+
+    `rounds` counts the rounds that have succeeded. `gap` says why the client could not do its part, if so.
+    """
+
+    rounds_needed = 4
+    """How many rounds must succeed before the restart, and again after it."""
+
+    def __init__(self, scene: Scene, name: str, *, is_old: bool = False, wait_s: float = 0) -> None:
+        super().__init__(name=name, daemon=True)
+        self.scene, self.rounds, self.gap, self.last_failure = scene, 0, "", ""
+        self._context, self._topic, self._ledger = scene
+        self._schedule = scene.context.schedule
+        self._connections = Connections(scene.context, name, scene.topic, is_old=is_old, wait_s=wait_s)
+        self._random = random.Random(name)
+
+    def run(self) -> None:
+        try:
+            self._repeat()
+            self.finish()
+        except (Failure, Refused) as error:
+            self.gap = f"{self.name} gave up: {error}"
+        except Cancelled:
+            self.gap = "the workload ended early"
+        except Exception as error:  # a server can send anything, and the other clients must still get their verdict
+            self.gap = f"{self.name} could not use a response: {error!r}"
+        finally:
+            self._connections.cut()
+
+    def _repeat(self) -> None:
+        failures, succeeded_s = 0, time.monotonic()
+        while self.goes_on():
+            try:
+                self.round()
+                self.rounds, failures, succeeded_s = self.rounds + 1, 0, time.monotonic()
+            except Failure as failure:
+                failures += not (failure.is_retriable or self._schedule.is_restarting)
+                self.last_failure = str(failure)
+                if failures >= _FAILURES_MAX or self._schedule.is_overdue(succeeded_s):
+                    raise
+            self._schedule.pause(self._random.uniform(0, _PAUSE_S))
+
+    def goes_on(self) -> bool:
+        return not self._schedule.load_is_over.is_set()
+
+    @abstractmethod
+    def round(self) -> None:
+        """Do one piece of work. Raises Failure."""
+
+    def finish(self) -> None:
+        """Do what is left after the last round. Raises Failure."""
+
+    def _was_undisturbed_since(self, since_s: float) -> bool:
+        return self._connections.disturbed_s < since_s and not self._schedule.has_restarted_since(since_s)
+
+    def _blame(self, failure: Failure, history: Sequence[Event]) -> None:
+        """Report the failure of a valid request. The caller has ruled out a timeout and a change of leader.
+
+        If the API has never worked, the server may just lack a feature, and the cases tell more.
+        """
+        if failure.code is None or failure.is_retriable or failure.api not in self._connections.working_apis:
+            return
+        if not any(part in errors.name_of(failure.code) for part in _NOT_A_BUG):
+            self._ledger.report(Kind.REJECTED_REQUEST, lambda: [*history, now(f"{self.name}: {failure}")])
+
+
+class SingleTask(Worker):
+    """A client whose first successful round is its last."""
+
+    rounds_needed = 1
+
+    def goes_on(self) -> bool:
+        return not self.rounds
