@@ -6,7 +6,7 @@ It reads with new librdkafka consumers, which know only the bootstrap address.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import confluent_kafka
@@ -62,10 +62,19 @@ class ReadBack:
         consumer = self._consumer("reader")
         consumer.assign([TopicPartition(self.topic, *position) for position in checker.positions.items()])
         try:
-            return sum(map(checker.read, self._batches(consumer, checker, ends)))
+            return sum(self.check_batch(checker, batch) for batch in self._batches(consumer, checker, ends))
         finally:
             consumer.close()
             checker.check_found(awaited)
+
+    def check_batch(self, checker: Checker, batch: Sequence[tuple[int, int, bytes | None]]) -> int:
+        """Check records, and return their number. Without transactions, their offsets must also have no gaps."""
+        expected = dict(checker.positions)
+        for partition, offset, _ in batch:
+            if offset != expected[partition]:
+                self.ledger.violate(f"partition {partition}: offset {offset} was read after {expected[partition] - 1}")
+            expected[partition] = offset + 1
+        return checker.read(batch)
 
     def read_all(self) -> None:
         """Check the whole log, once nothing more is sent."""

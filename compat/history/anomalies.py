@@ -17,6 +17,10 @@ class Kind(Enum):
         "A transaction is visible although it was not committed.",
         "Consumers with read_committed process data that they must not see.",
     )
+    UNFENCED_PRODUCER = (
+        "The server acknowledges the commit of a transaction that it must already have aborted.",
+        "A producer that was replaced, or was too slow, takes its records for committed.",
+    )
     DUPLICATE_WRITE = "A record is stored twice.", "Consumers process it twice."
     REORDERED_WRITE = "A producer's records are out of order.", "Consumers see an older update after a newer one."
     INVENTED_RECORD = "A record was read that no client has sent to that partition.", "Consumers get wrong data."

@@ -10,7 +10,7 @@ from typing import Any, Final
 from compat.kit.differential.step import ON_CONTROLLER
 from compat.kit.findings.causes import WORDING
 from compat.kit.findings.grades import rank
-from compat.kit.workload.results import NOT_TESTED
+from compat.kit.workload.results import CLEANUP, NOT_TESTED, SETUP
 from klamm.kproto.apis import APIS
 from klamm.system.text_files import decode_text
 
@@ -51,7 +51,10 @@ def compared(before: Report, now: Report) -> dict[str, Any]:
     shared = [(earlier[row["case"]], row) for row in now["by_case"] if row["case"] in earlier]
     worse = [change for old, new in shared for change in _worse_in_case(old, new, before.get("advertised", {}))]
     worse += _lost_versions(before, now)
-    worse += [_change(name, "", why) for name, why in now["broken"].items() if name not in before["broken"]]
+    is_from_0_2 = "restart" not in before  # klamm 0.2 had no workload, and did not check addresses
+    new: list[dict[str, str]] = []
+    for name in (name for name in now["broken"] if name not in before["broken"]):
+        (new if is_from_0_2 and name in (SETUP, CLEANUP) else worse).append(_change(name, "", now["broken"][name]))
     lost = {(suite["suite"], test) for suite in before["suites"] for test in suite["lost"]}
     ran = {suite["suite"] for suite in before["suites"] if "target" in suite}
     for suite in (suite for suite in now["suites"] if suite["suite"] in ran):
@@ -64,9 +67,8 @@ def compared(before: Report, now: Report) -> dict[str, Any]:
     known = {cause["id"] for cause in before["causes"]}
     if were - remain or _message_count(now) > _message_count(before):
         known.add(WORDING)  # a fix has added messages, or has uncovered them
-    new: list[dict[str, str]] = []
     for cause in (cause for cause in now["causes"] if not cause["cases"] and cause["id"] not in known):
-        is_new_check = cause["id"].startswith(_ADDRESSES) and "restart" not in before  # klamm 0.3 added both
+        is_new_check = cause["id"].startswith(_ADDRESSES) and is_from_0_2
         change = _change("the server", cause["id"], f"a new {cause['grade']} difference")
         (new if is_new_check else worse).append(change)
     checks = _compared_checks(before, now)

@@ -106,7 +106,7 @@ def run(options: argparse.Namespace) -> int:
     cases, suites = _chosen(options)
     cases = {name: case for name, case in cases.items() if not _matches(name, options.skip)}
     suites = [suite for suite in suites if not _matches(suite.name, options.skip)]
-    checks = [name for name in CHECKS if _matches(name, options.only or ["*"]) and not _matches(name, options.skip)]
+    checks = [name for name in _chosen_checks(options.only or ["*"]) if not _matches(name, options.skip)]
     if options.list:
         sys.stdout.writelines(f"{name}\n" for name in (*cases, *checks, *(f"suite {suite.name}" for suite in suites)))
         return 0
@@ -210,6 +210,11 @@ def _chosen(options: argparse.Namespace) -> tuple[dict[str, CaseFunction], list[
     return cases, suites
 
 
+def _chosen_checks(patterns: Sequence[str]) -> list[str]:
+    """Return the checks that `--only` selects. A bare word such as `groups` selects only cases and suites."""
+    return _named(CHECKS, [f"{pattern}*" if pattern.startswith("load") else pattern for pattern in patterns])
+
+
 def _has_few_versions(options: argparse.Namespace) -> bool:
     """Return whether a run with a live reference sends only the lowest and the highest version of each API."""
     return bool(options.short or options.quick)
@@ -296,7 +301,7 @@ def _report(
         random = RandomRequests(options.random, options.seed, _random_apis(options))
         report |= switches | runs.run(cases, random) | {"suites": []}
         _save(options, report | {"unfinished": True})
-    if checks and "workload" not in report:
+    if checks and "workload" not in report and "causes" in report:  # a resumed report of klamm 0.1 has no causes
         workload.add_checks(report, wanted, checks, options.restart or "", _rerun(options, wanted), _note)
         _save(options, report | {"unfinished": True})
 

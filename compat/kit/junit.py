@@ -43,7 +43,8 @@ def _tests(report: Mapping[str, Any]) -> Iterator[Test]:
         yield module, name, failures.pop(row["case"], []), not_run
     for row in report.get("workload", {}).get("checks", ()):
         module, _, name = row["check"].partition(".")
-        yield module, name, failures.pop(row["check"], []), row["reason"]
+        excuse = "it has failed, but that is known from the baseline or new since it" if row["causes"] else ""
+        yield module, name, failures.pop(row["check"], []), row["reason"] or excuse
     for row in report["suites"]:
         yield "suites", row["suite"], failures.pop(f"suite {row['suite']}", []), row.get("not_run", "")
     for name, reasons in failures.items():

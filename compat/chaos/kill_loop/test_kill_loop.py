@@ -7,9 +7,10 @@ from pathlib import Path
 from compat.chaos.kill_loop.__main__ import run
 from compat.chaos.load import TOPIC, BrokerLoad
 from compat.chaos.read_back import ReadBack
-from compat.chaos.workers import LibrdkafkaProducer
+from compat.chaos.workers import LibrdkafkaGroup, LibrdkafkaProducer
 from compat.harness.targets import Target
-from compat.history.ledger import Ledger
+from compat.history.checker import Checker
+from compat.history.ledger import Ledger, make_value
 from klamm.testing import Cluster
 
 
@@ -27,6 +28,25 @@ def test_librdkafka_can_acknowledge_a_record_without_its_offset() -> None:
         assert len(cluster.requests("Produce")) == 2, "the first batch was not retried"
         ReadBack(cluster.bootstrap_servers, "t", ledger).read_all()
     assert (ledger.acknowledged, ledger.violations) == (6, [])
+
+
+def test_a_gap_in_the_offsets_is_found() -> None:
+    ledger = Ledger(1)
+    log = [(0, offset, make_value("p", ledger.send("p"))) for offset in (0, 5)]
+    ReadBack("", "t", ledger).check_batch(Checker(ledger, "the reader"), log)
+    assert ledger.violations == ["partition 0: offset 5 was read after 0"]
+
+
+def test_a_group_that_is_sent_back_is_found() -> None:
+    ledger = Ledger(1)
+    ledger.attempt_commit("g", {0: 5})
+    ledger.commit("g", {0: 5})
+    with Cluster(topics=["t:1"]) as cluster:
+        group = LibrdkafkaGroup(ledger, cluster.bootstrap_servers, "t", "g")
+        group.positions = {0: 2}
+        group.step()
+        group.finish()
+    assert ledger.violations == ["g was sent back to {0: 2} after it had committed {0: 5}"]
 
 
 def test_three_kills(fresh_target: Target) -> None:

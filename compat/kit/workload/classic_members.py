@@ -69,7 +69,7 @@ class _ClassicMember(Worker):
                 self.session_s = next(each for each in _SESSIONS_S if each > self.session_s)
                 continue
             if not response.member_id:
-                raise Failure("JoinGroup", None, "it has no member id")
+                raise Failure("JoinGroup", None, "returned no member id")
             self._id, self._generation = response.member_id, response.generation_id
             if not response.error_code:
                 self._joined_s = self._last_contact.time_s
@@ -89,10 +89,11 @@ class _ClassicMember(Worker):
             "SyncGroup", generation_id=self._generation, assignments=assignments,
             protocol_type="consumer", protocol_name="roundrobin",
         )  # fmt: skip
-        if len(response.assignment or b"") > len(_VERSION_0):
-            own = ConsumerProtocolAssignment.decode_from(bytes(response.assignment), len(_VERSION_0), 0)[0]
-            self._partitions = [each for topic in own.assigned_partitions for each in topic.partitions]
-            self._size = int(bytes(own.user_data or b"0"))
+        if len(response.assignment or b"") <= len(_VERSION_0):
+            raise Failure("SyncGroup", None, "returned no assignment")
+        own = ConsumerProtocolAssignment.decode_from(bytes(response.assignment), len(_VERSION_0), 0)[0]
+        self._partitions = [each for topic in own.assigned_partitions for each in topic.partitions]
+        self._size = int(bytes(own.user_data or b"0"))
 
     def _join_and_sync(self) -> float:
         """Take part in rebalances until one completes. Returns the time at which the last JoinGroup was sent."""
@@ -211,7 +212,7 @@ class DyingMember(_ClassicMember, SingleTask):
         began_s, self.has_joined = time.monotonic(), self._death != Death.BEFORE_JOIN
         while self._death != Death.BEFORE_JOIN and self._size < 2:
             if self._schedule.is_overdue(began_s):
-                raise Failure("JoinGroup", None, "no second member has joined")
+                raise Failure("JoinGroup", None, "showed no second member")
             if self._is_current():
                 self._schedule.pause(0.1)
                 continue
@@ -247,29 +248,20 @@ class Survivor(_ClassicMember, SingleTask):
             try:
                 if not self._size or not self._is_current():
                     self._sync(self._join())
-                    continue
-                waiting = f"a heartbeat of {self.name} succeeded, so the group still has both members"
-            except Failure as failure:
-                is_held_back = time.monotonic() - sent_s > self.session_s + self._schedule.timeout_s
-                if not (failure.code is None and is_held_back and self._is_server_quick()):
-                    if self._is_overdue(sent_s - self._schedule.timeout_s):
-                        raise
-                    self._schedule.pause(0.1)
-                    self._schedule.wait_for_restart()
-                    continue
-                waiting = (
-                    f"{failure.api} of {self.name} is still waiting for it, although the server responds to others"
-                )
-                if not self._schedule.has_restarted_since(sent_s):
-                    self._report(waiting)
+                elif self._has_waited_in_vain(sent_s):
+                    self._report(f"a heartbeat of {self.name} succeeded, so the group still has both members")
                     return
-            is_undisturbed = self._connections.disturbed_s < sent_s - self._patience_s
-            if self._is_overdue(sent_s) and is_undisturbed and self._is_server_quick():
-                self._report(waiting)
-                return
-            if self._is_overdue(sent_s - 2 * self._patience_s):
-                raise Failure("Heartbeat", None, "the server is too slow to judge")
-            self._schedule.pause(0.2)
+            except Failure as failure:
+                is_held_back = failure.code is None and time.monotonic() - sent_s > self._patience_s
+                if is_held_back and not self._schedule.has_restarted_since(sent_s) and self._is_server_quick():
+                    self._report(f"{failure.api} of {self.name} is still waiting, although other requests are not")
+                    return
+                if self._is_overdue(time.monotonic()):
+                    raise
+                self._schedule.wait_for_restart()
+            if self._is_overdue(sent_s - self._patience_s):
+                raise Failure("JoinGroup", None, "did not lead to a stable group")
+            self._schedule.pause(0.1)
 
     @property
     def _patience_s(self) -> float:
@@ -277,6 +269,11 @@ class Survivor(_ClassicMember, SingleTask):
 
     def _is_overdue(self, at_s: float) -> bool:
         return at_s > self._schedule.load_ended_s + self._patience_s
+
+    def _has_waited_in_vain(self, until_s: float) -> bool:
+        """Return whether the coordinator has had all the time that it needs, without a move or a rebalance."""
+        is_steady = max(self._connections.disturbed_s, self._joined_s) < until_s - self._patience_s
+        return self._is_overdue(until_s) and is_steady and self._is_server_quick()
 
     def _is_server_quick(self) -> bool:
         began_s = time.monotonic()
@@ -287,7 +284,7 @@ class Survivor(_ClassicMember, SingleTask):
 
     def _report(self, waiting: str) -> None:
         if (died := self._other.died) is None:
-            raise Failure("JoinGroup", None, "the rebalance did not end")
+            raise Failure("JoinGroup", None, "got no response, although both members were alive")
         self._ledger.report(Kind.STUCK_MEMBER, lambda: [died, now(waiting)])
 
     def finish(self) -> None:

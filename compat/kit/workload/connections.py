@@ -33,12 +33,14 @@ _BACKOFF_S: Final = 0.05
 
 
 class Failure(Exception):
-    """A request has failed. `code` is None if there was no valid response."""
+    """A request has failed. Without a `code`, `detail` continues the sentence that begins with the API's name.
+
+    `has_lasted` is true if the retries have got this same error for most of the timeout.
+    """
 
     def __init__(self, api: str, code: int | None, detail: str = "") -> None:
-        cause = f"got no valid response ({detail})" if code is None else f"failed with {errors.name_of(code)} ({code})"
-        super().__init__(f"{api} {cause}")
-        self.api, self.code = api, code
+        super().__init__(f"{api} {detail}" if code is None else f"{api} failed with {errors.name_of(code)} ({code})")
+        self.api, self.code, self.has_lasted = api, code, False
 
     @property
     def is_retriable(self) -> bool:
@@ -52,7 +54,9 @@ class Context:
     server: Server
     versions: Mapping[str, tuple[int, int]]
     schedule: Schedule
-    has_second_transaction_protocol: bool = False
+    has_second_transaction_protocol: bool
+    sweep_s: float
+    """How often the server looks for expired transactions."""
 
     def supports(self, api: str, version: int = 0) -> bool:
         low, high = self.versions.get(api, (0, -1))
@@ -113,14 +117,14 @@ class Connections:
         try:
             return Pending(self._clients[broker], api, version, self._clients[broker].send(request, version))
         except (OSError, ProtocolError, KafkaError) as error:
-            raise self.failure(api, None, str(error)) from None
+            raise self.failure(api, None, f"got no valid response ({error})") from None
 
     def receive(self, pending: Pending) -> Any:
         """Wait for a response. The caller must check its error codes."""
         try:
             return pending.client.receive(message_class(f"{pending.api}Response"), pending.version, pending.number)
         except (OSError, ProtocolError, KafkaError) as error:
-            raise self.failure(pending.api, None, str(error)) from None
+            raise self.failure(pending.api, None, f"got no valid response ({error})") from None
 
     def failure(self, api: str, code: int | None, detail: str = "") -> Failure:
         """Return a Failure, and forget the connections, leaders and coordinators that it puts in doubt."""
@@ -143,14 +147,19 @@ class Connections:
         self.working_apis.add(api)
         return response
 
-    def retrying(self, attempt: Callable[[], R]) -> R:
-        """Repeat `attempt` while it raises a retriable Failure, up to the timeout."""
-        schedule, began_s = self._context.schedule, time.monotonic()
+    def retrying(self, attempt: Callable[[], R], also: Collection[int] = ()) -> R:
+        """Repeat `attempt` up to the timeout while it raises a Failure that is retriable, or has a code in `also`."""
+        schedule = self._context.schedule
+        began_s = changed_s = time.monotonic()
+        code = None
         while True:
             try:
                 return attempt()
             except Failure as failure:
-                if not failure.is_retriable or schedule.is_overdue(began_s):
+                if failure.code != code:
+                    code, changed_s = failure.code, time.monotonic()
+                if not (failure.is_retriable or code in also) or schedule.is_overdue(began_s):
+                    failure.has_lasted = schedule.is_overdue(changed_s - schedule.timeout_s / 4)
                     raise
                 schedule.pause(_BACKOFF_S / 10 if failure.code in _BRIEF_WAITS else _BACKOFF_S)
 

@@ -15,8 +15,9 @@ from compat.kit.workload.transactions import TransactionalProducer
 from compat.kit.workload.worker import Scene
 
 TIMEOUT_S: Final = 2.0
-_SWEEP_S: Final = 10.0
-"""How often Kafka looks for expired transactions by default."""
+SWEEP_SETTING: Final = "transaction.abort.timed.out.transaction.cleanup.interval.ms"
+KAFKA_SWEEP_S: Final = 10.0
+"""How often Kafka looks for expired transactions by default. The kit does not wait for a longer interval."""
 
 
 class DeadProducer(TransactionalProducer):
@@ -53,6 +54,7 @@ class DeadProducer(TransactionalProducer):
 
     def _is_released(self, transaction: Transaction) -> bool:
         reader, schedule = LogReader(self.scene, self._connections, "a reader", is_committed=True), self._schedule
+        patience_s = TIMEOUT_S + min(self._context.sweep_s, KAFKA_SWEEP_S) + schedule.timeout_s
         with self._ledger.lock:
             behind = [each for each in self._ledger.writes[self.name] if each.place and not each.transaction]
         while blocked := reader.checker.ahead(behind):
@@ -60,10 +62,12 @@ class DeadProducer(TransactionalProducer):
             self._connections.retrying(reader.fetch)
             # A coordinator that has just moved needs time to load its transactions.
             since_s = max(schedule.load_ended_s, self._connections.disturbed_s)
-            if asked_s > since_s + TIMEOUT_S + _SWEEP_S + schedule.timeout_s and reader.checker.ahead(behind):
-                history = [*transaction.events, *blocked[0].history(), reader.last_fetch(blocked[0])]
-                self._ledger.report(Kind.STUCK_TRANSACTION, history.copy)
+            if asked_s > since_s + patience_s and reader.checker.ahead(behind):
+                if self._context.sweep_s > KAFKA_SWEEP_S:
+                    self.gap = f"the server's {SWEEP_SETTING} is longer than the kit waits"
+                else:
+                    history = [*transaction.events, *blocked[0].history(), reader.last_fetch(blocked[0])]
+                    self._ledger.report(Kind.STUCK_TRANSACTION, history.copy)
                 return False
-            if asked_s > schedule.load_ended_s + 3 * (_SWEEP_S + schedule.timeout_s):
-                raise Failure("Fetch", None, "its requests kept failing")
+            schedule.pause(0.05)
         return True

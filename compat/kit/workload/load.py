@@ -21,8 +21,8 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 
 _LOAD_S: Final = 5.0
 """The shortest duration of the load. A slow server gets more time, until each client has done its rounds."""
-_HEAD_START_S: Final = 0.5
-"""The time before the restart in which clients open the transactions that they keep open across it."""
+_END_S: Final = 40.0
+"""With three times the timeout, this limits the time after the load. It covers the longest session timeout."""
 NO_RESTART: Final = "pass --restart COMMAND to test this"
 
 
@@ -42,6 +42,7 @@ class Outcome:
     checks: dict[str, CheckRun] = field(default_factory=dict)
     restarted: int = 0
     restart_error: str = ""
+    is_server_gone: bool = False
 
 
 class Options(NamedTuple):
@@ -76,8 +77,11 @@ def run(target: ExternalTarget, names: Sequence[str], options: Options, note: Ca
             _await_rounds(workers, schedule, _LOAD_S / 2)
         schedule.end_load()
         note("the workload waits for the timeouts of dead clients, and reads everything back")
+        deadline_s = time.monotonic() + _END_S + 3 * options.timeout_s
         for worker in workers:
-            worker.join()
+            worker.join(max(deadline_s - time.monotonic(), 0))
+            if worker.is_alive():
+                worker.gap = worker.gap or f"{worker.name} did not finish; a slow server needs a longer --timeout"
     finally:
         schedule.is_cancelled = True
     for each in outcome.checks.values():
@@ -115,7 +119,8 @@ def _await_rounds(workers: Sequence[Worker], schedule: Schedule, at_least_s: flo
     left = 0
     while not schedule.is_cancelled:
         behind = [each for each in workers if each.is_alive() and each.goes_on() and each.rounds < goals[each]]
-        if left != (left := sum(goals[each] - each.rounds for each in behind)):
+        left_before, left = left, sum(goals[each] - each.rounds for each in behind)
+        if left != left_before:
             progressed_s = time.monotonic()
         elapsed_s = time.monotonic() - began_s
         if not behind and elapsed_s >= at_least_s:
@@ -130,6 +135,17 @@ def _await_rounds(workers: Sequence[Worker], schedule: Schedule, at_least_s: flo
         time.sleep(0.05)
 
 
+def _await_holders(workers: Sequence[Worker], timeout_s: float) -> None:
+    """Wait until the clients that keep work open across the restart have reached that point."""
+    deadline_s = time.monotonic() + timeout_s
+    for worker in (each for each in workers if each.holds_across_restart):
+        while worker.is_alive() and not worker.is_holding:
+            if time.monotonic() > deadline_s:
+                worker.gap = f"{worker.name} was not ready for the restart"
+                break
+            time.sleep(0.02)
+
+
 def _restart(command: str, scenes: Sequence[Scene], outcome: Outcome) -> None:
     context = scenes[0].context
     schedule = context.schedule
@@ -139,7 +155,7 @@ def _restart(command: str, scenes: Sequence[Scene], outcome: Outcome) -> None:
             scene.ledger.outages.append(now(text))
 
     schedule.is_restarting = True
-    time.sleep(_HEAD_START_S)
+    _await_holders([worker for each in outcome.checks.values() for worker in each.workers], schedule.timeout_s)
     try:
         outcome.restarted = restart(command, context.server, schedule.timeout_s, note)
         with suppress(Failure):  # the readers report topics that are gone

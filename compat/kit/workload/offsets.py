@@ -22,7 +22,7 @@ def check_offsets(scene: Scene, connections: Connections, group: str, ended: Tra
     try:
         response = connections.ask(GROUP, group, "OffsetFetch", group_id=group, topics=topics, require_stable=True)
     except Failure as failure:
-        if failure.code == errors.UNSTABLE_OFFSET_COMMIT and ended and ended.is_ended:
+        if failure.code == errors.UNSTABLE_OFFSET_COMMIT and failure.has_lasted and ended and ended.is_ended:
             history = [*ended.events, now(f"for {scene.context.schedule.timeout_s:g} s, {failure}")]
             ledger.report(Kind.BLOCKED_READER, history.copy)
         raise
@@ -90,3 +90,5 @@ class LastOffsetCheck(SingleTask):
     def round(self) -> None:
         for group in self._groups:
             check_offsets(self.scene, self._connections, group)
+            if not self._ledger.committed(group):
+                self.gap = "the server has acknowledged no commit"

@@ -10,13 +10,17 @@ from typing import Any, Final
 from compat.harness.external import ExternalTarget
 from compat.kit.guard.client import Client
 from compat.kit.workload.connections import Connections, Context, Failure, Topic
+from compat.kit.workload.dead_producer import KAFKA_SWEEP_S, SWEEP_SETTING
 from compat.kit.workload.schedule import Schedule
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
 from klamm.kproto.errors import KafkaError, ProtocolError
 
+_BROKER: Final = 4
+"""The type of a broker's settings in DescribeConfigs."""
 _PARTITIONS: Final = 3
 _REPLICAS_MAX: Final = 3
+_LOOKUP_S: Final = 10.0
 _NO_ID: Final = bytes(16)
 _OLDEST: Final = {
     "Produce": 3, "Fetch": 4, "Metadata": 7, "CreateTopics": 2, "JoinGroup": 2, "SyncGroup": 1, "Heartbeat": 1,
@@ -27,22 +31,36 @@ _OLDEST: Final = {
 
 def context_of(target: ExternalTarget, schedule: Schedule, faulty: Collection[tuple[str, int]]) -> Context:
     """Ask the server for its versions, and avoid the `faulty` ones if possible."""
-    with Client(target.server, timeout_s=schedule.timeout_s) as client:
+    with Client(target.server, timeout_s=min(schedule.timeout_s, _LOOKUP_S)) as client:
         served = ((APIS[key], low, high) for key, (low, high) in client.versions().items() if key in APIS)
         ranges = {api.name: (max(low, api.low), min(high, api.high)) for api, low, high in served}
         versions = {name: (low, high) for name, (low, high) in ranges.items() if low <= high}
-        level = 0
-        with suppress(OSError, ProtocolError, KafkaError):
-            response = client.call("ApiVersions", 3, client_software_name="klamm", client_software_version="1")
-            features = {row.name: row.max_version_level for row in response.finalized_features}
-            level = features.get("transaction.version", 0)
+        level, sweep_s = _transaction_version(client), _sweep_s(client, target.server.home)
     for api in _OLDEST.keys() & versions.keys():
         low, high = versions[api]
         sound = [each for each in range(max(low, _OLDEST[api]), high + 1) if (api, each) not in faulty]
         versions[api] = low, max(sound, default=high)
     needs = (("Produce", 12), ("EndTxn", 5), ("TxnOffsetCommit", 5))
     is_second = level >= 2 and all(versions.get(api, (0, -1))[1] >= version for api, version in needs)
-    return Context(target.server, versions, schedule, is_second)
+    return Context(target.server, versions, schedule, is_second, sweep_s)
+
+
+def _transaction_version(client: Client) -> int:
+    with suppress(OSError, ProtocolError, KafkaError):
+        response = client.call("ApiVersions", 3, client_software_name="klamm", client_software_version="1")
+        return next(
+            (row.max_version_level for row in response.finalized_features if row.name == "transaction.version"), 0
+        )
+    client.close()
+    return 0
+
+
+def _sweep_s(client: Client, broker: int) -> float:
+    resource = {"resource_type": _BROKER, "resource_name": str(broker), "configuration_keys": [SWEEP_SETTING]}
+    with suppress(OSError, ProtocolError, KafkaError, IndexError, TypeError, ValueError):
+        rows = client.call("DescribeConfigs", resources=[resource]).results[0].configs
+        return next((int(row.value) / 1000 for row in rows if row.name == SWEEP_SETTING), KAFKA_SWEEP_S)
+    return KAFKA_SWEEP_S
 
 
 def create_topics(target: ExternalTarget, context: Context, names: Sequence[str]) -> list[Topic]:

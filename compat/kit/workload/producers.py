@@ -66,9 +66,10 @@ class Producer(Worker):
             raise failure
 
     def _is_full(self) -> bool:
-        """Return whether the topic has enough records. Before the restart is over, half of them are kept in reserve."""
-        is_early = self._schedule.has_restart and self._schedule.restart_ended_s < 0
-        return self._ledger.sent >= RECORDS_MAX // (2 if is_early else 1)
+        """Return whether the topic has enough records. Some are kept in reserve for the restart, and for after it."""
+        schedule = self._schedule
+        share = 0.7 if schedule.is_restarting else 0.4 if schedule.has_restart and schedule.restart_ended_s < 0 else 1
+        return self._ledger.sent >= RECORDS_MAX * share
 
     def _window(
         self, partitions: Iterable[int], count: int, identity: Identity | None = None, inside: Transaction | None = None
@@ -137,7 +138,7 @@ class Producer(Worker):
         results: dict[Batch, Failure | None] = dict.fromkeys(batches)
         for batch in batches:
             if (row := rows.get(batch.partition)) is None:
-                raise self._connections.failure("Produce", None, f"it lacks partition {batch.partition}")
+                raise self._connections.failure("Produce", None, f"got a response without partition {batch.partition}")
             if row.error_code not in _STORED:
                 results[batch] = self._connections.failure("Produce", row.error_code)
                 continue
@@ -179,14 +180,14 @@ class IdempotentProducer(Producer):
         self, scene: Scene, name: str, ids: dict[tuple[int, int], Event], *, is_old: bool = False, waits: bool = False
     ) -> None:
         super().__init__(scene, name, is_old=is_old)
-        self._ids, self._waits = ids, waits
+        self._ids, self.holds_across_restart = ids, waits
         self._identity: Identity | None = None
 
     def round(self) -> None:
         if self._is_full():
             return
         identity, self._identity = self._identity or self._new_identity(), None
-        is_waiting = self._waits and self._schedule.is_restarting
+        is_waiting = self.holds_across_restart and self._schedule.is_restarting
         # Kafka accepts any sequence number from a new producer, so the first batch must not be overtaken. And after a
         # clean shutdown, Kafka remembers only the last batch.
         count = 1 if is_waiting or not identity.sequences else IN_FLIGHT_MAX
@@ -194,19 +195,21 @@ class IdempotentProducer(Producer):
         try:
             self._write(batches, is_waiting=is_waiting)
         except Failure as failure:
-            is_certain = count == 1 or self._was_undisturbed_since(began_s)
+            is_certain = (
+                count == 1 and failure.code == errors.OUT_OF_ORDER_SEQUENCE_NUMBER
+            ) or self._was_undisturbed_since(began_s)
             if is_certain and failure.code != errors.UNKNOWN_PRODUCER_ID:  # clients recover from that one
                 size = f"{self.name} has {count} batches in flight for each partition"
                 self._blame(failure, [*self._history(batches[0]), Event(began_s, size)])
             raise
-        if self._waits or self.rounds % 7 != 6:
+        if self.holds_across_restart or self.rounds % 7 != 6:
             self._identity = identity
 
     def _write(self, batches: Sequence[Batch], *, is_waiting: bool) -> None:
         if is_waiting or self.rounds % 3 == 1:
             self._deliver(batches)
             if is_waiting:
-                self._schedule.wait_for_restart()
+                self._hold_until_restart()
             self._connections.cut()
             self._note_retry(batches, "it acted as if the response had been lost")
         elif self.rounds % 3 == 2:

@@ -147,16 +147,16 @@ class Reader(Worker):
     def finish(self) -> None:
         checker = self._log.checker
         try:
-            self._read_to_the_end()
+            unread = self._read_to_the_end()
         except Failure as failure:
             ahead = checker.ahead(checker.unread())
-            if failure.code not in _DATA_IS_GONE or not ahead or not self._has_fetch_worked():
+            if not (failure.code in _DATA_IS_GONE and failure.has_lasted and ahead and self._has_fetch_worked()):
                 raise
             failed = now(f"{self.name} tried for {self._schedule.timeout_s:g} s to read the topic, but {failure}")
             self._ledger.report(Kind.UNREADABLE, lambda: [*ahead[0].history(), failed])
             return
         # Records below the high watermark that the reader has not reached are blocked, and not lost.
-        unread, ends = checker.unread(), self._log.high_watermarks
+        ends = self._log.high_watermarks
         blocked = {each for each in checker.ahead(unread) if _offset(each) < ends.get(each.partition or 0, 0)}
         checker.check_found([each for each in unread if each not in blocked])
         for partition in {each.partition for each in blocked}:
@@ -166,26 +166,21 @@ class Reader(Worker):
         with self._ledger.lock:
             return any(each.first_read for each in self._ledger.promised)
 
-    def _read_to_the_end(self) -> None:
-        """Fetch until nothing more comes. Wait up to the timeout for promised records that lie further ahead."""
-        checker, moved_s, began_s = self._log.checker, time.monotonic(), time.monotonic()
+    def _read_to_the_end(self) -> list[Write]:
+        """Fetch until nothing more comes, and return the unread writes that were promised before the last fetch.
+
+        A write that may still come is awaited until fetches have succeeded for the whole timeout.
+        """
+        checker, moved_s = self._log.checker, time.monotonic()
         while True:
-            asked_s = time.monotonic()
-            try:
-                has_moved = self._log.fetch()
-            except Failure:
-                if self._schedule.is_overdue(moved_s):
-                    raise
-                self._schedule.pause(0.1)
-                continue
-            if has_moved:
+            asked_s, unread = time.monotonic(), checker.unread()
+            if self._connections.retrying(self._log.fetch, _DATA_IS_GONE):
                 moved_s = time.monotonic()
-            elif not checker.ahead(checker.unread()) or asked_s > moved_s + self._schedule.timeout_s:
-                return
-            else:
-                self._schedule.pause(0.05)
-            if asked_s > began_s + 10 * self._schedule.timeout_s:
-                raise Failure("Fetch", None, "the log has no end, or the server is too slow")
+                continue
+            may_come = checker.ahead(unread) or any(each.place is None for each in unread)
+            if not may_come or asked_s > max(moved_s, self._connections.disturbed_s) + self._schedule.timeout_s:
+                return unread
+            self._schedule.pause(0.05)
 
     def _check_blocked(self, write: Write) -> None:
         """Report a record below the high watermark that the reader cannot get, unless a transaction may be open."""

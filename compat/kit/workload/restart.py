@@ -77,8 +77,8 @@ def _is_closed(wire: WireClient) -> bool:
     """Send a request, which also keeps the server from closing the connection as idle."""
     try:
         wire.ask(ApiVersionsRequest(), 0, ApiVersionsResponse)
-    except (OSError, ProtocolError):
-        return True
+    except (OSError, ProtocolError) as error:
+        return isinstance(error, OSError) and not isinstance(error, TimeoutError)
     return False
 
 

@@ -16,10 +16,13 @@ from compat.kit.findings.sentences import one_line
 from compat.kit.pairs import PairSpec
 from compat.kit.workload import load
 from compat.kit.workload.checks import CHECKS
+from compat.kit.workload.dead_producer import SWEEP_SETTING
 from compat.kit.workload.load import CheckRun, Outcome
 
 PASSED, FAILED, NOT_TESTED = "passed", "failed", "not tested"
-_SETTINGS: Final = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000"}
+SETUP, CLEANUP = "the workload", "the cleanup of the workload"
+"""The workload's keys in the report's `broken`."""
+_SETTINGS: Final = {SWEEP_SETTING: "1000"}
 """For a server that the kit starts. This shortens the wait for a dead producer's transaction."""
 
 
@@ -44,6 +47,10 @@ def add_checks(
     }
     rerun += f" --restart {shlex.quote(restart)}" * bool(restart)
     causes = [row for kind in Kind if (row := _cause(kind, outcome, rerun))]
+    if outcome.is_server_gone:
+        summary, effect = "The server stopped responding under load.", "Ordinary clients can bring the server down."
+        example = {"api": "ApiVersions", "target": "no response", "reference": "responds"}
+        causes.append(cause_row(OUTAGE, Grade.SERIOUS, summary, effect, example, f"{rerun} --only 'load.*'"))
     report["causes"][:0] = causes
     report["grades"][Grade.SERIOUS] += len(causes)
 
@@ -68,10 +75,11 @@ def _run(
                 note(f"the workload changes only what begins with {guard.prefix}, and removes it at the end\n")
             target.probe_topics(wanted.timeout_s)
             outcome = load.run(target, names, load.Options(wanted.timeout_s, restart, faulty), note)
+            outcome.is_server_gone = not (outcome.restart_error or target.is_there(wanted.timeout_s))
     except RuntimeError as error:
         if outcome is None and not report["cases"]:
             raise
-        report["broken"]["the workload" if outcome is None else "the cleanup of the workload"] = one_line(str(error))
+        report["broken"][SETUP if outcome is None else CLEANUP] = one_line(str(error))
     return outcome or Outcome({name: CheckRun(gap="the workload could not start") for name in names})
 
 

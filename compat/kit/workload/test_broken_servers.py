@@ -13,7 +13,7 @@ import pytest
 from compat.harness.targets import KlammTarget
 from compat.kit.guard.client import Client
 from compat.kit.guard.rules import api_of, structs
-from compat.kit.workload import classic_members, dead_producer, load
+from compat.kit.workload import classic_members, load
 from compat.kit.workload.test_correct_servers import restart_command
 from klamm.cli.main import main
 from klamm.kproto import errors, records
@@ -32,7 +32,6 @@ def cluster():
 def run(cluster, monkeypatch, tmp_path):
     """Return a function that runs one check with short waits, and returns the exit status and the report."""
     monkeypatch.setattr(load, "_LOAD_S", 0.6)
-    monkeypatch.setattr(dead_producer, "_SWEEP_S", 0.2)
     monkeypatch.setattr(classic_members, "_SESSIONS_S", (2,))
 
     def run(check, *options, address=cluster.bootstrap_servers, timeout_s=3):
@@ -69,7 +68,7 @@ def plant(monkeypatch):
 
 
 def bug_in(*apis, every=1):
-    """Make a function a bug that strikes at each `every`th request of these APIs."""
+    """Make a function a bug that affects each `every`th request of these APIs."""
 
     def decorate(function):
         seen = []
@@ -150,6 +149,15 @@ def gives_everyone_the_same_partitions(request):
         row.assignment = request.assignments[0].assignment
 
 
+@bug_in("EndTxn")
+def fences_no_commit(request):
+    def change(response):
+        if response.error_code in (errors.PRODUCER_FENCED, errors.INVALID_PRODUCER_EPOCH):
+            response.error_code = errors.NONE
+
+    return change
+
+
 @bug_in("InitProducerId")
 def has_no_transaction_timeout(request):
     request.transaction_timeout_ms = 900_000
@@ -170,6 +178,7 @@ def has_no_session_timeout(request):
         (has_one_producer_id, "idempotence", "reused-producer-id"),
         (hides_no_aborted_records, "transactions", "aborted-read"),
         (aborts_in_place_of_a_commit, "transactions", "lost-write"),
+        (fences_no_commit, "transactions", "unfenced-producer"),
         (forgets_a_commit, "offsets", "lost-commit"),
         (accepts_any_commit, "groups", "stale-commit"),
         (gives_everyone_the_same_partitions, "groups", "two-owners"),
@@ -187,7 +196,7 @@ def test_a_bug_is_a_serious_cause_with_a_history(run, plant, capsys, bug, check,
 
 
 def test_a_correct_server_passes_all_checks_and_keeps_nothing(run, cluster, capsys):
-    status, report = run("load.*", timeout_s=20)
+    status, report = run("load", timeout_s=20)
     results = {row["check"]: row["reason"] or row["result"] for row in report["workload"]["checks"]}
     assert results.pop("load.leader_epochs") == load.NO_RESTART
     assert (status, {*results.values()}) == (0, {"passed"})
@@ -217,6 +226,25 @@ def test_a_check_that_cannot_finish_is_not_tested_and_nothing_that_needs_it_work
     assert [row["result"] for row in report["workload"]["checks"]] == ["passed", "not tested"]
     assert "EndTxn failed with UNKNOWN_SERVER_ERROR" in report["workload"]["checks"][1]["reason"]
     assert report["causes"] == []
+
+
+@bug_in("SyncGroup")
+def assigns_nothing(request):
+    return with_fields(assignment=b"")
+
+
+@pytest.mark.parametrize("check", ["load.groups", "load.dead_members"])
+def test_a_group_without_assignments_is_not_tested(run, plant, check):
+    plant(assigns_nothing)
+    row = run(check)[1]["workload"]["checks"][0]
+    assert row["result"] == "not tested"
+
+
+def test_a_server_that_crashes_under_load_fails_the_run(run, plant):
+    with KlammTarget(SETTINGS) as target:
+        plant(bug_in("Produce", every=20)(lambda request: target.kill()))
+        status, report = run("load.writes", "--disposable", address=target.bootstrap)
+    assert (status, [each["id"] for each in report["causes"]]) == (1, ["server/gone"])
 
 
 def test_an_anomaly_breaks_the_features_and_clients_that_depend_on_it(run, plant, tmp_path):
@@ -271,7 +299,7 @@ def test_records_that_a_restart_has_lost_are_found(run):
     with restartable(empty_a_log) as (address, command):
         _, report = run("load.writes", "--restart", command, address=address)
     assert report["causes"][0]["id"] == "load/lost-write"
-    assert any("the command of --restart started" in line for line in report["causes"][0]["history"])
+    assert any("the server responded again" in line for line in report["causes"][0]["history"])
 
 
 @bug_in("ListOffsets")

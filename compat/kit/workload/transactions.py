@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from compat.history.anomalies import Kind
 from compat.history.ledger import Transaction, now
 from compat.kit.workload.connections import GROUP, TRANSACTION, Failure
 from compat.kit.workload.offsets import check_offsets
@@ -123,7 +124,9 @@ class TransactionalProducer(Producer):
             transaction.may_be_visible = is_commit and not is_late
         response = self._ask("EndTxn", transactional_id=self.group, committed=is_commit, **identity.fields)
         acknowledged = now(f"the server acknowledged the {end} of {transaction.name}")
-        if is_commit:
+        if is_late:
+            self._ledger.report(Kind.UNFENCED_PRODUCER, [*transaction.events, acknowledged].copy)
+        elif is_commit:
             self._ledger.promise(transaction, acknowledged)
         else:
             transaction.events.append(acknowledged)
@@ -143,6 +146,8 @@ class TransactionalProducer(Producer):
 class WaitingProducer(TransactionalProducer):
     """Keeps a transaction open across the restart, and then commits it, or aborts it with `is_commit=False`."""
 
+    holds_across_restart = True
+
     def __init__(self, scene: Scene, name: str, *, is_commit: bool) -> None:
         super().__init__(scene, name)
         self._is_commit = is_commit
@@ -151,7 +156,8 @@ class WaitingProducer(TransactionalProducer):
         self._fill(identity, transaction, self.partitions)
         self._schedule.pause(0.1)
         is_across_restart = self._schedule.is_restarting
-        self._schedule.wait_for_restart()
+        if is_across_restart:
+            self._hold_until_restart()
         self._identity = self._end(identity, transaction, is_commit=self._is_commit or not is_across_restart)
 
 

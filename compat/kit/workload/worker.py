@@ -40,6 +40,9 @@ class Worker(threading.Thread, ABC):
 
     rounds_needed = 4
     """How many rounds must succeed before the restart, and again after it."""
+    holds_across_restart = False
+    """Whether the restart must wait until this client has some work half done, and `is_holding` is true."""
+    is_holding = False
 
     def __init__(self, scene: Scene, name: str, *, is_old: bool = False, wait_s: float = 0) -> None:
         super().__init__(name=name, daemon=True)
@@ -84,6 +87,10 @@ class Worker(threading.Thread, ABC):
 
     def finish(self) -> None:
         """Do what is left after the last round. Raises Failure."""
+
+    def _hold_until_restart(self) -> None:
+        self.is_holding = True
+        self._schedule.wait_for_restart()
 
     def _was_undisturbed_since(self, since_s: float) -> bool:
         return self._connections.disturbed_s < since_s and not self._schedule.has_restarted_since(since_s)
