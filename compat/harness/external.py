@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import re
 import signal
+import sys
 import time
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -17,13 +17,13 @@ from compat.harness.access import OPEN, Access, connect
 from compat.harness.bounded_wire import InvalidResponse
 from compat.harness.targets import Startable
 from compat.harness.topic_setup import TopicSetup, probe
+from compat.harness.wait_history import WaitHistory
 from compat.kit.guard.cleanup import clean_up
-from compat.kit.guard.client import TIMEOUT_S, Server, UnsuitableServer
+from compat.kit.guard.client import FIRST_RESPONSE_TIMEOUT_S, TIMEOUT_S, Server, UnsuitableServer
 from compat.kit.guard.rules import Guard, new_prefix
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.calls import SYSTEM
 
-_FIRST_ANSWER_TIMEOUT_S = 5.0
 DISPOSABLE_HELP = "allow everything on a running server, also changes to its settings, ACLs, users and other topics"
 
 
@@ -62,10 +62,11 @@ class ExternalTarget(Startable):
         self.access = access or OPEN
         self.server = Server(bootstrap, None if is_disposable else Guard(new_prefix()), self.access)
         self.topics = TopicSetup()
-        self.silences: Counter[str] = Counter()
-        """For each API, the number of its latest requests in a row that got no response."""
-        self.failed_waits: Counter[str] = Counter()
-        """For each thing that cases wait for, the number of its latest waits in a row that timed out."""
+        self.waits = WaitHistory()
+        self.setup_versions: dict[tuple[str, int], int] = {}
+        """For each API version that has failed while preparing a case, the version to send in its place."""
+        self.left_behind = ""
+        """A sentence about what the cleanup had to leave because the server lacks an API."""
 
     @property
     def node_id(self) -> int:
@@ -90,7 +91,7 @@ class ExternalTarget(Startable):
     def start(self) -> None:
         """Check that the server responds, and find its brokers. Raises RuntimeError."""
         with _as_runtime_error(self.bootstrap):
-            with connect(self.bootstrap, _FIRST_ANSWER_TIMEOUT_S, "compat-ready", self.access) as wire:
+            with connect(self.bootstrap, FIRST_RESPONSE_TIMEOUT_S, "compat-ready", self.access) as wire:
                 wire.versions()
             self.server.look()
 
@@ -99,22 +100,24 @@ class ExternalTarget(Startable):
         with _as_runtime_error(self.bootstrap):
             self.topics = probe(self.server, timeout_s, prefers_one_replica=prefers_one_replica)
 
-    def is_there(self, timeout_s: float) -> bool:
-        """Return whether the server responds to ApiVersions within the timeout, in which it may also restart."""
-        deadline = time.monotonic() + timeout_s
+    def is_there(self, timeout_s: float, *, may_restart: bool = True) -> bool:
+        """Return whether the server responds to ApiVersions within the timeout. `may_restart` allows reconnecting."""
+        deadline = time.monotonic() + (timeout_s if may_restart else 0)
         while True:
             with (
                 suppress(OSError, ProtocolError, KafkaError),
                 connect(self.bootstrap, timeout_s, "compat-ready", self.access) as wire,
             ):
                 return bool(wire.versions())
-            if time.monotonic() > deadline:
+            if time.monotonic() >= deadline:
                 return False
             time.sleep(0.2)
 
     def stop(self) -> None:
-        """The server goes on. Removes what the run has created; raises RuntimeError if something is left."""
-        clean_up(self.server)
+        """Remove what the run has created, and leave the server running. Raises RuntimeError if that fails."""
+        if left_behind := clean_up(self.server):
+            self.left_behind = left_behind
+            sys.stderr.write(f"{left_behind}\n")
 
     kill = remove = stop
 
@@ -122,7 +125,7 @@ class ExternalTarget(Startable):
         raise self._refused("it cannot be killed" if kill else "it cannot be restarted")
 
     def log_tail(self) -> str:
-        """For a failure's report, in place of its log."""
+        """Return a placeholder for failure reports, because the server's log is not available."""
         return f"{self.bootstrap} runs elsewhere"
 
     def _refused(self, what: str) -> UnsuitableServer:

@@ -9,10 +9,12 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
-from compat.kit.guard.client import Client, Server
+from compat.kit.guard.client import FIRST_RESPONSE_TIMEOUT_S, Client, Server
 from compat.kit.guard.rules import TOPIC, new_prefix
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -35,6 +37,8 @@ _KEEP_FOREVER: Final = {"retention.ms": "-1"}
 _DENIED: Final = (errors.POLICY_VIOLATION, errors.TOPIC_AUTHORIZATION_FAILED, errors.CLUSTER_AUTHORIZATION_FAILED)
 _FAILURES: Final = (OSError, ProtocolError, KafkaError, IndexError)
 _ATTEMPTS: Final = 3
+_OTHER_VERSION_TIMEOUT_S: Final = 3.0
+"""The timeout for the other versions of an API, once its newest version has failed."""
 _POLLS: Final = 50
 _PAUSE_S: Final = 0.1
 CANNOT_DELETE: Final = "the server does not advertise DeleteTopics, so the kit creates topics only with --disposable"
@@ -55,6 +59,10 @@ class TopicSetup:
         """Whether Metadata returns topic ids. Without them, clients use only API versions that name topics."""
         self.failure = ""
         """What went wrong if the server advertises CreateTopics, but does not create a plain topic."""
+        self.failed_version = 0
+        """The CreateTopics version to which `failure` applies."""
+        self.version = apis.APIS[apis.CREATE_TOPICS].high
+        """The newest CreateTopics version to use. It is below `failed_version` if an older version works."""
         self.obstacle = ""
         """The reason if no topic can be created at all."""
 
@@ -76,14 +84,34 @@ def probe(server: Server, timeout_s: float, *, prefers_one_replica: bool) -> Top
     guarded server refuses to delete them.
     """
     with Client(server, timeout_s=timeout_s) as client:
-        return _Probe(server, client).run(prefers_one_replica)
+        return _Probe(server, client, timeout_s).run(prefers_one_replica)
+
+
+def creation_failure(server: Server, setup: TopicSetup, version: int, timeout_s: float) -> str:
+    """Create a topic with one partition in one CreateTopics version. Return what went wrong, or ""."""
+    row = {"name": _new_name(server), **setup.fields(1, {})}
+    return _failure_of(server, timeout_s, "CreateTopics", version, topics=[row], timeout_ms=30000)
+
+
+def _new_name(server: Server) -> str:
+    return f"{server.guard.prefix if server.guard else new_prefix()}probe-{secrets.token_hex(4)}"
+
+
+def _failure_of(server: Server, timeout_s: float, api: str, version: int, /, **values: Any) -> str:
+    """Send CreateTopics or DeleteTopics for one topic on a new connection. Return what went wrong, or ""."""
+    try:
+        with Client(server, timeout_s=timeout_s) as client:
+            response = client.call(api, version, **values)
+        code = (response.topics if api == "CreateTopics" else response.responses)[0].error_code
+    except _FAILURES as error:
+        return "a response without the topic" if isinstance(error, IndexError) else str(error)
+    return errors.name_of(code) if code else ""
 
 
 class _Probe:
-    def __init__(self, server: Server, client: Client) -> None:
+    def __init__(self, server: Server, client: Client, timeout_s: float) -> None:
         self._server, self._client, self._setup = server, client, TopicSetup()
-        self._prefix = f"{server.guard.prefix if server.guard else new_prefix()}probe-{secrets.token_hex(3)}"
-        self._count = 0
+        self._timeout_s = timeout_s
 
     def run(self, prefers_one_replica: bool) -> TopicSetup:
         setup, guard = self._setup, self._server.guard
@@ -91,7 +119,7 @@ class _Probe:
         if guard and apis.DELETE_TOPICS not in self._client.versions():
             setup.obstacle, guard.allows_topics = CANNOT_DELETE, False
             return setup
-        name = self._find_replicas(prefers_one_replica) or self._auto_create()
+        name = self._find_replicas(prefers_one_replica) or self._find_older_version() or self._auto_create()
         if not name:
             setup.obstacle = "the server creates topics neither with CreateTopics nor automatically"
             if guard:
@@ -108,19 +136,34 @@ class _Probe:
                     setup.pinned[key] = value
         return setup
 
-    def _new_name(self) -> str:
-        self._count += 1
-        return f"{self._prefix}-{self._count}"
+    def _versions(self, key: int) -> range:
+        """Return the versions of an API that both the server and the kit know, newest first."""
+        low, high = self._client.versions().get(key, (0, -1))
+        return range(min(high, apis.APIS[key].high), max(low, apis.APIS[key].low) - 1, -1)
+
+    def _find_older_version(self) -> str:
+        """Switch to the newest CreateTopics version that works. Return the name of a new topic, or ""."""
+        setup, versions = self._setup, self._versions(apis.CREATE_TOPICS)
+        setup.failed_version, setup.replicas = max(versions, default=0), 1
+        timeout_s = min(self._timeout_s, _OTHER_VERSION_TIMEOUT_S)
+        with ThreadPoolExecutor(len(versions) + 1) as pool:  # all of them may time out
+            failures = list(pool.map(lambda one: creation_failure(self._server, setup, one, timeout_s), versions[1:]))
+        if "" not in failures:
+            return ""
+        setup.version = versions[1 + failures.index("")]
+        name, code, _ = self._create({})
+        return name if code == errors.NONE else ""
 
     def _create(self, configs: Mapping[str, str]) -> tuple[str, int | None, str | None]:
         """Create a topic. Return its name, the error code or None if there was no valid response, and the message."""
-        row: dict[str, Any] = {"name": self._new_name(), **self._setup.fields(1, configs)}
+        row: dict[str, Any] = {"name": _new_name(self._server), **self._setup.fields(1, configs)}
         for attempts_left in reversed(range(_ATTEMPTS)):
             try:
-                created = self._client.call("CreateTopics", topics=[row], timeout_ms=30000).topics[0]
+                response = self._client.call("CreateTopics", self._setup.version, topics=[row], timeout_ms=30000)
+                created = response.topics[0]
             except _FAILURES as error:
                 self._client.close()
-                if not attempts_left:
+                if not attempts_left or isinstance(error, TimeoutError):
                     return (
                         row["name"],
                         None,
@@ -164,7 +207,7 @@ class _Probe:
                 setup.assignment = []
 
     def _auto_create(self) -> str:
-        name = self._new_name()
+        name = _new_name(self._server)
         with suppress(*_FAILURES):
             for _ in range(_POLLS):
                 topics = self._client.call("Metadata", topics=[{"name": name}], allow_auto_topic_creation=True).topics
@@ -177,13 +220,16 @@ class _Probe:
 
     def _settings_of(self, name: str) -> dict[str, str]:
         resource = {"resource_type": TOPIC, "resource_name": name, "configuration_keys": None}
-        with suppress(*_FAILURES):
+        # The settings are optional, so a silent DescribeConfigs is not worth the whole timeout.
+        with (
+            suppress(*_FAILURES),
+            Client(self._server, timeout_s=min(self._timeout_s, FIRST_RESPONSE_TIMEOUT_S)) as client,
+        ):
             for _ in range(_POLLS):
-                result = self._client.call("DescribeConfigs", resources=[resource]).results[0]
+                result = client.call("DescribeConfigs", resources=[resource]).results[0]
                 if result.error_code != errors.UNKNOWN_TOPIC_OR_PARTITION:
                     return {row.name: row.value for row in result.configs}
                 time.sleep(_PAUSE_S)
-        self._client.close()
         return {}
 
     def _has_id(self, name: str) -> bool:
@@ -194,11 +240,15 @@ class _Probe:
         return True
 
     def _delete(self, name: str) -> None:
-        try:
-            response = self._client.call("DeleteTopics", timeout_ms=30000, topic_names=[name], topics=[{"name": name}])
-            cause = errors.name_of(code) if (code := response.responses[0].error_code) else ""
-        except _FAILURES as error:
-            cause = "its response names no topic" if isinstance(error, IndexError) else str(error)
-        if cause:
+        """Delete a topic in the newest version, or else in the oldest one. Raises RuntimeError if both fail."""
+        versions, values = self._versions(apis.DELETE_TOPICS), {"topic_names": [name], "topics": [{"name": name}]}
+        delete = partial(_failure_of, self._server, timeout_ms=30000, **values)
+        cause = delete(self._timeout_s, "DeleteTopics", max(versions, default=0))
+        timeout_s = min(self._timeout_s, _OTHER_VERSION_TIMEOUT_S)
+        # The topic is unknown if the first request has deleted it, and only its response was broken.
+        if cause and delete(timeout_s, "DeleteTopics", min(versions, default=0)) not in (
+            "",
+            "UNKNOWN_TOPIC_OR_PARTITION",
+        ):
             message = f"refuses to delete the topic {name}: {cause}; the run could not remove its topics"
             raise RuntimeError(f"{self._server.bootstrap} {message}")

@@ -9,10 +9,11 @@ from itertools import groupby
 from typing import Any, Final, NamedTuple
 
 from compat.harness.external import ExternalTarget
-from compat.harness.providers import KLAMM_PROFILES, OwnedTarget
+from compat.harness.providers import KLAMM_PROFILES
 from compat.harness.releases import RELEASES
-from compat.kit import pairs
-from compat.kit.case_comparison import CaseResult, run_case, warm_up
+from compat.kit import case_order, pairs
+from compat.kit.case_comparison import CaseResult, warm_up
+from compat.kit.case_runner import Attempt, CaseRunner
 from compat.kit.coverage import Errors, coverage
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import SPECIAL, CaseFunction
@@ -22,24 +23,16 @@ from compat.kit.differential.recorded import RECORDED, RecordedKafka
 from compat.kit.differential.run import NEEDS_LIVE_KAFKA
 from compat.kit.differential.step import Skipped, Step
 from compat.kit.findings.allowances import Allowances
-from compat.kit.findings.causes import Causes
+from compat.kit.findings.causes import UNREACHABLE, Causes
 from compat.kit.findings.grades import Grade, rank
 from compat.kit.findings.judge import Finding, Verdict, judge
 from compat.kit.findings.mismatches import Kind, Mismatch
-from compat.kit.matrix import Matrix
+from compat.kit.matrix import BROKEN, Matrix
 from compat.kit.random_search import search
 from klamm.kproto.release import KAFKA_VERSION
 
-_NEWER_GROUPS: Final = (
-    "everyday.consumer_group",
-    "everyday.share_group",
-    "consumer_groups.",
-    "share_",
-    "streams_",
-    "dead_",
-)
-_ORDER: Final = (("odd_frames.",), ("random_requests.",), _NEWER_GROUPS)
-"""The beginnings of the names of the cases that are most likely to bring a server down, most likely first."""
+_SLOW_S: Final = 3.0
+"""A case that takes longer than this spends most of its time waiting."""
 
 
 class RandomRequests(NamedTuple):
@@ -86,12 +79,13 @@ class CaseLoop:
         self._allowed: Counter[str] = Counter()
         self._not_repeated: list[dict[str, str]] = []
         self._needs_live_kafka: list[str] = []
+        self._announced: set[str] = set()
 
     def run(self, cases: Mapping[str, CaseFunction], random: RandomRequests) -> dict[str, Any]:
         """Return the report without the client suites."""
         wanted, card = self._wanted, self._card
         report: dict[str, Any] = {"reference": reference_name(wanted.right)}
-        usual = sorted((name for name in cases if name not in SPECIAL), key=_turn)
+        usual = [name for name in cases if name not in SPECIAL]
         if usual or random.count_per_version:
             with pairs.running(wanted, ends=self._broken) as pair:
                 report |= {"target_name": pair.left.name, "against_name": pair.right.name}
@@ -99,12 +93,16 @@ class CaseLoop:
                     report["prefix"] = prefix
                     self._note(f"the cases change only what begins with {prefix}, and remove it at the end\n")
                 self._causes.add_about_topics(pair.left)
+                self._add_addresses(pair)
                 self._run_cases(pair, {name: cases[name] for name in usual})
+                self._add_addresses(pair)
                 if random.count_per_version:
                     report["random"] = search(
                         pair, card, random.count_per_version, random.seed, self._note, random.apis
                     )
                 report |= coverage(pair, card)
+            if isinstance(pair.left, ExternalTarget) and pair.left.left_behind:
+                report["left_behind"] = pair.left.left_behind
         for kind, settings in pairs.KINDS.items():
             special = {name: case for name, case in cases.items() if SPECIAL.get(name) == kind}
             if special and wanted.has_address:
@@ -114,6 +112,9 @@ class CaseLoop:
                 with pairs.running(wanted, settings, self._broken) as pair:
                     self._run_cases(pair, special)
         causes = self._causes.as_json()
+        verdicts = self._matrix.as_json(report["advertised"]) if "advertised" in report else {}
+        if any(cause["id"] == UNREACHABLE for cause in causes):
+            _break_all_clients(verdicts["clients"], UNREACHABLE)
         return report | {
             **card.as_json(),
             "errors": self._errors.as_json(),
@@ -121,35 +122,98 @@ class CaseLoop:
             "left_out": len(cases) - card.cases,
             "causes": causes,
             "grades": {str(grade): sum(cause["grade"] == grade for cause in causes) for grade in Grade},
-            **(self._matrix.as_json(report["advertised"]) if "advertised" in report else {}),
+            **verdicts,
             "allowed": dict(self._allowed.most_common()),
             "not_repeated": self._not_repeated,
             "needs_live_kafka": self._needs_live_kafka,
         }
 
+    def _add_addresses(self, pair: pairs.Pair) -> None:
+        """Add the causes about addresses, and print the causes that the server has shown outside of any case."""
+        if isinstance(pair.left, ExternalTarget):
+            self._causes.add_about_addresses(pair.left.server)
+        for row in self._causes.as_json():
+            if not row["cases"] and (row["grade"] == Grade.SERIOUS or row["id"].startswith("address/")):
+                self._announce(row["id"], f"[{row['grade']}] {row['summary']}")
+
+    def _announce(self, cause: str, line: str) -> None:
+        if cause not in self._announced:
+            self._announced.add(cause)
+            self._note(f"{line}\n")
+
     def _run_cases(self, pair: pairs.Pair, cases: Mapping[str, CaseFunction]) -> None:
         warm_up(pair)
         allowances = allowances_for(self._wanted, pair)
-        plan, second_plan = pair.plan(is_short=self._is_short), pair.plan(is_short=self._is_short)
-        for number, (name, case) in enumerate(cases.items(), 1):
-            self._note(f"{number}/{len(cases)} {name}")
-            forget_timeouts = _timeouts_so_far(pair.left)
-            ran = run_case(pair, name, case, plan)
-            verdict = judge(ran, allowances, partial(self._is_known, name))
-            is_there = _is_there(pair)
-            is_new = any(not self._causes.has(finding.cause, finding.grade) for finding in verdict.findings)
-            if is_new and is_there and self._wanted.has_address:
-                forget_timeouts()
-                second = run_case(pair, name, case, second_plan)
-                if is_there := _is_there(pair):
-                    ran, verdict = self._confirmed((ran, second), allowances)
+        runner = CaseRunner(pair, cases, self._is_short)
+        finished: set[str] = set()
+
+        def show(ran: CaseResult) -> None:
+            finished.add(ran.name)
+            for one in self._new_findings(ran, allowances):
+                if one.grade == Grade.SERIOUS:
+                    summary = self._causes.describe(one)["summary"]
+                    self._announce(one.cause, f"[serious, not yet confirmed] {ran.name}: {summary}")
+            self._note(f"{len(finished)}/{len(cases)} {ran.name}")
+
+        for stage in case_order.in_order(cases):
+            self._run_stage(runner, stage, allowances, show)
+            if runner.outage:
+                case, others = runner.outage
+                self._broken[case] = f"{pair.left.name} was gone after this case; the rest was not asked"
+                self._causes.add_outage(case, others)
+                break
+
+    def _run_stage(
+        self,
+        runner: CaseRunner,
+        names: Sequence[str],
+        allowances: Allowances | None,
+        show: Callable[[CaseResult], None],
+    ) -> None:
+        """Run the independent cases side by side. Then go through all cases in order, and run what is missing alone."""
+        firsts = runner.run([name for name in names if case_order.may_overlap(name)], show)
+        slow = self._slow_to_confirm([firsts[name] for name in names if name in firsts], allowances)
+        seconds = runner.repeat(slow) if slow and not runner.outage else {}
+        for name in names:
+            if name not in firsts and not runner.outage:
+                firsts |= runner.run([name], show)
+            if (first := firsts.pop(name, None)) is None:
+                continue
+            ran, verdict = first.result, self._judge(first.result, allowances)
+            # On a server with the reference's settings, a difference is due to timing only if other cases ran too.
+            if any(map(self._is_new, verdict.findings)) and (self._wanted.has_address or first.has_overlapped):
+                if name not in seconds and not runner.outage:
+                    seconds |= runner.repeat([first])
+                if name in seconds and not (runner.outage and runner.outage.case == name):
+                    ran, verdict = self._confirmed((ran, seconds[name]), allowances)
             self._add(ran, verdict, allowances)
+            runner.count_silences(ran)
             if allowances:
                 allowances.causes |= {finding.cause for finding in verdict.findings}
-            if not is_there:
-                self._broken[name] = f"{pair.left.name} was gone after this case; the rest was not asked"
-                self._causes.add_outage(name)
-                break
+
+    def _slow_to_confirm(self, firsts: Sequence[Attempt], allowances: Allowances | None) -> list[Attempt]:
+        """Return the cases whose second run will mostly wait, so that they can do so side by side.
+
+        The other second runs are alone on the server, which rules out that the cases have disturbed each other.
+        """
+        slow: list[Attempt] = []
+        causes: set[tuple[str, Grade]] = set()
+        for first in firsts:
+            findings = self._new_findings(first.result, allowances)
+            found = {(one.cause, one.grade) for one in findings}
+            if found - causes and first.seconds > _SLOW_S:
+                slow.append(first)
+            causes |= {(cause, milder) for cause, grade in found for milder in Grade if rank(milder) >= rank(grade)}
+        return slow
+
+    def _judge(self, ran: CaseResult, allowances: Allowances | None) -> Verdict:
+        return judge(ran, allowances, partial(self._is_known, ran.name))
+
+    def _is_new(self, finding: Finding) -> bool:
+        return not self._causes.has(finding.cause, finding.grade)
+
+    def _new_findings(self, ran: CaseResult, allowances: Allowances | None) -> list[Finding]:
+        return list(filter(self._is_new, self._judge(ran, allowances).findings))
 
     def _is_known(self, case: str, target: Step, reference: Step) -> bool:
         differences = compare(case, [target], [reference]) if self._known else []
@@ -157,7 +221,7 @@ class CaseLoop:
 
     def _confirmed(self, runs: Sequence[CaseResult], allowances: Allowances | None) -> tuple[CaseResult, Verdict]:
         """Judge two runs of a case. A new cause that timing could explain counts only if both runs show it."""
-        first, second = ({one.cause: one for one in judge(ran, allowances).findings} for ran in runs)
+        first, second = ({one.cause: one for one in self._judge(ran, allowances).findings} for ran in runs)
 
         def is_repeated(one: Finding) -> bool:
             is_known = self._causes.has(one.cause, one.grade)
@@ -168,7 +232,7 @@ class CaseLoop:
         ran, judged = (runs[0], first) if scores[0] > scores[1] else (runs[1], second)
         once = (one for cause, one in sorted((first | second).items()) if cause not in judged or not is_repeated(one))
         self._not_repeated += [self._causes.describe(one) for one in once if not self._causes.has(one.cause, one.grade)]
-        return ran, judge(ran, allowances, is_repeated=is_repeated)
+        return ran, judge(ran, allowances, partial(self._is_known, ran.name), is_repeated)
 
     def _add(self, ran: CaseResult, verdict: Verdict, allowances: Allowances | None) -> None:
         targets, references = [pair[0] for pair in verdict.steps], [pair[1] for pair in verdict.steps]
@@ -201,32 +265,18 @@ def _has_uncompared_substitute(ran: CaseResult) -> bool:
     return any(api in compared_apis for api, _ in substitutes - compared)
 
 
-def _is_there(pair: pairs.Pair) -> bool:
-    return not isinstance(pair.left, ExternalTarget) or pair.left.is_there(pair.timeout_s)
-
-
-def _timeouts_so_far(target: OwnedTarget) -> Callable[[], None]:
-    """Return a function that restores a server's counts of timeouts, so that a second run waits as the first did."""
-    counters = (target.silences, target.failed_waits) if isinstance(target, ExternalTarget) else ()
-    copies = [counter.copy() for counter in counters]
-
-    def restore() -> None:
-        for counter, copy in zip(counters, copies, strict=True):
-            counter.clear()
-            counter.update(copy)
-
-    return restore
+def _break_all_clients(clients: Iterable[Mapping[str, Any]], cause: str) -> None:
+    """Add a cause to every cell of the client table."""
+    for cell in (cell for client in clients for cell in client["uses"].values()):
+        cell["causes"] = [cause, *cell["causes"]]
+        if not cell["missing"]:
+            cell["verdict"] = cell["predicted"] = BROKEN
 
 
 def _ranges(numbers: Iterable[int]) -> list[list[int]]:
     """Return numbers as a sorted list of [first, last] pairs."""
     runs = (list(run) for _, run in groupby(enumerate(sorted(set(numbers))), lambda pair: pair[1] - pair[0]))
     return [[run[0][1], run[-1][1]] for run in runs]
-
-
-def _turn(case: str) -> tuple[list[bool], bool]:
-    """Return a sort key that puts the risky cases last. Within each group, the everyday cases come first."""
-    return [case.startswith(names) for names in _ORDER], not case.startswith("everyday.")
 
 
 def _differences(verdict: Verdict) -> list[Difference]:

@@ -338,6 +338,7 @@ def _unfinished(options: argparse.Namespace, same: Mapping[str, Any]) -> dict[st
 
 def _note(what: str) -> None:
     """Print progress. On a terminal, the next note overwrites a note that does not end with a newline."""
+    what = text.printable(what)
     if sys.stderr.isatty():
         sys.stderr.write(f"\r\x1b[K{what}")
     elif what.endswith("\n"):

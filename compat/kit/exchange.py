@@ -7,14 +7,19 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
+from compat.harness.external import ExternalTarget
+from compat.harness.topic_setup import creation_failure
 from compat.kit import pairs
 from compat.kit.case_comparison import run_case, warm_up
 from compat.kit.case_loop import allowances_for, reference_name
 from compat.kit.differential.cases import SPECIAL, all_cases
+from compat.kit.differential.recorded import RECORDED
 from compat.kit.differential.step import Skipped, Step
+from compat.kit.findings.causes import CREATE_TOPIC
 from compat.kit.findings.judge import Finding, judge
 from compat.kit.findings.sentences import error_text, one_line, sentence, values_of
 from compat.kit.text import printable
+from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.proxy.normalize import NormalizedNames, normal_form
 
 _TOKEN: Final = re.compile(r"kit-[0-9a-f]{12}-[0-9]-")
@@ -26,7 +31,7 @@ def parse(text: str) -> tuple[str, int]:
     match = re.fullmatch(r"(.+):([1-9][0-9]{0,5})", text)
     if match is None:
         raise ValueError(f"--exchange {text} must have the form CASE:STEP, for example fetch.offsets:3")
-    if match[1] not in all_cases():
+    if match[1] not in (CREATE_TOPIC, *all_cases()):
         raise ValueError(f"no case is called {match[1]}; --list names them")
     return match[1], int(match[2])
 
@@ -37,6 +42,8 @@ def repeat(wanted: pairs.PairSpec, case: str, number: int, is_short: bool) -> tu
     The earlier steps run too, because they create the state that the step depends on. Raises ValueError if the step
     cannot be compared.
     """
+    if case == CREATE_TOPIC:
+        return _create_topic(wanted, number)
     if case in SPECIAL and wanted.has_address:
         raise ValueError(f"{case} needs a broker with special settings, so it cannot run on a running server")
     with pairs.running(wanted, pairs.KINDS.get(SPECIAL.get(case, ""), pairs.SETTINGS)) as pair:
@@ -60,6 +67,17 @@ def repeat(wanted: pairs.PairSpec, case: str, number: int, is_short: bool) -> tu
     earlier = [step for step in ran.all_steps[0][: number - 1] if step.note == step.request + in_round]
     lines = _lines(case, *steps, earlier[-_EARLIER_MAX:], findings, (wanted.left, reference_name(wanted.right)))
     return printable("\n".join(lines)) + "\n", bool(findings)
+
+
+def _create_topic(wanted: pairs.PairSpec, version: int) -> tuple[str, bool]:
+    """Create a topic in one CreateTopics version, as the kit does before the first case."""
+    with pairs.running(wanted._replace(right=RECORDED)) as pair:
+        target = pair.left
+        if not isinstance(target, ExternalTarget) or version not in pair.plan().sendable(CreateTopicsRequest):
+            raise ValueError(f"--exchange {CREATE_TOPIC}:{version} needs a running server that advertises that version")
+        failure = creation_failure(target.server, target.topics, version, wanted.timeout_s)
+    outcome = f"does not create it: {one_line(failure)}" if failure else "creates it"
+    return printable(f"CreateTopics v{version}, a topic with one partition\n{wanted.left} {outcome}\n"), bool(failure)
 
 
 def _lines(

@@ -21,7 +21,7 @@ from compat.kit.guard.rules import Guard, new_prefix
 from klamm.kproto import apis
 
 SETTINGS: Final[Mapping[str, str]] = {
-    # Both create the internal topics with as few partitions as will do.
+    # Few partitions make the internal topics quick to create and load.
     "offsets.topic.num.partitions": "3",
     "transaction.state.log.num.partitions": "3",
     "share.coordinator.state.topic.num.partitions": "3",
@@ -44,8 +44,8 @@ KINDS: Final[Mapping[str, Mapping[str, str]]] = {
     "guarded": {**SETTINGS, **users.SETTINGS},
     "small_groups": {**SETTINGS, "group.max.size": "4"},
 }
-"""The settings of special brokers: they look after their logs several times a second, have an authorizer, or limit the
-size of classic groups. Clients of their usual listener may do everything."""
+"""The settings of each kind of special broker: one applies retention several times a second, one has an authorizer, and
+one limits the size of classic groups. Clients of their default listener have all permissions."""
 
 _TOPIC_IDS_SINCE: Final = {
     apis.PRODUCE: 13, apis.FETCH: 13, apis.OFFSET_COMMIT: 10, apis.OFFSET_FETCH: 10, apis.TXN_OFFSET_COMMIT: 6,
@@ -64,12 +64,14 @@ class Pair(NamedTuple):
     """The versions that `left` and `right` advertise, by listener ("" or ON_CONTROLLER)."""
     timeout_s: float = TIMEOUT_S
 
-    def plan(self, *, is_short: bool = False) -> Plan:
-        """Return the plan for one pass over the cases. Each plan has a new token, unless both servers are new."""
+    def plan(self, *, is_short: bool = False, is_first: bool = True) -> Plan:
+        """Return the plan for one pass over the cases. It has a new token, except in the first pass on new servers."""
         external = _external(self.left, self.right)
         prefix = next((target.server.guard.prefix for target in external if target.server.guard), "")
         is_recorded = isinstance(self.right, RecordedKafka)
-        token = f"{prefix or new_prefix()}{next(_plans) % 10}-" if external else RECORDED_TOKEN if is_recorded else ""
+        token = f"{prefix or new_prefix()}{next(_plans) % 10}-"
+        if is_first and not external:
+            token = RECORDED_TOKEN if is_recorded else ""
         (brokers, reference), (controllers, reference_controllers) = self.served[""], self.served[ON_CONTROLLER]
         if not all(target.topics.has_ids for target in external):
             brokers = {
@@ -99,7 +101,7 @@ def _common(left: Served, right: Served) -> Served:
 
 
 class PairSpec(NamedTuple):
-    """What to compare, by the names of compat/harness/providers.py."""
+    """The two servers to compare, each as an address or as a name from compat/harness/providers.py."""
 
     left: str
     right: str
@@ -110,7 +112,7 @@ class PairSpec(NamedTuple):
     is_strict: bool = False
 
     def make(self, name: str, settings: Mapping[str, str]) -> OwnedTarget:
-        """One of the two, not started yet."""
+        """Create the target for one of the two servers, without starting it."""
         target = providers.make(name, settings, self.provider, self.access, is_disposable=self.is_disposable)
         if settings is KINDS["guarded"] and isinstance(target, ProcessTarget):
             users.open_listener(target)
@@ -118,7 +120,7 @@ class PairSpec(NamedTuple):
 
     @property
     def has_address(self) -> bool:
-        """Whether one of them runs already."""
+        """Whether either server was given by its address, and so is already running."""
         return ":" in self.left + self.right
 
 

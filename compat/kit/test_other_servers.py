@@ -14,15 +14,20 @@ from xml.etree import ElementTree
 import pytest
 
 from compat.harness.kafka_jars import ROOT
+from compat.kit.guard.owner import Owner
 from klamm.kproto import apis, errors, records
+from klamm.kproto.catalog import message_class
 from klamm.kproto.messages.api_versions import ApiVersionsResponse
 from klamm.kproto.messages.fetch import FetchResponse
+from klamm.kproto.messages.metadata import MetadataResponse
 from klamm.kproto.messages.offset_commit import OffsetCommitResponse
 from klamm.kproto.record_encoding import Record
+from klamm.proxy.addresses import endpoints
 from klamm.testing import Cluster
 
 STRICT = {"klamm.lenient": "false", "group.initial.rebalance.delay.ms": "0"}
-CLOSE = object()
+CLOSE, ALL = object(), object()
+WITH_ADDRESSES = (apis.METADATA, apis.FIND_COORDINATOR, apis.DESCRIBE_CLUSTER)
 
 
 @pytest.fixture(scope="module")
@@ -40,9 +45,21 @@ def read_frame(stream):
     return stream.read(struct.unpack(">i", head)[0]) if len(head) == 4 else None
 
 
+def with_own_address(key, version, frame, port):
+    start = 4 + apis.APIS[key].response_header_version(version)
+    response = message_class(f"{apis.APIS[key].name}Response").decode_from(frame, start, version)[0]
+    for node in endpoints(response):
+        node.port = port
+    return frame[:start] + response.encode(version)
+
+
 @contextmanager
-def relay(cluster, api, spoil):
-    """Yield the address of a relay that sends `spoil(version, response)` in place of each response of one API."""
+def relay(cluster, api, spoil, rewritten=WITH_ADDRESSES):
+    """Yield the address of a relay that sends `spoil(version, response)` in place of each response of one API.
+
+    If `api` is ALL, `spoil` gets the API key first. In the responses of the `rewritten` APIs, the relay replaces
+    the broker's address with its own.
+    """
     host, port = cluster.bootstrap_servers.rsplit(":", 1)
 
     def serve(client):
@@ -61,7 +78,11 @@ def relay(cluster, api, spoil):
         with suppress(OSError, ValueError), server.makefile("rb") as responses:
             while (frame := read_frame(responses)) is not None:
                 key, version = versions[frame[:4]]
-                if (data := spoil(version, frame) if key == api else framed(frame)) is CLOSE:
+                frame = with_own_address(key, version, frame, client.getsockname()[1]) if key in rewritten else frame
+                data = (
+                    spoil(key, version, frame) if api is ALL else spoil(version, frame) if key == api else framed(frame)
+                )
+                if data is CLOSE:
                     break
                 client.sendall(data)
             client.shutdown(socket.SHUT_RDWR)
@@ -306,7 +327,7 @@ def test_no_topic_is_created_if_the_probe_could_not_try_deleting_one(tmp_path):
     settings = {"delete.topic.enable": "false", "auto.create.topics.enable": "false"}
     with Cluster(config=STRICT | settings) as cluster:
         cluster.fault("error", times=3, api="CreateTopics", error="NOT_CONTROLLER")
-        cluster.fault("error", times=1, api="CreateTopics", error="UNKNOWN_SERVER_ERROR")
+        cluster.fault("error", times=6, api="CreateTopics", error="UNKNOWN_SERVER_ERROR")  # once for each version
         done, report = run(tmp_path, cluster.bootstrap_servers, "topics.create api_versions.advertised")
         assert cluster.topics() == []
     assert (done.returncode, causes(report)) == (1, {"CreateTopics/unusable": "serious"})
@@ -324,3 +345,88 @@ def test_a_server_that_goes_down_still_gets_a_report(klamm, tmp_path):
         only = ("--only=api_versions.*", "--only=aiokafka", "--disposable", "--timeout=3")
         done = command("--bootstrap", address, "--against", "recorded", *only)
     assert (done.returncode, " 1. [serious] The server stopped responding" in done.stdout) == (1, True)
+
+
+def test_an_unreachable_advertised_address_breaks_every_client(tmp_path):
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        advertised = f"127.0.0.1:{unused.getsockname()[1]}"
+
+        def spoil(version, frame):
+            return framed(with_own_address(apis.METADATA, version, frame, unused.getsockname()[1]))
+
+        with Cluster(config=STRICT) as cluster, relay(cluster, apis.METADATA, spoil) as address:
+            done, report = run(tmp_path, address, "everyday.acks_0")
+    assert (done.returncode, causes(report)) == (1, {"address/unreachable": "serious"})
+    assert (advertised in report["causes"][0]["summary"], advertised in done.stderr) == (True, True)
+    assert {cell["verdict"] for row in report["clients"] for cell in row["uses"].values()} == {"broken"}
+    assert report["equal"] > 10
+
+
+def test_the_kit_does_not_write_to_another_cluster_at_the_advertised_address(klamm, tmp_path):
+    def spoil(version, frame):
+        start = 4 + apis.APIS[apis.METADATA].response_header_version(version)
+        response = MetadataResponse.decode_from(frame, start, version)[0]
+        response.cluster_id = "another"
+        return framed(frame[:start] + response.encode(version))
+
+    with relay(klamm, apis.METADATA, spoil, rewritten=()) as address:
+        _, report = run(tmp_path, address, "everyday.compacted_topic")
+    assert "another cluster responds there" in report["causes"][0]["example"]["target"]
+
+
+@pytest.mark.parametrize(
+    ("rewritten", "cause", "grade"),
+    [((), "address/not-the-given-one", "cosmetic"), ((apis.METADATA,), "address/FindCoordinator", "serious")],
+)
+def test_an_address_that_bypasses_a_proxy_is_named(klamm, tmp_path, rewritten, cause, grade):
+    """The relay closes the connection for every Produce request, so a finding shows which way the request took."""
+    with relay(klamm, apis.PRODUCE, lambda version, frame: CLOSE, rewritten) as address:
+        _, report = run(tmp_path, address, "everyday.compacted_topic transactions.producers")
+    assert (causes(report)[cause], "Produce/closed" in causes(report)) == (grade, bool(rewritten))
+    assert klamm.bootstrap_servers in next(row["summary"] for row in report["causes"] if row["id"] == cause)
+
+
+@pytest.mark.parametrize(("api", "stays"), [(apis.DELETE_GROUPS, True), (apis.LIST_GROUPS, False)])
+def test_the_cleanup_does_without_an_api(tmp_path, api, stays):
+    with Cluster(config=STRICT) as cluster, relay(cluster, apis.API_VERSIONS, without(api)) as address:
+        done, report = run(tmp_path, address, "everyday.consumer_group")
+        groups = Owner(cluster.bootstrap_servers).do("ListGroups").groups
+        assert (done.returncode, bool(groups), cluster.topics()) == (0, stays, [])
+    assert ("does not advertise DeleteGroups" in done.stderr, "left_behind" in report) == (stays, stays)
+
+
+def test_one_broken_version_of_each_setup_api_costs_no_case(klamm, tmp_path):
+    cases = "fetch.wrong_places transactions.producers"
+    _, healthy = run(tmp_path, klamm.bootstrap_servers, cases)
+    with Cluster(config=STRICT | {"auto.create.topics.enable": "false"}) as cluster:
+        broken = {"CreateTopics": "5+", "DeleteTopics": "6", "ListOffsets": "1", "Produce": "9", "FindCoordinator": "3"}
+        for api, version in (broken | {"Metadata": "2"}).items():
+            cluster.fault("lose_request", api=api, version=version, times=0)
+        _, report = run(tmp_path, cluster.bootstrap_servers, cases)
+        assert (report["equal"], report["broken"], cluster.topics()) == (healthy["equal"], {}, [])
+        (cause,) = report["causes"]
+        repeated = command(*shlex.split(cause["command"])[3:])
+    assert (cause["id"], "used v4" in cause["effect"]) == ("CreateTopics/unusable", True)
+    assert (repeated.returncode, "CreateTopics v7" in repeated.stdout) == (1, True)
+
+
+def test_a_case_runs_while_another_waits_and_a_crash_names_its_own_case(tmp_path):
+    """The first case waits for its Fetch response until the second one has brought the server down."""
+    is_fetching, is_down = threading.Event(), threading.Event()
+
+    def spoil(key, version, frame):
+        if key == apis.FETCH:
+            is_fetching.set()
+            is_down.wait(30)
+        elif key == apis.DESCRIBE_CLUSTER and is_fetching.is_set():
+            is_down.set()
+        return CLOSE if is_down.is_set() else framed(frame)
+
+    with Cluster(config=STRICT) as cluster, relay(cluster, ALL, spoil) as address:
+        cases = "everyday.long_poll everyday.compacted_topic everyday.acks_0 metadata.describe_cluster"
+        _, report = run(tmp_path, address, cases, "--disposable")
+    assert [(row["id"], row["example"]["case"]) for row in report["causes"]] == [
+        ("server/gone", "metadata.describe_cluster"),
+        ("DescribeCluster/closed", "metadata.describe_cluster"),
+    ]

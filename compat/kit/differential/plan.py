@@ -11,10 +11,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
+from compat.kit.differential.overlap import Overlap
 from klamm.kproto.apis import APIS
 from klamm.kproto.schema import Message
 
 TIMEOUT_S: Final = 20.0
+SILENCES_MAX: Final = 3
 RECORDED_PREFIX: Final = "kit-000000000000-"
 RECORDED_TOKEN: Final = f"{RECORDED_PREFIX}0-"
 """The token with which Kafka was recorded. Every token has this length, because it affects the sizes of responses."""
@@ -42,6 +44,10 @@ class Plan(NamedTuple):
     """The time to wait for a response, and for a change to take effect."""
     last_step: int = 0
     """The number of the step after which a case ends, or 0 to run it to its end."""
+    silent_apis: frozenset[str] = frozenset()
+    """The APIs that are no longer sent, because they got no response in `SILENCES_MAX` cases in a row."""
+    overlap: Overlap | None = None
+    """The scheduler, if other cases run at the same time."""
 
     def on_controller(self) -> Plan:
         """Return the plan for requests to a controller listener."""

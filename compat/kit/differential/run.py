@@ -9,12 +9,11 @@ from __future__ import annotations
 
 import base64
 import json
-import math
 import re
 import time
-from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
 from compat.harness.access import OPEN, Access, connect
@@ -24,7 +23,8 @@ from compat.harness.fitting import fit, is_same_shape
 from compat.harness.providers import OwnedTarget
 from compat.harness.targets import ProcessTarget
 from compat.harness.topic_setup import TopicSetup
-from compat.kit.differential.plan import RECORDED_TOKEN, WHOLE, Plan
+from compat.harness.wait_history import HOPELESS_S, WaitHistory
+from compat.kit.differential.plan import RECORDED_TOKEN, SILENCES_MAX, WHOLE, Plan
 from compat.kit.differential.raw_bytes import exchange_bytes
 from compat.kit.differential.step import CLOSED, ON_CONTROLLER, ROUND, SILENT, STOPPED, Sent, Skipped, Step, failure_of
 from compat.kit.guard.client import Client, Server, UnsuitableServer, error_codes
@@ -33,6 +33,7 @@ from klamm.kproto import errors, records
 from klamm.kproto.catalog import message_class
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
+from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
@@ -46,7 +47,7 @@ from klamm.testing.wire import WireClient
 M = TypeVar("M", bound=Message)
 
 TIMESTAMP = 1_600_000_000_000
-"""The timestamps of the records of all cases begin here: long ago, so that no rule takes them for the present."""
+"""The first record timestamp in all cases. It is long ago, so that normalization cannot mistake it for the present."""
 
 NOT_ADVERTISED = "the server does not advertise this version"
 NEEDS_LIVE_KAFKA = "it needs a live Kafka, because the recorded requests do not suit this server"
@@ -63,10 +64,11 @@ _WITH_NAMES_IN_BYTES = ("JoinGroup", "SyncGroup", "DescribeGroups")
 _BASE64 = re.compile(r'(?<=")(?:[A-Za-z0-9+/]{4}){6,}(?:[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{2}==)?(?=")')
 TOPIC_SOURCE = 1
 """The source of a setting that was set on the topic itself."""
-_SILENCES_MAX = 3
-_FAILED_WAITS_MAX = 2
-_HOPELESS_WAIT_S = 4.0
-"""The timeout of a wait that will probably fail, because a step was skipped or the same wait has failed before."""
+_BROKEN_VERSION = frozenset({
+    errors.UNKNOWN_SERVER_ERROR, errors.UNSUPPORTED_VERSION, errors.INVALID_REQUEST, errors.CORRUPT_MESSAGE,
+})  # fmt: skip
+"""Errors with which a server reacts to a valid setup request that it has misread."""
+_OTHER_VERSION_TIMEOUT_S = 1.0
 _DENIED = {
     errors.POLICY_VIOLATION: "a policy of the server",
     errors.TOPIC_AUTHORIZATION_FAILED: "the ACLs of the server",
@@ -100,14 +102,14 @@ class CaseEnded(BaseException):
 
 
 def batch(*values: bytes | None, **options: Any) -> bytes:
-    """A record batch of those values, one millisecond apart from TIMESTAMP on; `key` is the key of all of them."""
+    """Build a record batch. The timestamps count up from TIMESTAMP by a millisecond, and all records get `key`."""
     key, at, headers = options.pop("key", None), options.pop("timestamp", TIMESTAMP), options.pop("headers", ())
     rows = [Record(offset=i, timestamp=at + i, key=key, value=v, headers=headers) for i, v in enumerate(values)]
     return records.build_batch(rows, **options)
 
 
 class Peer:
-    """A recorded client with one connection, which it opens again after it was closed."""
+    """A client whose exchanges become steps. It has one connection, and reconnects when needed."""
 
     def __init__(
         self, run: Run, client_id: str, bootstrap: str, listener: str = "", access: Access | None = None
@@ -124,11 +126,11 @@ class Peer:
         self._wire: WireClient | Client | None = None
 
     def versions(self, request: type[Message], low: int = 0, high: int = 99) -> Sequence[int]:
-        """The versions of an API to ask here, between two bounds."""
+        """Return the versions from `low` to `high` to send to this listener."""
         return self._plan.versions(request, low, high)
 
     def wire(self) -> WireClient | Client:
-        """The connection."""
+        """Return the connection, and open it if necessary."""
         if self._wire is None:
             if self._run.server is not None and not self._listener:
                 self._wire = Client(self._run.server, self.client_id, self.timeout_s)
@@ -138,7 +140,7 @@ class Peer:
 
     @contextmanager
     def patience(self, timeout_s: float) -> Iterator[None]:
-        """Wait no longer than that for answers: where Kafka is known never to answer."""
+        """Use a shorter timeout within the block, for requests to which Kafka never responds."""
         self.close()
         before, self.timeout_s = self.timeout_s, timeout_s
         yield
@@ -148,7 +150,8 @@ class Peer:
     def send(self, cls: type[Message], version: int, **values: Any) -> int:
         """Send a request (`fit`) without waiting for its response. Returns the number to pass to `receive`."""
         sent = self._run.prepare(self._name(cls), cls, version, values, self._plan)
-        number = self.wire().send(sent.request, sent.version)
+        with self._run.turn(sent.api, awaits_response=False):
+            number = self.wire().send(sent.request, sent.version)
         self._pending[number] = sent
         return number
 
@@ -182,12 +185,17 @@ class Peer:
     def exchange(self, sent: Sent) -> Any:
         """Send a prepared request and return its response. Raises OSError, InvalidResponse or Refused."""
         response = message_class(f"{api_of(sent.request)}Response")
-        deadline, pause_s = time.monotonic() + self.timeout_s, 0.01
-        while True:
-            answer = self.wire().ask(sent.request, sent.version, response)
-            if not (self.retries and error_codes(answer) & TRANSIENT and time.monotonic() < deadline):
-                return answer
-            time.sleep(pause_s := min(2 * pause_s, 0.5))
+        if self.retries:
+            with suppress(SetupFailed):
+                for _ in self._run.attempts_within(self.timeout_s, f"{sent.api} keeps returning a transient error"):
+                    if not error_codes(answer := self._ask_once(sent, response)) & TRANSIENT:
+                        break
+            return answer
+        return self._ask_once(sent, response)
+
+    def _ask_once(self, sent: Sent, response: type[Message]) -> Any:
+        with self._run.turn(sent.api):
+            return self.wire().ask(sent.request, sent.version, response)
 
     def _record(self, sent: Sent, version: int, note: str, show: Show | None, wait: Callable[[], Any]) -> Any:
         run, answer, detail = self._run, None, ""
@@ -202,7 +210,7 @@ class Peer:
             outcome, detail = failure_of(error), getattr(error, "detail", "")
             self.close()
         is_unexpected_silence = outcome == SILENT and self.timeout_s == self._plan.timeout_s
-        run.note_response(sent, answer or outcome, is_unexpected_silence)
+        run.note_response(sent, answer or outcome)
         run.record(sent.api, version if self._plan.accepted else sent.version, note, outcome, detail)
         if is_unexpected_silence:
             raise CaseEnded
@@ -218,7 +226,6 @@ class Peer:
         return cls.__schema__.name.removesuffix("Request").removesuffix("Response") + self._listener
 
     def close(self) -> None:
-        """End the connection."""
         if self._wire is not None:
             self._wire.close()
             self._wire = None
@@ -226,7 +233,7 @@ class Peer:
 
 
 class Run:
-    """What a case is given: a client that records, and set-up that does not."""
+    """The argument of a case function. `ask` records a step, and the setup methods such as `topic` do not."""
 
     def __init__(self, target: OwnedTarget, case: str, plan: Plan = WHOLE) -> None:
         self.target = target
@@ -237,9 +244,10 @@ class Run:
         self.names.host = target.bootstrap.rpartition(":")[0]
         self.names.node_id = target.node_id
         self.server = Server(target.bootstrap, Guard(plan.prefix)) if plan.prefix else None
-        self.access = OPEN
+        self.access, self._waits = OPEN, WaitHistory()
+        self._failed_waits: set[str] = set()
         if isinstance(target, ExternalTarget):
-            self.server, self.access = target.server, target.access
+            self.server, self.access, self._waits = target.server, target.access, target.waits
             self.names.brokers = target.server.brokers
         else:
             self.names.data_dir = str(target.data_dir)
@@ -275,6 +283,8 @@ class Run:
                 is_looped = (api, version) in self._looped
                 outcome = Skipped(NOT_ADVERTISED if is_looped else NEEDS_LIVE_KAFKA, outcome)
         self.steps.append(Step(api, version, note, outcome, texts, len(self.steps) + 1, sent, detail))
+        if self.plan.overlap:
+            self.plan.overlap.note_step(self.case)
         if len(self.steps) == self.plan.last_step and api != STOPPED:
             raise CaseEnded
 
@@ -291,8 +301,8 @@ class Run:
             raise NotServed(f"{api} is not advertised by both servers")
         if not is_same_shape(cls, version, nearest, values):
             raise NotServed(f"{api} v{version} is not advertised by both servers")
-        if isinstance(self.target, ExternalTarget) and self.target.silences[api] >= _SILENCES_MAX:
-            raise NotServed(f"the server did not respond to {_SILENCES_MAX} {api} requests in a row")
+        if api in plan.silent_apis:
+            raise NotServed(f"the server did not respond to {SILENCES_MAX} {api} requests in a row")
         strings = set(_strings(values))
         if self.names.requested is not None:
             self.names.requested.update(text for text in strings if isinstance(text, str))
@@ -301,11 +311,18 @@ class Run:
         self.last_sent, self.last_response = Sent(api, nearest, fit(cls, nearest, **values), own), None
         return self.last_sent
 
-    def note_response(self, sent: Sent, response: Message | Json, is_silence: bool) -> None:
+    def turn(self, api: str, *, awaits_response: bool = True) -> AbstractContextManager[None]:
+        """Return the context in which to send a request, so that overlapping cases take turns."""
+        overlap = self.plan.overlap
+        if overlap is None:
+            return nullcontext()
+        if overlap.is_stopped:
+            raise CaseEnded
+        return overlap.turns(self.target).take(self.case, api, awaits_response=awaits_response)
+
+    def note_response(self, sent: Sent, response: Message | Json) -> None:
         """Remember the latest exchange, which explains the cause if the case then stops."""
         self.last_sent, self.last_response = sent, response
-        if isinstance(self.target, ExternalTarget):
-            self.target.silences[sent.api] = self.target.silences[sent.api] + 1 if is_silence else 0
 
     def record_stop(self, error: Exception) -> None:
         """Add a last step for the exception that has ended the case. The step holds the latest response."""
@@ -316,6 +333,8 @@ class Run:
             response = normal_form(response, sent.version, self.names)
         detail = str(error) if isinstance(error, SetupFailed) else getattr(error, "detail", "")
         self.record(STOPPED, 0, f"{type(error).__name__}: {error}", response, detail)
+        if response == SILENT and self._round:
+            raise CaseEnded  # each of the remaining rounds could take another timeout
 
     def bypass_guard(self, what: str) -> None:
         """Call this before sending anything that is not a single request. Raises Refused if there is a guard."""
@@ -337,11 +356,11 @@ class Run:
                     raise (Refused if api in READS else UnsuitableServer)(f"{api} is denied by {_DENIED[code]}")
 
     def peer(self, client_id: str) -> Peer:
-        """A client with a connection of its own."""
+        """Return a new client with its own connection."""
         return self._peer(Peer(self, client_id, self.target.bootstrap))
 
     def user(self, name: str) -> Peer:
-        """One of `compat.kit.users`."""
+        """Return a client that logs in as one of `compat.kit.users`."""
         assert isinstance(self.target, ProcessTarget)
         self.names.port = self.target.users_port
         return self._peer(
@@ -349,7 +368,7 @@ class Run:
         )
 
     def controller(self) -> Peer:
-        """A client of the controller's listener; its answers count as those of "API @controller"."""
+        """Return a client of the controller listener. Its steps have API names such as "Vote @controller"."""
         if isinstance(self.target, ExternalTarget) or self.plan.prefix:
             raise NotServed("the controller's listener of a server elsewhere is not known")
         return self._peer(Peer(self, "compat", f"127.0.0.1:{self.target.controller_port}", ON_CONTROLLER))
@@ -359,7 +378,7 @@ class Run:
         return peer
 
     def ask(self, cls: type[Message], version: int, note: str = "", **values: Any) -> Any:
-        """Ask by the case's own client and record the answer."""
+        """Send a request with the case's default client, and record the response."""
         return self.client.ask(cls, version, note, **values)
 
     def close(self) -> None:
@@ -380,28 +399,82 @@ class Run:
         """Return whether an API can be sent in any version."""
         return bool(self.plan.sendable(request))
 
-    # set-up
+    # setup
 
     def quiet(self, cls: type[Message], version: int, **values: Any) -> Any:
         """Send a request and return its response, without recording a step."""
+        if cls in (FindCoordinatorRequest, InitProducerIdRequest) and (api_of(cls), version) not in self._looped:
+            return self._set_up(cls, version, **values)
+        return self._send_quietly(self.client, cls, version, values)
+
+    def _send_quietly(self, peer: Peer, cls: type[Message], version: int, values: Mapping[str, Any]) -> Any:
         sent = self.prepare(api_of(cls), cls, version, values, self.plan)
         try:
-            response = self.client.exchange(sent)
+            response = peer.exchange(sent)
         except (OSError, InvalidResponse) as error:
-            self.client.close()
-            self.note_response(sent, failure_of(error), isinstance(error, TimeoutError))
+            peer.close()
+            self.note_response(sent, failure_of(error))
             raise
-        self.note_response(sent, response, False)
+        self.note_response(sent, response)
         self.check_allowed(response)
-        self.client.name_member(sent, response)
+        peer.name_member(sent, response)
         return response
+
+    def _set_up(self, cls: type[Message], version: int, **values: Any) -> Any:
+        """Send a setup request like `quiet`. If the server mishandles `version`, switch to one that works.
+
+        One broken version would otherwise stop nearly all cases. The cases that loop over the API still report it.
+        """
+        key = api_of(cls), version
+        chosen = self.target.setup_versions if isinstance(self.target, ExternalTarget) else {key: version}
+        if key in chosen:
+            return self._send_quietly(self.client, cls, chosen[key], values)
+        try:
+            response = self._send_quietly(self.client, cls, version, values)
+        except (OSError, InvalidResponse):
+            if (other := self._in_another_version(cls, version, values)) is None:
+                raise
+            return other
+        is_mishandled = error_codes(response) & _BROKEN_VERSION
+        return (is_mishandled and self._in_another_version(cls, version, values)) or response
+
+    def _in_another_version(self, cls: type[Message], version: int, values: Mapping[str, Any]) -> Any:
+        """Repeat a failed setup request in the oldest and the newest version. Return a good response, or None."""
+        assert isinstance(self.target, ExternalTarget)
+        failed = self.last_sent, self.last_response
+        usable = [one for one in self.plan.sendable(cls) if is_same_shape(cls, version, one, values)]
+        # Metadata v0 to v3 would create the topic, ListOffsets v0 returns a list, and FindCoordinator v0 has no key type.
+        lowest = {"Metadata": 4, "ListOffsets": 1, "FindCoordinator": 1}.get(api_of(cls), 0)
+        usable = [one for one in usable if one >= lowest and one != self.plan.nearest(cls, version)]
+        peer = self.peer("compat")
+        peer.timeout_s = _OTHER_VERSION_TIMEOUT_S
+        with suppress(NotServed, IndexError):
+            for other in dict.fromkeys(usable[:1] + usable[-1:]):
+                with suppress(OSError, InvalidResponse):
+                    if cls is ProduceRequest and not self._is_empty(values["topic_data"][0]):
+                        break  # the failed request may have stored the records
+                    response = self._send_quietly(peer, cls, other, values)
+                    if not error_codes(response) & _BROKEN_VERSION:
+                        self.target.setup_versions[api_of(cls), version] = other
+                        return response
+            else:
+                self.target.setup_versions.setdefault((api_of(cls), version), version)
+        self.last_sent, self.last_response = failed
+        return None
+
+    def _is_empty(self, topic_data: Mapping[str, Any]) -> bool:
+        """Return whether the partition in a Produce request has no records."""
+        row = {"partition_index": topic_data["partition_data"][0]["index"], "timestamp": -1}
+        topics = [{"name": topic_data["name"], "partitions": [row]}]
+        response = self._set_up(ListOffsetsRequest, 1, replica_id=-1, topics=topics)
+        return bool(response.topics[0].partitions[0].offset == 0)
 
     def begin_round(self, number: int) -> None:
         """Give the following steps and names a round number, so that they match even if an earlier round has failed."""
         self._round, self._topics = f"{ROUND} {number}", 100 * number
 
     def new_name(self, of: str = "topic") -> str:
-        """A name that is new on this broker and the same on the other one."""
+        """Return an unused name. The case gets the same names on both servers."""
         self._topics += 1
         return f"{self._own_prefix}{of}{self._topics}"
 
@@ -417,7 +490,7 @@ class Run:
             topic_id = self._look_up(name, is_creating=True)
         else:
             row = {"name": name, **setup.fields(partitions, settings)}
-            created = self.quiet(CreateTopicsRequest, 7, topics=[row], timeout_ms=30000).topics[0]
+            created = self.quiet(CreateTopicsRequest, setup.version, topics=[row], timeout_ms=30000).topics[0]
             creation = self.last_sent, self.last_response
             if created.error_code:
                 raise SetupFailed(f"the topic cannot be created: {created.error_message}")
@@ -443,7 +516,7 @@ class Run:
     def _look_up(self, name: str, *, is_creating: bool) -> bytes:
         """Wait until Metadata lists a topic, and return its id. The id is all zeros if the server has no topic ids."""
         for _ in self.attempts("Metadata does not list a new topic"):
-            row = self.quiet(
+            row = self._set_up(
                 MetadataRequest, 12, topics=[{"name": name}], allow_auto_topic_creation=is_creating
             ).topics[0]
             if not row.error_code:
@@ -451,51 +524,66 @@ class Run:
         raise AssertionError
 
     def wait_for(self, name: str, partitions: int = 1) -> None:
-        """Wait until the broker leads all partitions of a topic: metadata reaches it after the controller answers."""
+        """Wait until a new topic's partitions have leaders. CreateTopics returns before the brokers know the topic."""
         rows = [{"partition_index": i, "timestamp": -1} for i in range(partitions)]
         is_cluster = len(self.names.brokers) > 1
         for of_one_leader in [[row] for row in rows] if is_cluster else [rows]:
             topics = [{"name": name, "partitions": of_one_leader}]
             for _ in self.attempts("a new topic gets no leader"):
-                answer = self.quiet(ListOffsetsRequest, 1, replica_id=-1, topics=topics)
+                answer = self._set_up(ListOffsetsRequest, 1, replica_id=-1, topics=topics)
                 if not any(p.error_code for p in answer.topics[0].partitions):
                     break
         if is_cluster:
             self._wait_for_all_brokers(name)
 
     def _wait_for_all_brokers(self, name: str) -> None:
-        """Any of them can be the coordinator that must know the topic."""
+        """Wait until every broker knows a topic, because any of them can be a group's coordinator."""
         assert self.server is not None
         request = fit(MetadataRequest, 4, topics=[{"name": name}], allow_auto_topic_creation=False)
-        for node_id in self.server.brokers:
+        for node_id in self.server.reachable():
             with Client(self.server, node_id=node_id) as client:
                 for _ in self.attempts("a broker does not learn of a new topic"):
                     if not client.ask(request, 4, MetadataResponse).topics[0].error_code:
                         break
 
     def settle(self) -> None:
-        """Wait until the broker has seen every change that the controller has answered."""
+        """Wait until the broker has applied every change that the controller has acknowledged."""
         self.topic()
 
     def attempts(self, failure: str) -> Iterator[int]:
         """Yield attempt numbers a few milliseconds apart. Raises SetupFailed with `failure` after the timeout."""
-        failed = self.target.failed_waits if isinstance(self.target, ExternalTarget) else Counter[str]()
-        earlier_failures = failed.pop(failure, 0)
-        is_hopeless = self.last_skip or earlier_failures >= _FAILED_WAITS_MAX
-        deadline = time.monotonic() + min(self.plan.timeout_s, _HOPELESS_WAIT_S if is_hopeless else math.inf)
-        n = 0
-        while time.monotonic() < deadline:
-            yield n
-            n += 1
-            time.sleep(0.005 * min(n, 20))
-        failed[failure] = earlier_failures + 1
+        if (
+            self.last_skip
+        ):  # the skipped step may be what the case waits for, so a timeout says nothing about the server
+            return self._attempts(min(self.plan.timeout_s, HOPELESS_S), failure, WaitHistory())
+        return self.attempts_within(self.plan.timeout_s, failure)
+
+    def attempts_within(self, timeout_s: float, failure: str) -> Iterator[int]:
+        """Yield attempts as `attempts` does, for at most `timeout_s`."""
+        return self._attempts(timeout_s, failure, self._waits)
+
+    def _attempts(self, timeout_s: float, failure: str, history: WaitHistory) -> Iterator[int]:
+        began, has_failed = time.monotonic(), failure in self._failed_waits
+        for number in count():
+            waited_s = time.monotonic() - began
+            try:
+                yield number
+            except GeneratorExit:  # the caller has left its loop
+                history.add_success(failure)
+                raise
+            # The last attempt must begin after the limit, so that a pause of the kit itself cannot fail the wait.
+            if waited_s > history.limit_s(failure, timeout_s, has_failed_in_this_case=has_failed):
+                break
+            time.sleep(min(max(0.005 * min(number + 1, 20), waited_s / 10), 0.5))
+        history.add_timeout(failure)
+        self._failed_waits.add(failure)
         raise SetupFailed(failure)
 
     def produce(self, topic: Topic, *batches: bytes, partition: int = 0, acks: int = -1) -> int:
-        """Append batches one after the other; gives the base offset of the last."""
+        """Append each batch in its own request, and return the last one's base offset."""
         base_offset = -1
         for data in batches:
-            answer = self.quiet(ProduceRequest, 9, **records_for(topic, data, partition=partition, acks=acks))
+            answer = self._set_up(ProduceRequest, 9, **records_for(topic, data, partition=partition, acks=acks))
             result = answer.responses[0].partition_responses[0]
             if result.error_code:
                 raise SetupFailed(f"records cannot be produced: {result.error_message}")
@@ -503,7 +591,7 @@ class Run:
         return base_offset
 
     def producer_id(self) -> int:
-        """A new producer id; the epoch is 0."""
+        """Return a new producer id, whose epoch is 0."""
         for _ in self.attempts("no producer id"):
             answer = self.quiet(InitProducerIdRequest, 4, transactional_id=None, transaction_timeout_ms=60000)
             if not answer.error_code:
@@ -511,10 +599,10 @@ class Run:
                 return int(answer.producer_id)
         raise AssertionError
 
-    # bytes that are no request
+    # malformed requests
 
     def raw(self, note: str, data: bytes, *, half_close: bool = False, wait_s: float = 2.0) -> list[bytes]:
-        """Send bytes on a connection of their own and record how it went: the frames that came, then the end."""
+        """Send bytes on a new connection. Record the frames that come back, and whether the server closes it."""
         self.bypass_guard("malformed requests")
         frames, end = exchange_bytes(self.target.bootstrap, data, half_close, wait_s)
         self.last_sent = self.last_response = None
@@ -532,7 +620,7 @@ def _strings(value: Any) -> Iterator[str | bytes]:
 
 
 def records_for(topic: Topic, data: bytes | None, partition: int = 0, acks: int = -1, **more: Any) -> dict[str, Any]:
-    """The values of a Produce request with one partition's records."""
+    """Return the values of a Produce request with one partition's records."""
     row = {"index": partition, "records": data}
     asked = {"name": topic.name, "topic_id": topic.topic_id, "partition_data": [row]}
     return {"acks": acks, "timeout_ms": 30000, "topic_data": [asked], **more}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from compat.harness.external import ExternalTarget
@@ -14,10 +14,19 @@ from compat.kit.findings.grades import Grade, rank
 from compat.kit.findings.judge import Finding
 from compat.kit.findings.mismatches import Kind
 from compat.kit.findings.sentences import one_line, sentence, shown, values_of
+from compat.kit.guard.client import Server
 from klamm.kproto import errors
+from klamm.system.addresses import address_text
 
 WORDING: Final = "field/wording"
 OUTAGE: Final = "server/gone"
+UNREACHABLE: Final = "address/unreachable"
+CREATE_TOPIC: Final = "CreateTopics"
+"""`--exchange CreateTopics:VERSION` repeats the request with which the kit has tried to create its first topic."""
+_CASES_WITH_ADDRESSES: Final = {
+    "FindCoordinator": "everyday.committed_offsets",
+    "DescribeCluster": "metadata.describe_cluster",
+}
 _OTHER_REQUESTS_MAX: Final = 4
 _ABOUT_DATA: Final = (
     *record_sets.CONTENT,
@@ -53,14 +62,20 @@ class Causes:
     def add_about_topics(self, target: object) -> None:
         """Add a cause if CreateTopics is missing or does not work. No response counts as different for that."""
         if isinstance(target, ExternalTarget) and target.topics.failure:
+            failed, working = target.topics.failed_version, target.topics.version
             effect = "Applications and tools cannot create their topics."
+            if working < failed:
+                effect = (
+                    f"Clients that pick this version cannot create topics. The kit has used v{working}, which works."
+                )
             example = {
                 "api": "CreateTopics",
+                "version": failed,
                 "target": one_line(target.topics.failure),
                 "reference": "creates the topic",
             }
-            command = f"{self._rerun} --exchange topics.create:1"
-            summary = "CreateTopics does not create a topic with one partition."
+            command = f"{self._rerun} --exchange {CREATE_TOPIC}:{failed}"
+            summary = f"CreateTopics v{failed} does not create a topic with one partition."
             self._of_the_server.append(
                 cause_row("CreateTopics/unusable", Grade.SERIOUS, summary, effect, example, command)
             )
@@ -73,6 +88,48 @@ class Causes:
                 cause_row("CreateTopics/missing", Grade.UNUSUAL, summary, effect, example, command)
             )
 
+    def add_about_addresses(self, server: Server) -> None:
+        """Add the causes for the addresses that a server has given out so far. A later call adds only new ones."""
+        known = {row["id"] for row in self._of_the_server}
+        for row in (*self._advertised_rows(server), *self._differing_rows(server)):
+            if row["id"] not in known:
+                known.add(row["id"])
+                self._of_the_server.append(row)
+
+    def _advertised_rows(self, server: Server) -> Iterator[dict[str, Any]]:
+        addresses = {node: address_text(*address) for node, address in sorted(server.brokers.items())}
+        command = f"{self._rerun} --no-suites --only metadata.describe_cluster"
+        if server.unreachable:
+            lost = sorted(server.unreachable)
+            listed = ", ".join(f"broker {node} at {addresses[node]}" for node in lost)
+            summary = one_line(f"The server advertises {listed}, where the kit cannot reach it.")
+            effect = (
+                "Clients on this machine connect there after their first request, and fail. "
+                f"The kit has gone on through {server.address(server.home)}."
+            )
+            target = one_line(f"{addresses[lost[0]]}: {server.unreachable[lost[0]]}")
+            example = {"api": "Metadata", "target": target, "reference": "an address at which the broker responds"}
+            yield cause_row(UNREACHABLE, Grade.SERIOUS, summary, effect, example, command)
+        elif addresses and not any(map(server.is_bootstrap, server.brokers.values())):
+            listed = one_line(", ".join(addresses.values()))
+            summary = f"The server advertises {listed}, and not the given address {server.bootstrap}."
+            effect = (
+                f"That is normal for a load balancer. But if {server.bootstrap} is a proxy, "
+                "clients bypass it after their first request, and so has the kit."
+            )
+            example = {"api": "Metadata", "target": listed, "reference": "the address that the client has used"}
+            yield cause_row("address/not-the-given-one", Grade.COSMETIC, summary, effect, example, command)
+
+    def _differing_rows(self, server: Server) -> Iterator[dict[str, Any]]:
+        for api, version, node_id, address, in_metadata in sorted(server.differing_addresses):
+            summary = one_line(f"{api} gives {address} for broker {node_id}, but Metadata gives {in_metadata}.")
+            # Only admin tools show DescribeCluster's addresses. Clients connect to those in the other responses.
+            grade = Grade.UNUSUAL if api == "DescribeCluster" else Grade.SERIOUS
+            effect = f"If {one_line(in_metadata)} is a proxy, a client that uses the other address bypasses it."
+            example = {"api": api, "version": version, "target": one_line(address), "reference": "Metadata's address"}
+            only = f" --no-suites --only {_CASES_WITH_ADDRESSES[api]}" if api in _CASES_WITH_ADDRESSES else ""
+            yield cause_row(f"address/{api}", grade, summary, effect, example, self._rerun + only)
+
     def add_wording(self, difference: Difference) -> None:
         """Add one cause for all error messages that are worded differently. No response counts as different for it."""
         if all(row["id"] != WORDING for row in self._of_the_server):
@@ -84,11 +141,14 @@ class Causes:
             effect = "Clients only display them. The JSON report lists them under texts."
             self._of_the_server.append(cause_row(WORDING, Grade.COSMETIC, summary, effect, example, command))
 
-    def add_outage(self, case: str) -> None:
+    def add_outage(self, case: str, others: Sequence[str] = ()) -> None:
+        """Add the cause for a server that has gone down. `others` are the cases that were running beside `case`."""
         summary = f"The server stopped responding during the case {case}."
         example = {"case": case, "api": "ApiVersions", "target": "no response", "reference": "responds"}
         command = f"{self._rerun} --no-suites --only {shlex.quote(case)}"
         effect = f"A client can bring the server down. To run the remaining cases, add --skip {shlex.quote(case)}."
+        if others:
+            effect += f" It sent the first request that got no response, while {len(others)} more had not finished."
         self._of_the_server.append(cause_row(OUTAGE, Grade.SERIOUS, summary, effect, example, command))
 
     def _command(self, finding: Finding) -> str:

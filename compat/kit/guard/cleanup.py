@@ -1,44 +1,78 @@
-"""Removes everything that has the prefix of a run from a server. Its requests pass the guard like all others."""
+"""Removes everything with a run's prefix from a server. The cleanup's own requests pass the guard too."""
 
 from __future__ import annotations
 
+import copy
 import signal
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Final
+from typing import Any, Final
 
-from compat.kit.guard.client import Client, Server, error_codes
+from compat.kit.guard.client import Client, Server, UnsuitableServer, error_codes
 from compat.kit.guard.rules import GROUP_CONFIG, Guard, Refused
 from klamm.kproto import errors
+from klamm.kproto.apis import APIS, CONSUMER_GROUP_DESCRIBE, SHARE_GROUP_DESCRIBE, STREAMS_GROUP_DESCRIBE
+from klamm.kproto.catalog import message_class
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.calls import SYSTEM
 
 TIMEOUT_S: Final = 90.0
 _PAUSE_S: Final = 0.3
 _FAILURES_MAX: Final = 10
+_FAILING_S_MAX: Final = 8.0
+"""The cleanup gives up on an API that has failed at least twice in a row, and for this long."""
+_TIMEOUT_S: Final = 5.0
+"""The timeout of the requests that have little to do, which are all but those about topics."""
 _TOPICS_A_REQUEST: Final = 100
 _ANY, _DELETE, _LEAVE_EPOCH = 1, 1, -1
 _NOT_YET: Final = (errors.COORDINATOR_LOAD_IN_PROGRESS, errors.COORDINATOR_NOT_AVAILABLE, errors.NOT_COORDINATOR)
+_EXPECTED: Final = {
+    errors.NONE, errors.NON_EMPTY_GROUP, errors.GROUP_ID_NOT_FOUND, errors.UNKNOWN_MEMBER_ID,
+    errors.UNKNOWN_TOPIC_OR_PARTITION, errors.CONCURRENT_TRANSACTIONS, errors.SECURITY_DISABLED,
+}  # fmt: skip
+"""Error codes that do not suggest that the API is broken."""
 
 
-def clean_up(server: Server) -> None:
-    """End the run on a guarded server; later calls do nothing. Raises RuntimeError with what is left."""
+class _Missing(Exception):
+    """The server does not advertise an API."""
+
+
+class _Broken(Exception):
+    """An API keeps failing."""
+
+
+def clean_up(server: Server) -> str:
+    """Remove what the run has created on a guarded server. Later calls do nothing.
+
+    Return a sentence about what had to stay because the server lacks an API, or "". Raises RuntimeError if anything
+    else is left.
+    """
     guard = server.guard
     if guard is None or not guard.has_written:
-        return
+        return ""
     with _uninterrupted():
         guard.is_closed, guard.has_written = True, False
-        left = _Cleanup(server, guard).run()
+        cleanup = _Cleanup(server, guard)
+        left = cleanup.run()
     if left:
-        shown = ", ".join(left[:5]) + (f" and {len(left) - 5} more" if len(left) > 5 else "")
-        raise RuntimeError(f"could not remove all that begins with {guard.prefix} from {server.bootstrap}: {shown}")
+        message = f"could not remove all that begins with {guard.prefix} from {server.bootstrap}: {_listed(left)}"
+        raise RuntimeError(message)
+    if not cleanup.kept:
+        return ""
+    apis = " or ".join(sorted(set(cleanup.kept.values())))
+    return f"{server.bootstrap} does not advertise {apis}, so the kit has left {_listed(list(cleanup.kept))}"
+
+
+def _listed(names: list[str]) -> str:
+    return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
 
 
 @contextmanager
 def _uninterrupted() -> Iterator[None]:
-    """A second Ctrl-C must not leave the work half done. It has a deadline."""
+    """Ignore signals, so that a second Ctrl-C cannot leave the cleanup half done. The cleanup has a deadline."""
     is_main = threading.current_thread() is threading.main_thread()
     numbers = (signal.SIGINT, *SYSTEM.STOP_SIGNALS) if is_main else ()
     before = {number: signal.signal(number, signal.SIG_IGN) for number in numbers}
@@ -50,46 +84,81 @@ def _uninterrupted() -> Iterator[None]:
 
 
 class _Cleanup:
-    """Each step lists what the run has of one kind, asks to remove it, and yields its names."""
+    """Each step finds the run's resources of one kind. It yields their names, and then asks to remove them."""
 
     def __init__(self, server: Server, ended: Guard) -> None:
         self._ended = ended
         self._owns = ended.owns
-        self._server = Server(server.bootstrap, Guard(ended.prefix), server.access)
-        self._client = Client(self._server, "compat-cleanup")
+        self._server = copy.copy(server)
+        self._server.guard = Guard(ended.prefix)
+        self._client = Client(self._server, "compat-cleanup", _TIMEOUT_S)
+        self._topic_client = Client(self._server, "compat-cleanup")
         self._failures = 0
+        self._failures_in_a_row: Counter[str] = Counter()
+        self._failing_since: dict[str, float] = {}
+        self._working_versions: dict[str, int] = {}
+        self._abandoned: dict[str, str] = {}
+        """The resources that a broken API prevents from being removed, each with the reason."""
+        self.kept: dict[str, str] = {}
+        """The resources that cannot be removed, each with the API that the server lacks."""
 
     def run(self) -> list[str]:
-        """Repeat the steps until two rounds find nothing: servers create some topics late. Returns what is left."""
+        """Repeat the steps until two rounds find nothing, as servers create some topics late. Return what is left."""
         # ACLs and quotas can hinder the rest. A group cannot be deleted during a transaction, nor share state after its
         # topic.
         steps = (self._acls, self._quotas, self._transactions, self._groups, self._group_configs, self._share_states,
                  self._topics)  # fmt: skip
         deadline = time.monotonic() + TIMEOUT_S
         empty_rounds = 0
-        with self._client:
+        with self._client, self._topic_client:
             while True:
                 left = self._try(self._look) or [name for step in steps for name in self._try(step)]
                 empty_rounds = 0 if left else empty_rounds + 1
                 if empty_rounds == 2 or time.monotonic() > deadline or self._failures > _FAILURES_MAX:
-                    return list(dict.fromkeys(left))
+                    abandoned = (f"{name} ({reason})" for name, reason in self._abandoned.items())
+                    return list(dict.fromkeys([*abandoned, *left]))
                 time.sleep(_PAUSE_S)
 
     def _try(self, step: Callable[[], Iterator[str]]) -> list[str]:
+        """Run a step, and return what is worth another round."""
         names: list[str] = []
         try:
             for name in step():
                 names.append(name)  # noqa: PERF402 (the names before a failure count)
-        except (OSError, ProtocolError, Refused) as error:
-            self._client.close()
+        except (OSError, ProtocolError, KafkaError, Refused, UnsuitableServer) as error:
             self._failures += 1
             names.append(f"a request failed ({error})")
         except IndexError:
             self._failures += 1
             names.append("a response lacks the entry that was asked for")
-        except KafkaError:
-            pass  # the server does not have the API, and so none of these things
-        return names
+        except _Missing as error:
+            self.kept |= dict.fromkeys(names, str(error))
+        except _Broken as error:
+            self._abandoned |= dict.fromkeys(names or ["whatever it could not list"], str(error))
+        return [name for name in names if name not in self.kept and name not in self._abandoned]
+
+    def _call(self, api: str, /, **values: Any) -> Any:
+        """Send a request in the newest version. After each failure, go one version down. Raises _Missing or _Broken."""
+        client = self._topic_client if api in ("Metadata", "DeleteTopics") else self._client
+        known = APIS[message_class(f"{api}Request").__schema__.key]
+        low, high = self._client.versions().get(known.key, (0, -1))
+        versions = range(min(high, known.high), max(low, known.low) - 1, -1)
+        if not versions:
+            raise _Missing(api)
+        failures, now = self._failures_in_a_row[api], time.monotonic()
+        if failures >= 2 and now - self._failing_since[api] > _FAILING_S_MAX:
+            raise _Broken(f"{api} keeps failing")
+        version = self._working_versions.pop(api, versions[failures % len(versions)])
+        self._failing_since[api] = self._failing_since[api] if failures else now
+        self._failures_in_a_row[api] += 1
+        try:
+            response = client.call(api, version, **values)
+        except (OSError, ProtocolError):
+            client.close()
+            raise
+        if api == "Metadata" or error_codes(response) <= _EXPECTED:  # other people's topics may have any error
+            self._failures_in_a_row[api], self._working_versions[api] = 0, version
+        return response
 
     def _look(self) -> Iterator[str]:
         self._server.look()
@@ -98,49 +167,68 @@ class _Cleanup:
     def _acls(self) -> Iterator[str]:
         every = {"resource_type_filter": _ANY, "pattern_type_filter": _ANY, "principal_filter": None,
                  "host_filter": None, "operation": _ANY, "permission_type": _ANY}  # fmt: skip
-        resources = self._client.call("DescribeAcls", resource_name_filter=None, **every).resources
+        resources = self._call("DescribeAcls", resource_name_filter=None, **every).resources
         for name in sorted(filter(self._owns, {row.resource_name for row in resources})):
             yield f"ACLs of {name}"
-            self._client.call("DeleteAcls", filters=[{**every, "resource_name_filter": name}])
+            self._call("DeleteAcls", filters=[{**every, "resource_name_filter": name}])
 
     def _quotas(self) -> Iterator[str]:
-        for entry in self._client.call("DescribeClientQuotas", components=[], strict=False).entries or ():
+        for entry in self._call("DescribeClientQuotas", components=[], strict=False).entries or ():
             if entry.entity and entry.values and all(self._owns(part.entity_name) for part in entry.entity):
                 yield f"quotas of {entry.entity[0].entity_name}"
                 entity = [{"entity_type": part.entity_type, "entity_name": part.entity_name} for part in entry.entity]
                 ops = [{"key": value.key, "value": 0.0, "remove": True} for value in entry.values]
-                self._client.call("AlterClientQuotas", entries=[{"entity": entity, "ops": ops}])
+                self._call("AlterClientQuotas", entries=[{"entity": entity, "ops": ops}])
 
     def _transactions(self) -> Iterator[str]:
-        """A new producer aborts the open transaction of its id. The id itself stays until it expires."""
+        """Abort open transactions by initializing their producers again. The ids stay until they expire."""
         states = ["Ongoing", "PrepareCommit", "PrepareAbort"]
         names = self._ended.transactional_ids
-        with suppress(KafkaError):  # without this API, each id gets a new producer
-            response = self._client.call("ListTransactions", state_filters=states, producer_id_filters=[])
+        with suppress(_Missing, _Broken):  # without this API, each id gets a new producer
+            response = self._call("ListTransactions", state_filters=states, producer_id_filters=[])
             if not response.error_code:
                 names &= {row.transactional_id for row in response.transaction_states}
+        yield from (f"transaction {name}" for name in sorted(names))
         for name in sorted(names):
-            yield f"transaction {name}"
-            response = self._client.call("InitProducerId", transactional_id=name, transaction_timeout_ms=1000)
+            response = self._call("InitProducerId", transactional_id=name, transaction_timeout_ms=1000)
             if response.error_code not in (*_NOT_YET, errors.CONCURRENT_TRANSACTIONS):
                 names.discard(name)
 
     def _groups(self) -> Iterator[str]:
-        response = self._client.call("ListGroups")
-        if response.error_code in _NOT_YET:
-            yield "groups of a coordinator that is loading"
-        groups = [row for row in response.groups if self._owns(row.group_id)]
-        yield from (f"group {row.group_id}" for row in groups)
-        for row in groups:
-            if self._delete_group(row.group_id) == errors.NON_EMPTY_GROUP:
-                self._remove_members(row.group_id, row.group_type.capitalize())
-                self._delete_group(row.group_id)
+        try:
+            response = self._call("ListGroups")
+        except (_Missing, _Broken):
+            groups = dict.fromkeys(sorted(self._ended.groups), "")
+        else:
+            if response.error_code and response.error_code != errors.CLUSTER_AUTHORIZATION_FAILED:
+                yield f"groups that ListGroups does not list ({errors.name_of(response.error_code)})"
+            groups = {row.group_id: row.group_type for row in response.groups if self._owns(row.group_id)}
+        yield from (f"group {group}" for group in groups)
+        for group, kind in groups.items():
+            if self._delete_group(group) == errors.NON_EMPTY_GROUP:
+                try:
+                    for each in [kind.capitalize()] if kind else self._advertised_kinds():
+                        self._remove_members(group, each)
+                except _Missing as error:
+                    self.kept[f"group {group}"] = str(error)
+                except _Broken:
+                    pass  # the members' sessions will expire
+                self._delete_group(group)
+
+    def _advertised_kinds(self) -> list[str]:
+        """Return the kinds that a group may have, for a server that does not list groups with their kinds."""
+        newer = {"Consumer": CONSUMER_GROUP_DESCRIBE, "Share": SHARE_GROUP_DESCRIBE, "Streams": STREAMS_GROUP_DESCRIBE}
+        return [*(kind for kind, key in newer.items() if key in self._client.versions()), "Classic"]
 
     def _delete_group(self, group: str) -> int:
-        return int(self._client.call("DeleteGroups", groups_names=[group]).results[0].error_code)
+        code = int(self._call("DeleteGroups", groups_names=[group]).results[0].error_code)
+        if code in (errors.NONE, errors.GROUP_ID_NOT_FOUND):
+            self._ended.groups.discard(group)
+            self.kept.pop(f"group {group}", None)
+        return code
 
     def _remove_members(self, group: str, kind: str) -> None:
-        call = self._client.call
+        call = self._call
         if kind in ("Share", "Streams"):
             for member in call(f"{kind}GroupDescribe", group_ids=[group]).groups[0].members:
                 static = {"instance_id": member.instance_id} if kind == "Streams" else {}
@@ -161,34 +249,34 @@ class _Cleanup:
 
     def _group_configs(self) -> Iterator[str]:
         configs = self._ended.group_configs
+        yield from (f"setting {key} of group {group}" for group, key in sorted(configs))
         for group, key in sorted(configs):
-            yield f"setting {key} of group {group}"
             rows = [{"name": key, "config_operation": _DELETE, "value": None}]
             resource = {"resource_type": GROUP_CONFIG, "resource_name": group, "configs": rows}
-            response = self._client.call("IncrementalAlterConfigs", resources=[resource])
+            response = self._call("IncrementalAlterConfigs", resources=[resource])
             if not error_codes(response) & {errors.NOT_CONTROLLER, errors.REQUEST_TIMED_OUT}:
                 configs.discard((group, key))
 
     def _share_states(self) -> Iterator[str]:
         states = self._ended.share_states
         if states:
-            self._client.call("Metadata", topics=None, allow_auto_topic_creation=False)  # the guard learns the ids
+            self._call("Metadata", topics=None, allow_auto_topic_creation=False)  # the guard learns the ids
         for group, topic_id, partition in sorted(states):
             yield f"share state of {group}"
             topics = [{"topic_id": topic_id, "partitions": [{"partition": partition}]}]
             states.discard((group, topic_id, partition))
             with suppress(Refused):  # the topic is deleted, and the server deletes its state
-                response = self._client.call("DeleteShareGroupState", group_id=group, topics=topics)
+                response = self._call("DeleteShareGroupState", group_id=group, topics=topics)
                 if error_codes(response) & set(_NOT_YET):
                     states.add((group, topic_id, partition))
 
     def _topics(self) -> Iterator[str]:
-        rows = self._client.call("Metadata", topics=None, allow_auto_topic_creation=False).topics
+        rows = self._call("Metadata", topics=None, allow_auto_topic_creation=False).topics
         names = [row.name for row in rows if self._owns(row.name)]
         yield from (f"topic {name}" for name in names)
         for at in range(0, len(names), _TOPICS_A_REQUEST):
             part = names[at : at + _TOPICS_A_REQUEST]
             topics = [{"name": name} for name in part]
-            response = self._client.call("DeleteTopics", topic_names=part, topics=topics, timeout_ms=15000)
+            response = self._call("DeleteTopics", topic_names=part, topics=topics, timeout_ms=15000)
             if error_codes(response) & {errors.TOPIC_DELETION_DISABLED, errors.TOPIC_AUTHORIZATION_FAILED}:
                 self._failures += 1

@@ -1,31 +1,35 @@
 """The client for a server that the kit did not start.
 
-It has the guard check each request, and routes it to the right broker.
+It passes each request through the guard, and sends it to the right broker at that broker's advertised address.
 """
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final, Self, TypeVar
 
 from compat.harness.access import OPEN, Access, connect
 from compat.harness.fitting import fit
+from compat.kit.guard.addresses import Address, DifferingAddress, differing_addresses, is_same_address
 from compat.kit.guard.rules import READS, Guard, Refused, api_of, as_list, structs, topic_of
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS, METADATA
 from klamm.kproto.catalog import message_class
-from klamm.kproto.errors import KafkaError
+from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text
-from klamm.system.addresses import address_text
+from klamm.system.addresses import address_text, split_address
 from klamm.testing.wire import WireClient
 
 M = TypeVar("M", bound=Message)
 
 TIMEOUT_S: Final = 20.0
+FIRST_RESPONSE_TIMEOUT_S: Final = 5.0
+"""How long an address may take to show that a server is there."""
 _GROUP, _TRANSACTION, _SHARE_STATE = 0, 1, 2
 _TO_LEADERS: Final = (
     "Produce", "Fetch", "ListOffsets", "OffsetForLeaderEpoch", "DeleteRecords", "DescribeProducers", "WriteTxnMarkers",
@@ -37,15 +41,15 @@ _TO_CONTROLLER: Final = (
     "ListPartitionReassignments",
 )  # fmt: skip
 _TO_ALL: Final = {"ListGroups": "groups", "ListTransactions": "transaction_states"}
-"""API -> the list in its response, of which each broker has a part."""
+"""The APIs for which each broker returns only its own entries, with the field that holds them."""
 _OF_A_BROKER: Final = (4, 8)
-"""Types of config resources: settings and loggers."""
+"""The config resource types for a broker's settings and loggers."""
 _ERROR_FIELDS: Final = ("error_code", "partition_error_code")
 _MOVED: Final = {errors.NOT_LEADER_OR_FOLLOWER, errors.NOT_COORDINATOR, errors.NOT_CONTROLLER}
 
 
 class UnsuitableServer(RuntimeError):
-    """A case or test cannot go on with this server. That is no difference."""
+    """A case or test cannot continue on this server. This does not count as a difference."""
 
 
 class Server:
@@ -53,34 +57,72 @@ class Server:
 
     def __init__(self, bootstrap: str, guard: Guard | None, access: Access = OPEN) -> None:
         self.bootstrap, self.guard, self.access = bootstrap, guard, access
-        self.brokers: dict[int, tuple[str, int]] = {}
-        """Id -> advertised host and port."""
+        self.brokers: dict[int, Address] = {}
+        """The advertised host and port of each broker."""
+        self.unreachable: dict[int, str] = {}
+        """The brokers that a client cannot reach at their advertised addresses, each with the reason."""
+        self.differing_addresses: set[DifferingAddress] = set()
+        """The addresses in responses to any `Client` that contradict Metadata."""
         self.home = -1
         """The broker for requests that any broker serves."""
         self.controller = -1
         self.places: dict[tuple[Any, ...], int] = {}
-        """(topic, partition) or (type of key, key) -> the leader or coordinator."""
-        self.session_brokers: dict[bool, int] = {}
-        """Whether it is a share session -> the broker of the last fetch. Later requests need not name partitions."""
+        """The cached leader of each (topic, partition), and the cached coordinator of each (key type, key)."""
+        self.session_brokers: dict[tuple[int, bool], int] = {}
+        """The broker of each thread's latest Fetch (False) and ShareFetch (True), for requests without partitions."""
 
     def look(self) -> None:
-        """Find the brokers."""
-        with connect(self.bootstrap, TIMEOUT_S, "compat-ready", self.access) as wire:
-            lowest = wire.versions().get(METADATA, (1, 1))[0]
-            cluster = wire.ask(MetadataRequest(topics=[]), max(lowest, 1), MetadataResponse)
-        self.brokers = {broker.node_id: (broker.host, broker.port) for broker in cluster.brokers}
-        host, _, port = self.bootstrap.rpartition(":")
-        likeness = {node: (at[1] == int(port), at[0] == host.strip("[]")) for node, at in self.brokers.items()}
-        self.home = max(sorted(likeness), key=likeness.__getitem__, default=-1)
+        """Find the brokers, and try each advertised address that is new."""
+        cluster = self._metadata(self.bootstrap, TIMEOUT_S)
+        brokers = {broker.node_id: (broker.host, broker.port) for broker in cluster.brokers}
+        reasons = {
+            node: self.unreachable.get(node) if self.brokers.get(node) == at else self._why_unreachable(at, cluster)
+            for node, at in brokers.items()
+        }
+        self.brokers, self.unreachable = brokers, {node: reason for node, reason in reasons.items() if reason}
+        host, port = split_address(self.bootstrap)
+        fitness = {node: (not reasons[node], at[1] == port, at[0] == host) for node, at in brokers.items()}
+        self.home = max(sorted(fitness), key=fitness.__getitem__, default=-1)
         self.controller = cluster.controller_id
 
     def address(self, node_id: int) -> str:
-        """Where a broker is. A single one is at the given address, whatever it advertises."""
-        return address_text(*self.brokers[node_id]) if len(self.brokers) > 1 else self.bootstrap
+        """Return a broker's advertised address, or the bootstrap address if the broker is unknown or unreachable."""
+        return address_text(*self.brokers[node_id]) if node_id in self.reachable() else self.bootstrap
+
+    def reachable(self) -> list[int]:
+        """Return the brokers that respond at their advertised addresses."""
+        return [node_id for node_id in self.brokers if node_id not in self.unreachable]
+
+    def is_bootstrap(self, address: Address) -> bool:
+        return is_same_address(address, split_address(self.bootstrap))
+
+    def _metadata(self, address: str, timeout_s: float) -> MetadataResponse:
+        """Ask for the brokers in the oldest version that has the cluster id. If that fails, try the newest one."""
+        request = MetadataRequest(topics=[])
+        with connect(address, timeout_s, "compat-ready", self.access) as wire:
+            low, high = wire.versions().get(METADATA, (1, 1))
+            with suppress(OSError, ProtocolError):
+                if (cluster := wire.ask(request, max(low, 1, min(high, 2)), MetadataResponse)).brokers:
+                    return cluster
+        with connect(address, timeout_s, "compat-ready", self.access) as wire:
+            return wire.ask(request, max(1, min(high, APIS[METADATA].high)), MetadataResponse)
+
+    def _why_unreachable(self, address: Address, cluster: MetadataResponse) -> str:
+        """Return why clients cannot use an advertised address, or "" if they can."""
+        if self.is_bootstrap(address):
+            return ""
+        try:
+            found = self._metadata(address_text(*address), FIRST_RESPONSE_TIMEOUT_S)
+        except (OSError, ValueError, OverflowError, ProtocolError, KafkaError) as error:
+            return str(error) or type(error).__name__
+        # A container may advertise localhost:9092 while another cluster has that port. The kit must not write to it.
+        if found.cluster_id and cluster.cluster_id and found.cluster_id != cluster.cluster_id:
+            return f"another cluster responds there, with the id {found.cluster_id}"
+        return ""
 
 
 class Client:
-    """Like `WireClient`, with a connection to each broker that it needs. `node_id`: send everything to that one."""
+    """A `WireClient` for a whole cluster. With `node_id`, it sends all requests to that broker."""
 
     def __init__(
         self, server: Server, client_id: str = "compat", timeout_s: float = TIMEOUT_S, node_id: int | None = None
@@ -119,16 +161,21 @@ class Client:
             getattr(first, field).extend(getattr(other, field))
         if self._server.guard is not None:
             self._server.guard.learn(request, first)
+        self._note_addresses(first, version)
         if api_of(request) in _TO_CONTROLLER or error_codes(first) & _MOVED:
             self._server.places.clear()
         return first
+
+    def _note_addresses(self, response: Message, version: int) -> None:
+        if api_of(response) != "Metadata":  # a new address in Metadata means that the broker has moved
+            self._server.differing_addresses.update(differing_addresses(response, version, self._server.brokers))
 
     def ask(self, request: Message, version: int, response: type[M]) -> M:
         """Send a request and wait for its response."""
         return self.receive(response, version, self.send(request, version))
 
     def call(self, api: str, newest: int = 99, /, **values: Any) -> Any:
-        """Ask in the newest version that the server has. Raises KafkaError if it has none."""
+        """Send a request in the server's newest version up to `newest`. Raises KafkaError if it has none."""
         cls = message_class(f"{api}Request")
         known = APIS[cls.__schema__.key]
         low, high = self.versions().get(known.key, (0, -1))
@@ -142,7 +189,7 @@ class Client:
         return self._wire(None).versions()
 
     def _wire(self, node_id: int | None) -> WireClient:
-        """None is a connection for lookups, on which no request waits."""
+        """Return the connection to a broker. None selects a separate one for lookups, on which no request waits."""
         if node_id not in self._wires:
             address = self._server.bootstrap if node_id is None else self._server.address(node_id)
             self._wires[node_id] = connect(address, self._timeout_s, self._client_id, self._server.access)
@@ -153,9 +200,9 @@ class Client:
         if self._node_id is not None or len(server.brokers) < 2:
             return [server.home if self._node_id is None else self._node_id]
         if api in _TO_ALL:
-            return list(server.brokers)
+            return server.reachable() or [server.home]
         if api in _TO_CONTROLLER:
-            return [server.controller if server.controller in server.brokers else server.home]
+            return [server.controller if server.controller in server.reachable() else server.home]
         if api.endswith("Configs"):
             named = {row.resource_name for row in request.resources if row.resource_type in _OF_A_BROKER}
             nodes = {node_id for node_id in server.brokers if str(node_id) in named}
@@ -163,17 +210,19 @@ class Client:
             nodes = {self._leader(*place) for place in _partitions(request)} & server.brokers.keys()
         else:
             nodes = {self._coordinator(*key) for key in _keys(request, version)} & server.brokers.keys()
+        if lost := nodes & server.unreachable.keys():
+            raise UnsuitableServer(f"broker {min(lost)} cannot be reached at its advertised address")
         if len(nodes) > 1:
             # Without a read the case can go on; without a write the two servers would have different states.
             raise (Refused if api in READS else UnsuitableServer)(f"{api} names parts that are on different brokers")
         if api in ("Fetch", "ShareFetch", "ShareAcknowledge"):
-            last = server.session_brokers.get(api != "Fetch", server.home)
-            nodes = nodes or {last}
-            server.session_brokers[api != "Fetch"] = min(nodes)
+            session = threading.get_ident(), api != "Fetch"  # cases that overlap run in different threads
+            nodes = nodes or {server.session_brokers.get(session, server.home)}
+            server.session_brokers[session] = min(nodes)
         return [min(nodes, default=server.home)]
 
     def _leader(self, topic: str | bytes, partition: int) -> int:
-        places = self._server.places
+        places = self._server.places.copy()  # another thread may clear the cache
         if (topic, partition) not in places:
             row = MetadataRequest.MetadataRequestTopic
             named = row(name=topic) if isinstance(topic, str) else row(name=None, topic_id=topic)
@@ -184,11 +233,12 @@ class Client:
                 for described in wire.ask_newest(request, MetadataResponse).topics:
                     led = [row for row in described.partitions if row.leader_id >= 0]
                     places |= {(topic, row.partition_index): row.leader_id for row in led}
+            self._server.places |= {place: node for place, node in places.items() if place[0] == topic}
         return places.get((topic, partition), -1)
 
     def _coordinator(self, kind: int, key: str) -> int:
-        places = self._server.places
-        if (kind, key) not in places:
+        node_id = self._server.places.get((kind, key), -1)
+        if node_id < 0:
             wire = self._wire(None)
             with suppress(KafkaError):
                 if kind == _SHARE_STATE:
@@ -197,17 +247,17 @@ class Client:
                 else:
                     place = wire.ask_newest(FindCoordinatorRequest(key_type=kind, key=key), FindCoordinatorResponse, 3)
                 if not place.error_code:
-                    places[kind, key] = place.node_id
-        return places.get((kind, key), -1)
+                    node_id = self._server.places[kind, key] = int(place.node_id)
+        return node_id
 
 
 def error_codes(response: Message) -> set[int]:
-    """All error codes in a response."""
+    """Return all error codes in a response."""
     return {getattr(struct, name) for struct in structs(response) for name in _ERROR_FIELDS if hasattr(struct, name)}
 
 
 def _partitions(request: Any) -> Iterator[tuple[str | bytes, int]]:
-    """The partitions in a request for leaders."""
+    """Yield the partitions in a request that goes to a leader."""
     owners = getattr(request, "markers", [request])
     for topic in (topic for owner in owners for topic in _first(owner, "topics", "topic_data")):
         for row in _first(topic, "partitions", "partition_data", "partition_indexes"):
@@ -215,7 +265,7 @@ def _partitions(request: Any) -> Iterator[tuple[str | bytes, int]]:
 
 
 def _keys(request: Any, version: int) -> list[tuple[int, str]]:
-    """The keys of the coordinators that a request is for."""
+    """Return the type and the value of each coordinator key in a request."""
     api = api_of(request)
     if "ShareGroupState" in api:
         places = [(topic.topic_id, row.partition) for topic in request.topics for row in topic.partitions]

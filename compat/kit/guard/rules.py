@@ -36,17 +36,17 @@ class Refused(Exception):
 
 
 def new_prefix() -> str:
-    """A prefix that no other run has. It has no `.` or `_`, which Kafka takes for the same in names of topics."""
+    """Return a unique prefix. It avoids `.` and `_`, which collide in Kafka's topic names."""
     return f"kit-{secrets.token_hex(6)}-"
 
 
 def api_of(message: Message | type[Message]) -> str:
-    """The name of the API of a request or response."""
+    """Return the API name of a request or response."""
     return message.__schema__.name.removesuffix("Request").removesuffix("Response")
 
 
 def structs(value: Any) -> Iterator[Any]:
-    """A struct and all structs inside it."""
+    """Yield a struct and all structs inside it."""
     yield value
     for field in value.__schema__.fields:
         if field.struct is not None and (inner := getattr(value, field.name)) is not None:
@@ -55,14 +55,14 @@ def structs(value: Any) -> Iterator[Any]:
 
 
 def topic_of(row: Struct) -> str | bytes:
-    """The id or the name of the topic in a row of a request."""
+    """Return the topic id or the topic name in a row of a request."""
     topic_id: bytes = getattr(row, "topic_id", _NO_ID)
     name = next((getattr(row, key) for key in ("name", "topic", "topic_name") if hasattr(row, key)), None)
     return topic_id if topic_id != _NO_ID or name is None else name
 
 
 def as_list(value: Any) -> Sequence[Any]:
-    """The items of a field that is an array, or its one value."""
+    """Return an array field as it is, and wrap any other value in a list."""
     return value if isinstance(value, list | tuple) else [value]
 
 
@@ -77,20 +77,22 @@ class Guard:
         self.allows_topics = True
         """False unless the server is known to delete topics. Requests that could create one are then refused."""
         self.group_configs: set[tuple[str, str]] = set()
-        """(group, key). Not every server can list the groups that have settings."""
+        """The (group, key) of each setting that the run has changed. Not every server can list them."""
         self.share_states: set[tuple[str, bytes, int]] = set()
-        """(group, topic id, partition) of the state that requests have written past the group coordinator."""
+        """(group, topic id, partition) of share state that requests wrote directly, not through the group."""
         self.transactional_ids: set[str] = set()
+        self.groups: set[str] = set()
+        """The groups that writes have named, for the cleanup on a server without ListGroups."""
         self._topic_ids: set[bytes] = set()
         self._fetch_sessions = {0}
         self._added_groups: set[tuple[str, int, int, str]] = set()
 
     def owns(self, name: str | None) -> bool:
-        """Whether a name belongs to the run."""
+        """Return whether a name belongs to the run."""
         return name is not None and name.startswith(self.prefix) and _PLAIN_NAME.fullmatch(name) is not None
 
     def check(self, request: Message, version: int) -> None:
-        """Raises Refused if the request could change something that does not belong to the run."""
+        """Raise Refused if the request could change something that does not belong to the run."""
         api = api_of(request)
         if self.is_closed:
             raise Refused("the run is ending")
@@ -105,7 +107,7 @@ class Guard:
         self.has_written = True
 
     def learn(self, request: Any, response: Any) -> None:
-        """Take note of the ids in a response."""
+        """Remember the ids in a response, so that later requests may name them."""
         api = api_of(request)
         if api in ("CreateTopics", "Metadata", "DescribeTopicPartitions"):
             self._topic_ids |= {row.topic_id for row in response.topics if self.owns(row.name)} - {_NO_ID}
@@ -119,6 +121,8 @@ class Guard:
             raise Refused(f"names {kind} without the prefix of the run")
         if names and kind == "a topic" and not self.allows_topics:
             raise Refused("could create a topic, which the kit may be unable to delete")
+        if kind == "a group":
+            self.groups.update(filter(None, names))
 
     def _topics(self, rows: Iterable[Any]) -> None:
         for row in rows:
@@ -307,4 +311,4 @@ _RULES: Final[Mapping[str, Callable[[Guard, Any, int], None]]] = {
     "AlterClientQuotas": Guard._alter_quotas,
     "PushTelemetry": lambda guard, request, version: None,  # a client's own metrics, which the server has asked for
 }
-"""API -> the check of a request. Users, tokens, feature levels, brokers, controllers and Envelope have none."""
+"""The check for each API. APIs for users, tokens, feature levels, brokers and controllers have none."""

@@ -1,5 +1,7 @@
 """Tests the comparison of a response's broker addresses with those in Metadata."""
 
+from typing import Any
+
 import pytest
 
 from compat.harness.fitting import fit
@@ -25,7 +27,9 @@ BEHIND = {"host": "127.0.0.1", "port": 19092}
         ("DescribeQuorum", 2, {"nodes": [{"node_id": 1, "listeners": [BEHIND]}]}, False),
     ],
 )
-def test_only_another_address_of_a_known_broker_differs(api, version, values, differs):
+def test_only_another_address_of_a_known_broker_differs(
+    api: str, version: int, values: dict[str, Any], differs: bool
+) -> None:
     response = fit(message_class(f"{api}Response"), version, **values)
     expected = [(api, version, 1, "127.0.0.1:19092", "127.0.0.1:9092")] if differs else []
     assert differing_addresses(response, version, BROKERS) == expected

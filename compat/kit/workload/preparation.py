@@ -39,6 +39,8 @@ def context_of(target: ExternalTarget, schedule: Schedule, faulty: Collection[tu
     for api in _OLDEST.keys() & versions.keys():
         low, high = versions[api]
         sound = [each for each in range(max(low, _OLDEST[api]), high + 1) if (api, each) not in faulty]
+        if api == "CreateTopics":
+            sound = [each for each in sound if each <= target.topics.version]
         versions[api] = low, max(sound, default=high)
     needs = (("Produce", 12), ("EndTxn", 5), ("TxnOffsetCommit", 5))
     is_second = level >= 2 and all(versions.get(api, (0, -1))[1] >= version for api, version in needs)

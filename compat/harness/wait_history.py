@@ -1,0 +1,34 @@
+"""Shortens the waits that keep timing out on a server, so that one broken API does not stall the whole run."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+HOPELESS_S: Final = 4.0
+"""The timeout of a wait that will probably fail. It outlasts Kafka's default delay of a group's first rebalance."""
+_NEVER_SUCCEEDED_S: Final = 0.1
+_TIMEOUTS_MAX: Final = 2
+
+
+class WaitHistory:
+    """The outcomes of the waits on one server. `what` names a kind of wait, such as "a new topic gets no leader"."""
+
+    def __init__(self) -> None:
+        self.timeouts: Counter[str] = Counter()
+        """For each kind of wait, how many have timed out since the last one that succeeded."""
+        self._succeeded: set[str] = set()
+
+    def limit_s(self, what: str, timeout_s: float, *, has_failed_in_this_case: bool) -> float:
+        """Return how long to wait. That is less than `timeout_s` only after such a wait has timed out."""
+        is_repeated = self.timeouts[what] >= _TIMEOUTS_MAX
+        if what not in self._succeeded and (is_repeated or has_failed_in_this_case):
+            return _NEVER_SUCCEEDED_S
+        return min(timeout_s, HOPELESS_S) if is_repeated else timeout_s
+
+    def add_success(self, what: str) -> None:
+        self._succeeded.add(what)
+        self.timeouts.pop(what, None)
+
+    def add_timeout(self, what: str) -> None:
+        self.timeouts[what] += 1

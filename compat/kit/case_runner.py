@@ -1,0 +1,125 @@
+"""Runs cases on a pair of servers, side by side where they are independent, and notices if the tested server goes down.
+
+`case_loop.py` judges the results in a fixed order, so the report does not depend on which case finishes first.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
+
+from compat.harness.external import ExternalTarget
+from compat.harness.wait_history import WaitHistory
+from compat.kit.case_comparison import CaseResult, run_case
+from compat.kit.differential.cases import CaseFunction
+from compat.kit.differential.overlap import Overlap
+from compat.kit.differential.plan import SILENCES_MAX
+from compat.kit.differential.step import SILENT, Skipped
+from compat.kit.pairs import Pair
+
+
+class Outage(NamedTuple):
+    """The tested server has gone down during `case`, and has not come back. `others` were running at that time too."""
+
+    case: str
+    others: Sequence[str]
+
+
+class Attempt(NamedTuple):
+    """One run of a case, with what a second run needs in order to wait and to give up as this one did."""
+
+    result: CaseResult
+    silent_apis: frozenset[str]
+    earlier_timeouts: Counter[str]
+    has_overlapped: bool
+    seconds: float
+
+
+class CaseRunner:
+    """Gives each run of a case new names. A case runs at most twice, plus once for each run that an outage cuts off."""
+
+    def __init__(self, pair: Pair, cases: Mapping[str, CaseFunction], is_short: bool) -> None:
+        self._pair, self._cases = pair, cases
+        self._plans = [pair.plan(is_short=is_short, is_first=number == 0) for number in range(4)]
+        self._runs: Counter[str] = Counter()
+        self._seconds: dict[str, float] = {}
+        self._silences: Counter[str] = Counter()
+        self._waits = pair.left.waits if isinstance(pair.left, ExternalTarget) else WaitHistory()
+        self.outage: Outage | None = None
+
+    def run(self, names: Sequence[str], on_result: Callable[[CaseResult], None]) -> dict[str, Attempt]:
+        """Run cases side by side. If the server goes down, the result lacks the cases that this has interrupted."""
+        silent = frozenset(api for api, count in self._silences.items() if count >= SILENCES_MAX)
+        timeouts = self._waits.timeouts.copy()
+        results = self._run(dict.fromkeys(names, silent), on_result)
+        return {
+            name: Attempt(result, silent, timeouts, len(names) > 1, self._seconds[name])
+            for name, result in results.items()
+        }
+
+    def repeat(self, attempts: Sequence[Attempt]) -> dict[str, CaseResult]:
+        """Run cases of one call to `run` again, side by side. The timeouts since then do not shorten their waits."""
+        later_timeouts, self._waits.timeouts = self._waits.timeouts, attempts[0].earlier_timeouts.copy()
+        results = self._run({one.result.name: one.silent_apis for one in attempts}, lambda result: None)
+        self._waits.timeouts |= later_timeouts
+        return results
+
+    def count_silences(self, result: CaseResult) -> None:
+        """Count the silence that has ended a case, if any. Any other outcome resets its API's count."""
+        steps = [step for step in result.all_steps[0] if not isinstance(step.outcome, Skipped)]
+        for step in steps if isinstance(self._pair.left, ExternalTarget) else ():
+            api = step.sent.api if step.sent else step.api
+            self._silences[api] = self._silences[api] + 1 if step is steps[-1] and step.outcome == SILENT else 0
+
+    def _run_one(self, name: str, silent_apis: frozenset[str], overlap: Overlap | None = None) -> CaseResult:
+        plan, began = self._plans[self._runs[name]]._replace(silent_apis=silent_apis, overlap=overlap), time.monotonic()
+        self._runs[name] += 1
+        result = run_case(self._pair, name, self._cases[name], plan)
+        self._seconds[name] = time.monotonic() - began
+        return result
+
+    def _is_there(self, *, may_restart: bool) -> bool:
+        target = self._pair.left
+        return not isinstance(target, ExternalTarget) or target.is_there(self._pair.timeout_s, may_restart=may_restart)
+
+    def _run(
+        self, silent_apis: Mapping[str, frozenset[str]], on_result: Callable[[CaseResult], None]
+    ) -> dict[str, CaseResult]:
+        if len(silent_apis) != 1:
+            return self._overlapped(silent_apis, on_result)
+        ((name, silent),) = silent_apis.items()
+        result = self._run_one(name, silent)
+        if not self._is_there(may_restart=True):
+            self.outage = Outage(name, ())
+        on_result(result)
+        return {name: result}
+
+    def _overlapped(
+        self, silent_apis: Mapping[str, frozenset[str]], on_result: Callable[[CaseResult], None]
+    ) -> dict[str, CaseResult]:
+        overlap = Overlap()
+        results: dict[str, CaseResult] = {}
+        interrupted: dict[str, CaseResult] = {}
+
+        def run_one(name: str) -> CaseResult:
+            result = self._run_one(name, silent_apis[name], overlap)
+            if overlap.is_stopped or not self._is_there(may_restart=False):
+                overlap.is_stopped = True
+                interrupted[name] = result
+            return result
+
+        def collect(result: CaseResult) -> None:
+            if result.name not in interrupted:
+                results[result.name] = result
+                on_result(result)
+
+        overlap.run(silent_apis, run_one, collect)
+        # If the server comes back, the caller runs the missing cases one by one, which shows the one that crashes it.
+        if interrupted and not self._is_there(may_restart=True):
+            suspects = [*overlap.turns(self._pair.left).unanswered_cases(), *interrupted]
+            case = next(name for name in suspects if name in interrupted)
+            self.outage = Outage(case, sorted(interrupted.keys() - {case}))
+            results[case] = interrupted[case]
+        return results

@@ -1,0 +1,109 @@
+"""Lets cases run while others wait, without putting more load on a server than one case does.
+
+Each case has a thread, but the requests to a server take turns: the next one goes out when the previous one has its
+response, or has been pending for `_TURN_S`. A slow server therefore gets no burst of requests, and if a server goes
+down, the first request that it has not answered is known.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import contextmanager
+from typing import Final, TypeVar
+
+T = TypeVar("T")
+
+_TURN_S: Final = 0.05
+"""A request that takes longer than this is probably waiting, as a JoinGroup does for other members."""
+_MAY_WAIT: Final = ("JoinGroup", "SyncGroup", "Fetch", "ShareFetch")
+"""The APIs for which a late response is no sign that the server is going down."""
+_IDLE_S: Final = 0.15
+"""A case that has recorded no step for this long counts as waiting."""
+_BUSY_MAX: Final = 3
+"""The number of cases that run without waiting. With several, the kit can process a response while the server works."""
+_CASES_MAX: Final = 64
+_POLL_S: Final = 0.02
+
+
+class Turns:
+    """A first-come, first-served queue for the requests to one server."""
+
+    def __init__(self) -> None:
+        self._changed = threading.Condition()
+        self.queue: deque[object] = deque()
+        self._count, self._free_at = 0, 0.0
+        self._unanswered: deque[tuple[int, str, str]] = deque()
+        """The number, the case and the API of each request that was sent after the newest answered one."""
+
+    @contextmanager
+    def take(self, case: str, api: str, *, awaits_response: bool = True) -> Iterator[None]:
+        """Wait for a turn. The block sends one request, and raises an exception if no response comes."""
+        with self._changed:
+            self.queue.append(ticket := object())
+            while (remaining_s := self._free_at - time.monotonic()) > 0 or self.queue[0] is not ticket:
+                self._changed.wait(remaining_s if self.queue[0] is ticket else None)
+            self.queue.popleft()
+            if self._free_at and self._unanswered[-1][2] in _MAY_WAIT:  # the previous turn has expired
+                self._unanswered.pop()
+            number = self._count = self._count + 1
+            self._free_at = time.monotonic() + _TURN_S
+            self._unanswered.append((number, case, api))
+            self._changed.notify_all()
+        is_answered = False
+        try:
+            yield
+            is_answered = awaits_response
+        finally:
+            with self._changed:
+                while is_answered and self._unanswered and self._unanswered[0][0] <= number:
+                    self._unanswered.popleft()
+                if number == self._count:
+                    self._free_at = 0.0
+                    self._changed.notify_all()
+
+    def unanswered_cases(self) -> list[str]:
+        """Return the cases whose requests came after the newest answered one, in the order of those requests."""
+        return [case for _, case, _ in list(self._unanswered)]
+
+
+class Overlap:
+    """Runs one batch of cases."""
+
+    def __init__(self) -> None:
+        self._turns: dict[int, Turns] = {}
+        self._last_steps: dict[str, float] = {}
+        self.is_stopped = False
+        """Whether to start no more cases, and to end the running ones at their next request."""
+
+    def turns(self, server: object) -> Turns:
+        return self._turns.setdefault(id(server), Turns())
+
+    def note_step(self, case: str) -> None:
+        self._last_steps[case] = time.monotonic()
+
+    def run(self, cases: Iterable[str], function: Callable[[str], T], results: Callable[[T], None]) -> None:
+        """Call `function` for each case in a thread. This thread passes each result to `results` when it is ready."""
+        unstarted = deque(cases)
+        running: dict[Future[T], str] = {}
+        with ThreadPoolExecutor(_CASES_MAX) as pool:
+            try:
+                while running or (unstarted and not self.is_stopped):
+                    if unstarted and not self.is_stopped and self._has_room(list(running.values())):
+                        self.note_step(case := unstarted.popleft())
+                        running[pool.submit(function, case)] = case
+                    for future in wait(running, _POLL_S, FIRST_COMPLETED).done:
+                        del running[future]
+                        results(future.result())
+            except BaseException:
+                self.is_stopped = True
+                raise
+
+    def _has_room(self, running: list[str]) -> bool:
+        busy = sum(time.monotonic() - self._last_steps[case] < _IDLE_S for case in running)
+        # On a slow server every case seems to wait, but then the requests queue up.
+        queued = sum(len(turns.queue) for turns in list(self._turns.values()))
+        return busy < _BUSY_MAX and queued < _BUSY_MAX - 1 and len(running) < _CASES_MAX
