@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from itertools import takewhile
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from compat.harness.external import ExternalTarget
 from compat.harness.providers import OwnedTarget
@@ -16,13 +18,17 @@ from compat.kit.differential.comparing import Difference, compare
 from compat.kit.differential.plan import Plan
 from compat.kit.differential.recorded import RecordedKafka
 from compat.kit.differential.run import CaseEnded, NotServed, Run
-from compat.kit.differential.step import STOPPED, Skipped, Step
+from compat.kit.differential.step import SILENT, STOPPED, Skipped, Step
 from compat.kit.guard.client import UnsuitableServer
 from compat.kit.guard.rules import Refused
 from compat.kit.pairs import Pair
+from klamm.proxy.normalize import NormalizedNames
 
 Steps = tuple[list[Step], str]
 """The steps of a case on one server, and the reason if it ended early."""
+_WITH_WAITING_ROUNDS: Final = ("everyday.rebalance",)
+"""The cases whose rounds run side by side. With Kafka's defaults, each round waits three seconds for its new group."""
+_VARIABLE: Final = re.compile(r"<[^<>]+ [0-9]+>")
 
 
 class CaseResult(NamedTuple):
@@ -76,7 +82,7 @@ def run_case(pair: Pair, name: str, function: CaseFunction, plan: Plan) -> CaseR
             raise
     all_steps, cut = (left, right), left_cut or right_cut
     if cut:
-        shared = min(len(left), len(right))  # what was asked until then is comparable
+        shared = min(len(left), len(right))  # the steps before the cut can still be compared
         left, right = left[:shared], right[:shared]
     left, right, skipped = without_skipped(left, right)
     return CaseResult(name, left, right, compare(name, left, right), cut, skipped, all_steps)
@@ -121,8 +127,43 @@ def without_skipped(left: list[Step], right: list[Step]) -> tuple[list[Step], li
 
 def steps_on(target: OwnedTarget, name: str, function: CaseFunction, plan: Plan) -> Steps:
     """Run a case on one server. An exception in the case becomes its last step."""
+    if plan.overlap and name in _WITH_WAITING_ROUNDS:
+        return _steps_of_overlapping_rounds(target, name, function, plan)
+    return _run_on(target, name, function, plan)[1]
+
+
+def _steps_of_overlapping_rounds(target: OwnedTarget, name: str, function: CaseFunction, plan: Plan) -> Steps:
+    """Run each round of a case in its own thread. Return the steps as if the rounds had run one after the other."""
+    empty, (steps, cut) = _run_on(target, name, function, plan._replace(only_round=0))  # this only counts the rounds
+    if cut or not empty.rounds:
+        return steps, cut
+    with ThreadPoolExecutor(empty.rounds) as pool:
+        plans = [plan._replace(only_round=number + 1) for number in range(empty.rounds)]
+        rounds = list(pool.map(lambda one: _run_on(target, name, function, one), plans))
+    for run, (own_steps, cut) in rounds:
+        steps += _renumbered(own_steps, len(steps), run.names, empty.names)
+        if cut or (own_steps and own_steps[-1].outcome == SILENT):
+            break
+    return steps[: plan.last_step or None], cut
+
+
+def _renumbered(steps: list[Step], earlier_steps: int, own: NormalizedNames, shared: NormalizedNames) -> list[Step]:
+    """Continue the numbering of steps, and of variables such as <member 1>, from the earlier rounds."""
+    new_names = shared.adopt(own)
+    renumbered = []
+    for step in steps:
+        as_json = json.dumps([step.outcome, step.texts, step.detail])
+        outcome, texts, detail = json.loads(_VARIABLE.sub(lambda match: new_names.get(match[0], match[0]), as_json))
+        outcome = Skipped(*outcome) if isinstance(step.outcome, Skipped) else outcome
+        renumbered.append(
+            step._replace(number=earlier_steps + step.number, outcome=outcome, texts=texts, detail=detail)
+        )
+    return renumbered
+
+
+def _run_on(target: OwnedTarget, name: str, function: CaseFunction, plan: Plan) -> tuple[Run, Steps]:
     run = Run(target, name, plan)
-    run.names.requested = set()  # what other cases or the server's owner have made must not count
+    run.names.requested = set()  # hide the topics and groups of other cases and of the server's owner
     cut = ""
     try:
         function(run)
@@ -137,4 +178,4 @@ def steps_on(target: OwnedTarget, name: str, function: CaseFunction, plan: Plan)
         run.close()
     if run.missing_api and not cut:
         cut = f"{run.missing_api} is not advertised by both servers"
-    return run.steps[: plan.last_step or None], cut
+    return run, (run.steps[: plan.last_step or None], cut)

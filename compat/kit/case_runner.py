@@ -73,7 +73,7 @@ class CaseRunner:
             api = step.sent.api if step.sent else step.api
             self._silences[api] = self._silences[api] + 1 if step is steps[-1] and step.outcome == SILENT else 0
 
-    def _run_one(self, name: str, silent_apis: frozenset[str], overlap: Overlap | None = None) -> CaseResult:
+    def _run_one(self, name: str, silent_apis: frozenset[str], overlap: Overlap) -> CaseResult:
         plan, began = self._plans[self._runs[name]]._replace(silent_apis=silent_apis, overlap=overlap), time.monotonic()
         self._runs[name] += 1
         result = run_case(self._pair, name, self._cases[name], plan)
@@ -90,7 +90,7 @@ class CaseRunner:
         if len(silent_apis) != 1:
             return self._overlapped(silent_apis, on_result)
         ((name, silent),) = silent_apis.items()
-        result = self._run_one(name, silent)
+        result = self._run_one(name, silent, Overlap())
         if not self._is_there(may_restart=True):
             self.outage = Outage(name, ())
         on_result(result)

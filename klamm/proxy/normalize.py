@@ -204,6 +204,11 @@ class NormalizedNames:
             known = self._named[kind, value] = f"<{kind} {self._count[kind]}>"
         return known
 
+    def adopt(self, other: NormalizedNames) -> dict[str, str]:
+        """Number the values of `other` as if they had appeared here. Return the new name of each of its variables."""
+        numbered = ((key, old) for key, old in other._named.items() if old[len(key[0]) + 2 : -1].isdigit())
+        return {old: self.name(*key) for key, old in numbered}
+
     def time(self, value: Json) -> Json:
         """Return "<now>" if the timestamp is close to the present, else the timestamp."""
         is_now = isinstance(value, int) and any(abs(value - now) < NOW_WINDOW_MS for now in self._now_ms)

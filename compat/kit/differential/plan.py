@@ -47,7 +47,9 @@ class Plan(NamedTuple):
     silent_apis: frozenset[str] = frozenset()
     """The APIs that are no longer sent, because they got no response in `SILENCES_MAX` cases in a row."""
     overlap: Overlap | None = None
-    """The scheduler, if other cases run at the same time."""
+    """The scheduler, if other cases or rounds may run at the same time."""
+    only_round: int | None = None
+    """The one round to run of a case that has rounds, or None for all of them."""
 
     def on_controller(self) -> Plan:
         """Return the plan for requests to a controller listener."""

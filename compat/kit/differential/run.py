@@ -101,6 +101,10 @@ class CaseEnded(BaseException):
     """A case has taken its last step: the one that the plan names, or one at which the server fell silent."""
 
 
+class _OtherRound(Exception):
+    """Ends a round at its first request, because the plan selects another round."""
+
+
 def batch(*values: bytes | None, **options: Any) -> bytes:
     """Build a record batch. The timestamps count up from TIMESTAMP by a millisecond, and all records get `key`."""
     key, at, headers = options.pop("key", None), options.pop("timestamp", TIMESTAMP), options.pop("headers", ())
@@ -257,6 +261,8 @@ class Run:
         self.steps: list[Step] = []
         self._peers: list[Peer] = []
         self._topics, self._round = 0, ""
+        self.rounds = 0
+        """The number of rounds that have begun."""
         self._own_prefix = f"{plan.token}{case}.".replace("[", ".").replace("]", "").replace("/", ".")
         self._topic_names: dict[bytes, str] = {}
         self._looped: set[tuple[str, int]] = set()
@@ -294,6 +300,8 @@ class Run:
 
     def prepare(self, api: str, cls: type[Message], version: int, values: Mapping[str, Any], plan: Plan) -> Sent:
         """Build a request (`fit`) in `version`, or else in the nearest version that can be sent. Raises NotServed."""
+        if self.plan.only_round not in (None, self.rounds):
+            raise _OtherRound
         if self.missing_api:
             raise NotServed(NEEDS_LIVE_KAFKA)
         nearest = plan.nearest(cls, version)
@@ -326,6 +334,8 @@ class Run:
 
     def record_stop(self, error: Exception) -> None:
         """Add a last step for the exception that has ended the case. The step holds the latest response."""
+        if isinstance(error, _OtherRound):
+            return
         response, sent = self.last_response, self.last_sent
         if isinstance(error, OSError | InvalidResponse):
             response = failure_of(error)
@@ -443,7 +453,7 @@ class Run:
         assert isinstance(self.target, ExternalTarget)
         failed = self.last_sent, self.last_response
         usable = [one for one in self.plan.sendable(cls) if is_same_shape(cls, version, one, values)]
-        # Metadata v0 to v3 would create the topic, ListOffsets v0 returns a list, and FindCoordinator v0 has no key type.
+        # Older Metadata would create the topic, ListOffsets v0 returns a list, and FindCoordinator v0 has no key type.
         lowest = {"Metadata": 4, "ListOffsets": 1, "FindCoordinator": 1}.get(api_of(cls), 0)
         usable = [one for one in usable if one >= lowest and one != self.plan.nearest(cls, version)]
         peer = self.peer("compat")
@@ -471,7 +481,7 @@ class Run:
 
     def begin_round(self, number: int) -> None:
         """Give the following steps and names a round number, so that they match even if an earlier round has failed."""
-        self._round, self._topics = f"{ROUND} {number}", 100 * number
+        self.rounds, self._round, self._topics = number, f"{ROUND} {number}", 100 * number
 
     def new_name(self, of: str = "topic") -> str:
         """Return an unused name. The case gets the same names on both servers."""
