@@ -59,6 +59,12 @@ class Producer(Protocol):
     def flush(self) -> list[Fetched]:
         """Wait for every queued record; return what was acknowledged since the last call. Raise if one was not."""
 
+    def begin(self) -> None:
+        """Begin a transaction. The producer must have a transactional id."""
+
+    def end(self, *, commit: bool) -> None:
+        """Commit or abort the transaction."""
+
     def close(self) -> None: ...
 
 
@@ -89,8 +95,12 @@ class Client(Protocol):
         """Whether it can send a header whose value is null."""
 
     def create_topic(self, bootstrap: str, topic: str, partitions: int) -> None: ...
-    def producer(self, bootstrap: str, *, compression: str, idempotent: bool) -> Producer: ...
-    def consumer(self, bootstrap: str, *, group: str | None, protocol: str = "eager") -> Consumer: ...
+    def producer(
+        self, bootstrap: str, *, compression: str, idempotent: bool, transactional_id: str | None = None
+    ) -> Producer: ...
+    def consumer(
+        self, bootstrap: str, *, group: str | None, protocol: str = "eager", read_committed: bool = False
+    ) -> Consumer: ...
 
 
 PREFIX_VARIABLE = "KLAMM_COMPAT_PREFIX"

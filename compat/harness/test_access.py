@@ -11,7 +11,7 @@ from typing import Final
 
 import pytest
 
-from compat.harness.access import MECHANISMS, SCRAM, Access
+from compat.harness.access import MECHANISMS, SCRAM, Access, accepts_repeated_nonce
 from compat.harness.external import ExternalTarget
 from compat.harness.ports import free_port
 from compat.harness.providers import OwnedTarget, make
@@ -124,6 +124,10 @@ def test_behind_tls(guarded: GuardedKafka, plain: OwnedTarget, listener: str) ->
     if listener == "MUTUAL":
         tls.load_cert_chain(guarded.certificate)
     _assert_equal(ExternalTarget(guarded.address(listener), Access(tls)), plain)
+
+
+def test_kafka_refuses_the_scram_login_of_an_old_librdkafka(guarded: GuardedKafka) -> None:
+    assert accepts_repeated_nonce(guarded.address("OPEN"), Access(None, "SCRAM-SHA-512", USER, PASSWORD)) is False
 
 
 def test_the_command(guarded: GuardedKafka, tmp_path: Path) -> None:

@@ -25,7 +25,7 @@ from compat.harness import providers
 from compat.harness.access import MECHANISMS, Access
 from compat.harness.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals
 from compat.harness.kafka_jars import MissingTool
-from compat.kit import baseline, exchange, html, junit, pairs, suite_runs, text
+from compat.kit import baseline, exchange, html, junit, library_runs, pairs, suite_runs, text
 from compat.kit.case_loop import CaseLoop, RandomRequests, is_klamm_against_kafka
 from compat.kit.differential.cases import SPECIAL, CaseFunction, all_cases
 from compat.kit.differential.drawing import NAMES
@@ -76,7 +76,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     select("--quick", action="store_true", help="like --short, but run only a small, fixed selection of the cases")
     add("--only", action="append", metavar="PATTERN", help="run only these cases and suites, for example 'fetch.*'")
     add("--skip", action="append", metavar="PATTERN", help="leave these cases and suites out")
-    add("--no-suites", action="store_true", help="leave the client suites out")
+    add("--no-suites", action="store_true", help="leave the client suites out, and run no client library")
     add("--restart", metavar="COMMAND", help="a shell command that kills the server of --bootstrap and starts it "
         "again; it runs once under load, to test durability")  # fmt: skip
     add("--strict", action="store_true", help="also count differences that the server's settings or size can explain")
@@ -316,6 +316,8 @@ def _report(
         if not report["answers"] or isinstance(error, MissingTool):
             raise
         report["broken"]["the client suites"] = one_line(str(error))
+    if not options.no_suites and not options.only:
+        library_runs.add_to(report, wanted, _note)
     workload.correct_verdicts(report)
     report.pop("unfinished", None)
     report.pop("baseline", None)

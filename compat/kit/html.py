@@ -165,6 +165,7 @@ def _verdict_cell(report: Report, cell: Report | None) -> str:
     if cell is None:
         return "<td><small>not in this client</small></td>"
     details = f"<br><small>{escape(', '.join(cell['missing']))}</small>" if cell["missing"] else ""
+    details += f"<br><small>{text.evidence(cell)}</small>" if "feature" not in cell else ""
     links = _links(text.cause_numbers(report, cell))
     return f'<td class="{_CLASSES.get(cell["verdict"], "none")}">{cell["verdict"]} {links}{details}</td>'
 
@@ -180,13 +181,14 @@ def _features(report: Report) -> Iterator[str]:
 
 def _clients(report: Report) -> Iterator[str]:
     if text.has_matrix(report):
-        yield "<p>This is a prediction from the API versions that each client would pick. No client has run for it.</p>"
+        yield "<p>Each cell says whether the real library ran, or the verdict is only predicted.</p>"
         rows = (
             f"<td>{row['client']} {row['version']}</td>"
             + "".join(_verdict_cell(report, row["uses"].get(use)) for use in matrix.USES)
             for row in report["clients"]
         )
         yield _table(("client", *matrix.USES), rows)
+        yield from (f"<p>{escape(note)}</p>" for note in text.client_notes(report))
 
 
 def _numbers(*counts: int) -> str:

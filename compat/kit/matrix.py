@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple
 
-from compat.kit.client_versions import clients, negotiated
+from compat.clients.uses import FAILED, GROUP, KIP_848, PASSED, PRODUCE, TIMED_OUT
+from compat.clients.uses import TRANSACTIONS as IN_TRANSACTIONS
+from compat.clients.uses import USES as USES
+from compat.kit.client_versions import Ranges, clients, negotiated
+from compat.kit.findings.client_use import TOLERATED_BY_ALL
 from compat.kit.findings.grades import Grade
-from compat.kit.findings.judge import Verdict
-from compat.kit.findings.ordinary import is_ordinary
+from compat.kit.findings.judge import Finding, Verdict
+from compat.kit.findings.mismatches import Kind
+from compat.kit.findings.ordinary import SETUP, is_occasional, is_ordinary, is_sent_by_default
+from klamm.kproto import errors
+from klamm.kproto.apis import APIS
 
 WORKS: Final = "works"
 DIFFERS: Final = "works, but differs for unusual requests"
@@ -30,22 +38,24 @@ class Feature(NamedTuple):
 
 RECORDS: Final = Feature(
     "Produce and consume", (), "ApiVersions Metadata Produce:3 Fetch:4 ListOffsets",
-    "everyday.produce_and_consume everyday.long_poll api_versions.* produce.* fetch* list_offsets.* client_batches.* "
-    "waiting_fetches.* metadata.by_* metadata.everything",
+    "everyday.produce_and_consume everyday.several_partitions everyday.long_poll api_versions.* produce.* fetch* "
+    "list_offsets.* client_batches.* waiting_fetches.* metadata.by_* metadata.everything",
 )  # fmt: skip
 IDEMPOTENCE: Final = Feature(
     "Idempotent producers", (98, 360), "InitProducerId",
-    "everyday.idempotence producers.* produce.idempotence produce.sequences_wrap produce.unknown_producer "
-    "produce.init_producer_id",
+    "everyday.idempotence everyday.five_batches_in_flight producers.* produce.idempotence produce.sequences_wrap "
+    "produce.unknown_producer produce.init_producer_id",
 )  # fmt: skip
 TRANSACTIONS: Final = Feature(
     "Transactions", (98, 447), "InitProducerId AddPartitionsToTxn AddOffsetsToTxn TxnOffsetCommit EndTxn",
-    "everyday.transactions everyday.zombie_producer everyday.offsets_in_transactions transactions.* pending_offsets.*",
+    "everyday.transactions everyday.zombie_producer everyday.offsets_in_transactions everyday.retried_transaction "
+    "transactions.* pending_offsets.*",
 )  # fmt: skip
 CLASSIC_GROUPS: Final = Feature(
     "Classic groups and committed offsets", (62, 394),
     "FindCoordinator JoinGroup SyncGroup Heartbeat LeaveGroup OffsetCommit OffsetFetch",
-    "everyday.rebalance everyday.committed_offsets groups.* offsets.* subscriptions.* scenarios.*",
+    "everyday.rebalance everyday.committed_offsets everyday.offsets_of_several_partitions groups.* offsets.* "
+    "subscriptions.* scenarios.*",
 )  # fmt: skip
 CONSUMER_GROUPS: Final = Feature(
     "Consumer groups", (848,), "ConsumerGroupHeartbeat OffsetCommit:9", "everyday.consumer_group consumer_groups.*"
@@ -57,7 +67,7 @@ _SPECIFIC: Final = (
     Feature("Transactions, second protocol", (890,), "Produce:12 EndTxn:5", "everyday.transactions_v2"),
     Feature("Compacted topics", (71, 135), "CreateTopics", "everyday.compacted_topic produce.compacted"),
     Feature("Fetch sessions", (227,), "Fetch:7", "fetch.session* fetch_kinds.sessions_*"),
-    Feature("Static group members", (345,), "JoinGroup:5", "groups.static_*"),
+    Feature("Static group members", (345,), "JoinGroup:5", "everyday.static_member groups.static_*"),
     CLASSIC_GROUPS,
     CONSUMER_GROUPS,
     Feature("Share groups", (932,), "ShareGroupHeartbeat ShareFetch ShareAcknowledge", "everyday.share_group share_*"),
@@ -68,7 +78,17 @@ _SPECIFIC: Final = (
 FEATURES: Final = (RECORDS, *_SPECIFIC)
 _INCIDENTAL: Final = ("ApiVersions", "Metadata", "FindCoordinator")
 """APIs whose responses alone do not show that a feature works."""
-USES: Final = ("produce", "consume in a group", "transactions", "KIP-848 groups")
+_KEY_API: Final = {PRODUCE: "Produce", GROUP: "JoinGroup", IN_TRANSACTIONS: "EndTxn", KIP_848: "ConsumerGroupHeartbeat"}
+"""A client supports a use if it can send this API."""
+_UNUSED_APIS: Final = {
+    PRODUCE: ("Fetch", "ListOffsets"),
+    GROUP: ("Produce",),
+    IN_TRANSACTIONS: (),
+    KIP_848: ("Produce",),
+}
+"""The APIs of a use's features that the use itself does not send."""
+_UNKNOWN_TAG: Final = re.compile("tag [0-9]+ is not valid for version")
+_FLEXIBLE_SINCE: Final = {api.name: api.flexible for api in APIS.values()}
 
 
 def feature_of(case: str) -> Feature | None:
@@ -109,6 +129,9 @@ class _Seen(NamedTuple):
     api: str
     version: int
     request: tuple[str, str]
+    would_fail_a_run: bool
+    is_unknown_tag: bool
+    """Whether the response is malformed only because it has a tagged field that its version lacks."""
 
 
 class Matrix:
@@ -117,17 +140,26 @@ class Matrix:
     def __init__(self) -> None:
         self._ordinary_steps: Counter[Feature | None] = Counter()
         self._findings: dict[Feature | None, set[_Seen]] = defaultdict(set)
-        self._compared: set[tuple[str, int, tuple[str, str]]] = set()
-        """The API, version and request of each ordinary step that counts."""
+        self._compared: dict[str, dict[tuple[str, str], set[int]]] = defaultdict(lambda: defaultdict(set))
+        """The versions in which each ordinary request was compared, by API and request."""
+        self._succeeded: set[tuple[str, int, tuple[str, str]]] = set()
+        """The API, version and request of each ordinary step without a serious finding."""
 
     def add(self, case: str, verdict: Verdict) -> None:
         feature = feature_of(case)
         steps = [step for step, _ in verdict.steps if is_ordinary(case, step.request)]
         self._ordinary_steps[feature] += sum(step.api not in _INCIDENTAL for step in steps)
-        self._compared |= {(step.api, step.version, (case, step.request)) for step in steps}
+        failed = {one.target.number for one in verdict.findings if one.grade == Grade.SERIOUS}
+        for step in steps:
+            self._compared[step.api][case, step.request].add(step.version)
+            if step.number not in failed:
+                self._succeeded.add((step.api, step.version, (case, step.request)))
         for one in verdict.findings:
             step = one.target
-            self._findings[feature].add(_Seen(one.cause, one.grade, step.api, step.version, (case, step.request)))
+            traits = _would_fail_a_run(one), bool(_UNKNOWN_TAG.match(step.detail))
+            self._findings[feature].add(
+                _Seen(one.cause, one.grade, step.api, step.version, (case, step.request), *traits)
+            )
 
     def as_json(self, advertised: Mapping[str, Sequence[int]]) -> dict[str, Any]:
         """`advertised` has the lowest and highest version of each API on the tested server."""
@@ -154,43 +186,99 @@ class Matrix:
         return row | {"causes": [] if missing else causes[Grade.SERIOUS]}
 
     def _client(self, name: str, client: Mapping[str, Any], advertised: Mapping[str, Sequence[int]]) -> dict[str, Any]:
-        producer = [RECORDS, IDEMPOTENCE] if client["is_idempotent_by_default"] else [RECORDS]
-        uses = (producer, [RECORDS, CLASSIC_GROUPS], [RECORDS, IDEMPOTENCE, TRANSACTIONS], [RECORDS, CONSUMER_GROUPS])
-        unused = (("Fetch", "ListOffsets"), ("Produce",), (), ("Produce",))
         cells = {
-            use: self._use(features, ignored, client, advertised)
-            for use, features, ignored in zip(USES, uses, unused, strict=True)
-            if CONSUMER_GROUPS not in features or "ConsumerGroupHeartbeat" in client["versions"]
+            use: self._use(name, features, _UNUSED_APIS[use], advertised)
+            for use, features in _features_of_uses(client).items()
+            if _KEY_API[use] in client["versions"]
         }
         return {"client": name, "version": client["version"], "uses": cells}
 
     def _use(
-        self,
-        features: Sequence[Feature],
-        unused_apis: Sequence[str],
-        client: Mapping[str, Any],
-        advertised: Mapping[str, Sequence[int]],
+        self, name: str, features: Sequence[Feature], unused_apis: Sequence[str], advertised: Ranges
     ) -> dict[str, Any]:
         """Predict one use of a client from the serious findings in the API versions that the client would pick."""
-        versions = client["versions"]
-        picked = negotiated(versions, advertised)
-        if versions["ApiVersions"][1] <= advertised.get("ApiVersions", (0, 0))[1]:
+        client = clients()[name]
+        picked = negotiated(client["versions"], advertised)
+        if client["versions"]["ApiVersions"][1] <= advertised.get("ApiVersions", (0, 0))[1]:
             unused_apis = [*unused_apis, "ApiVersions"]  # the server never has to refuse the client's first request
+        if TRANSACTIONS not in features and not picked.keys() >= set(client.get("works_without", ())):
+            features = [one for one in features if not _needs(one).keys() <= set(client["works_without"])]
         needed = [api for feature in features for api in _needs(feature) if api not in unused_apis]
         missing = [api for api in dict.fromkeys(needed) if api not in picked]
-        findings = (one for feature in features for one in self._findings[feature] if one.api in picked)
-        # A finding in another version applies too, unless the same request was compared in the client's version.
-        met = (
+        met = [
             one
-            for one in findings
-            if one.api not in unused_apis
-            and (one.version == picked[one.api] or (one.api, picked[one.api], one.request) not in self._compared)
-        )
-        harmless = "ApiVersions/malformed-response" if client.get("survives_a_malformed_refusal") else ""
-        causes = [cause for cause in _causes(met, Grade.SERIOUS) if cause != harmless]
+            for feature in features
+            for one in self._findings[feature]
+            if one.grade == Grade.SERIOUS
+            and one.api in picked.keys() - unused_apis
+            and is_sent_by_default(name, *one.request)
+            and self._applies(one, picked[one.api])
+        ]
+        harmful = [one for one in met if not _tolerates(client, one)]
+        causes = [] if missing else _causes(harmful, Grade.SERIOUS)
         is_tested = all(self._ordinary_steps[feature] for feature in features)
         verdict = NOT_ADVERTISED if missing else BROKEN if causes else WORKS if is_tested else NOT_TESTED
-        return {"verdict": verdict, "missing": missing, "causes": [] if missing else causes}
+        beyond_a_run = {one.cause for one in harmful if not one.would_fail_a_run}
+        return {
+            "verdict": verdict,
+            "missing": missing,
+            "causes": causes,
+            "predicted": verdict,
+            "refutable": [cause for cause in causes if cause not in beyond_a_run],
+            "tolerated": sorted({one.cause for one in met} - {one.cause for one in harmful}),
+        }
+
+    def _applies(self, finding: _Seen, version: int) -> bool:
+        """Return whether a client that sends the finding's API in `version` would meet the finding."""
+        if finding.would_fail_a_run and (finding.api, finding.version, finding.request) in self._succeeded:
+            return False  # it failed only in a round with other versions of the other APIs, such as JoinGroup v0
+        return finding.version in (version, self._stand_in(finding, version))
+
+    def _stand_in(self, finding: _Seen, version: int) -> int:
+        """Return the compared version that tells best what a finding's request would get in `version`.
+
+        That is the nearest version with the same encoding, because many bugs concern only flexible versions. A setup
+        request goes out in a single version, so for it, any request of the API counts as a comparison.
+        """
+        is_setup = finding.request[1] == SETUP
+        compared = {finding.version} | {
+            other
+            for request, versions in self._compared[finding.api].items()
+            for other in versions
+            if is_setup or request == finding.request
+        }
+        flexible = _FLEXIBLE_SINCE[finding.api]
+        return min(
+            compared, key=lambda other: ((other >= flexible) != (version >= flexible), abs(other - version), other)
+        )
+
+
+def add_run(cell: dict[str, Any], run: Mapping[str, str]) -> None:
+    """Add the result of running a real library to its cell, and correct the predicted verdict.
+
+    A run that passes refutes only the causes that would have failed it. A bug in retries, for example, still stands. A
+    run that times out blames nothing, because the server or this machine may only be slow.
+    """
+    cell["run"] = dict(run)
+    if run["outcome"] == PASSED:
+        cell["causes"] = [cause for cause in cell["causes"] if cause not in cell["refutable"]]
+        cell |= {"verdict": BROKEN if cell["causes"] else WORKS, "missing": []}
+    elif run["outcome"] == FAILED and not cell["missing"]:
+        cell["verdict"] = BROKEN
+    elif run["outcome"] == TIMED_OUT and cell["verdict"] == WORKS:
+        cell["verdict"] = NOT_TESTED
+
+
+def _tolerates(client: Mapping[str, Any], finding: _Seen) -> bool:
+    is_skipped = finding.is_unknown_tag and client.get("skips_unknown_tags", False)
+    return is_skipped or finding.cause in (*TOLERATED_BY_ALL, *client.get("tolerates", ()))
+
+
+def _would_fail_a_run(finding: Finding) -> bool:
+    """Return whether a finding is an outright failure of a request that every run of a client library sends."""
+    kind, reference = finding.mismatch.kind, finding.mismatch.reference
+    is_failure = kind in (Kind.FAILURE, Kind.STUCK, Kind.NULL) or (kind == Kind.ERROR and reference == errors.NONE)
+    return is_failure and not is_occasional(finding.case, finding.target.request)
 
 
 def _causes(findings: Iterable[_Seen], grade: Grade) -> list[str]:

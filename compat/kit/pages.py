@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from compat.kit import html
 from compat.kit.differential.known import KNOWN, Known, Patterns, alternatives
+from compat.kit.library_runs import SUITE_SUFFIX
 from compat.kit.text import by_api, not_passed, share, verdict
 from klamm.kproto.release import KAFKA_VERSION
 
@@ -88,7 +89,7 @@ def _compatibility(report: Report, default: Report, itself: Report) -> Iterator[
     yield _NOTICE.format("compat/kit/results/")
     yield ""
     yield from _scores(report, default, itself)
-    yield from _suites(report["suites"])
+    yield from _suites([row for row in report["suites"] if not row["suite"].endswith(SUITE_SUFFIX)])
     yield from _texts(report["texts"])
     yield "## APIs"
     yield ""

@@ -6,14 +6,14 @@ import tomllib
 from collections import defaultdict
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 import confluent_kafka
 import pytest
 
 from compat.clients import scenario
-from compat.clients.client_libraries import LIBRARIES
+from compat.clients.client_libraries import IN_CLIENT_TABLE
 from compat.clients.franz_go import suite as franz_go
 from compat.clients.kafkajs import suite as kafkajs
 from compat.clients.sarama import functional as sarama
@@ -27,18 +27,16 @@ CLIENTS = tomllib.loads(Path(__file__).with_name("clients.toml").read_text())
 TRANSACTION_APIS = {"AddPartitionsToTxn", "AddOffsetsToTxn", "TxnOffsetCommit", "EndTxn"}
 """The listed APIs that the scenario does not use."""
 
-_BY_NAME = {library.name: library for library in LIBRARIES}
-TESTED = {
-    "java": (_BY_NAME["java-newest"], KAFKA_VERSION),
-    "librdkafka": (_BY_NAME["confluent_kafka"], confluent_kafka.libversion()[0]),
-    "kafka-python": (_BY_NAME["kafka_python"], version_of("kafka-python")),
-    "aiokafka": (_BY_NAME["aiokafka"], version_of("aiokafka")),
-    "kafkajs": (_BY_NAME["kafkajs"], kafkajs.VERSION),
-    "franz-go": (_BY_NAME["franz_go"], franz_go.VERSION),
-    # clients.toml models sarama's default `Config.Version`.
-    "sarama": (replace(_BY_NAME["sarama"], options={"release": "2.8.0"}), sarama.VERSION),
+PINNED = {
+    "java": KAFKA_VERSION,
+    "librdkafka": confluent_kafka.libversion()[0],
+    "kafka-python": version_of("kafka-python"),
+    "aiokafka": version_of("aiokafka"),
+    "kafkajs": kafkajs.VERSION,
+    "franz-go": franz_go.VERSION,
+    "sarama": sarama.VERSION,
 }
-"""Each table's library and pinned version. The Python clients have no pin, so their installed version is used."""
+"""The version of each library that the kit can run. The Python clients have no pin, so the installed one is used."""
 
 Sent = dict[str, set[int]]
 """The request versions that a client sent, by API name."""
@@ -71,7 +69,7 @@ def broker() -> Iterator[KlammTarget]:
 
 def _sent_versions(name: str, to: str, directory: Path) -> Sent:
     """Run the group scenario through a recording proxy, and return the request versions of each API."""
-    library, _ = TESTED[name]
+    library = IN_CLIENT_TABLE[name]
     protocols = ["eager", "consumer"] if "ConsumerGroupHeartbeat" in CLIENTS[name]["versions"] else ["eager"]
     trace = directory / "trace"
     with RunningProxy(to, directory, "--record", str(trace), "--show", "none") as proxy, library.opened() as client:
@@ -88,15 +86,15 @@ def _sent_versions(name: str, to: str, directory: Path) -> Sent:
 def runs(broker: KlammTarget, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Future[Sent]]]:
     """Run the clients three at a time, because the scenario mostly waits for polls and heartbeats."""
     pool = ThreadPoolExecutor(3)
-    yield {name: pool.submit(_sent_versions, name, broker.bootstrap, tmp_path_factory.mktemp(name)) for name in CLIENTS}
+    yield {name: pool.submit(_sent_versions, name, broker.bootstrap, tmp_path_factory.mktemp(name)) for name in PINNED}
     pool.shutdown(cancel_futures=True)
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=pytest.mark.needs(*TESTED[name][0].needs)) for name in CLIENTS]
+    "name", [pytest.param(name, marks=pytest.mark.needs(*IN_CLIENT_TABLE[name].needs)) for name in PINNED]
 )
 def test_the_client_sends_the_listed_versions(runs: dict[str, Future[Sent]], name: str) -> None:
-    _, pinned = TESTED[name]
+    pinned = PINNED[name]
     assert CLIENTS[name]["version"].split(".") == pinned.split(".")[:2], f"update clients.toml for {name} {pinned}"
     ranges = CLIENTS[name]["versions"]
     sent = runs[name].result()

@@ -11,6 +11,7 @@ from compat.clients.suites import all_suites
 from compat.kit import pages
 from compat.kit.differential.cases import all_cases
 from compat.kit.differential.known import KNOWN
+from compat.kit.library_runs import SUITE_SUFFIX
 from compat.kit.text import not_passed
 
 REPORT = json.loads(pages.KLAMM.read_text())
@@ -34,8 +35,9 @@ def test_kafka_equals_itself_in_cases_of_the_card() -> None:
 
 
 def test_every_client_suite_ran_on_both_and_lost_nothing() -> None:
-    assert {row["suite"] for row in REPORT["suites"]} == {suite.name for suite in all_suites()}
-    for row in REPORT["suites"]:
+    rows = [row for row in REPORT["suites"] if not row["suite"].endswith(SUITE_SUFFIX)]
+    assert {row["suite"] for row in rows} == {suite.name for suite in all_suites()}
+    for row in rows:
         assert (row["lost"], row["target"]["failed"], row["against"]["failed"]) == ({}, {}, {}), row["suite"]
         assert row["against"]["passed"] > 0, row["suite"]
         # A list has the reason of every test that fails only with klamm.

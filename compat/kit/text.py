@@ -7,8 +7,9 @@ from itertools import groupby
 from textwrap import wrap
 from typing import Any
 
+from compat.clients.uses import NOT_RUN, PASSED
 from compat.kit.findings.grades import MEANINGS, rank
-from compat.kit.matrix import USES
+from compat.kit.matrix import USES, WORKS
 
 WIDTH = 140
 """The width at which long lines are wrapped."""
@@ -235,11 +236,46 @@ def _matrix_lines(report: Mapping[str, Any]) -> Iterator[str]:
     for row in report["features"]:
         yield f"{row['feature']:38} {', '.join(map(str, row['kips'])):10} {_matrix_cell(report, row)}"
     yield ""
-    yield f"{'client (predicted)':24}" + "".join(f" {use:26}" for use in USES).rstrip()
+    yield f"{'client':18}" + "".join(f" {use:29}" for use in USES).rstrip()
     for row in report["clients"]:
-        cells = (_matrix_cell(report, row["uses"][use], is_brief=True) if use in row["uses"] else "-" for use in USES)
-        yield f"{row['client'] + ' ' + row['version']:24}" + "".join(f" {cell:26}" for cell in cells).rstrip()
+        cells = (_client_cell(report, row["uses"].get(use)) for use in USES)
+        yield f"{row['client'] + ' ' + row['version']:18}" + "".join(f" {cell:29}" for cell in cells).rstrip()
+    for line in client_notes(report):
+        yield from wrap(line, WIDTH, initial_indent="  ", subsequent_indent="    ")
     yield ""
+
+
+def _client_cell(report: Mapping[str, Any], cell: Mapping[str, Any] | None) -> str:
+    if cell is None:
+        return "-"
+    brief = _matrix_cell(report, cell, is_brief=True)
+    return brief if cell["missing"] and "run" not in cell else f"{brief} ({evidence(cell)})"
+
+
+def evidence(cell: Mapping[str, Any]) -> str:
+    """Return whether a client's verdict is only predicted, or how the run of the real library ended."""
+    outcome = cell.get("run", {}).get("outcome", NOT_RUN)
+    if outcome == PASSED and cell["verdict"] == WORKS:
+        return "ran"
+    return "predicted" if outcome == NOT_RUN else f"run {outcome}"
+
+
+def client_notes(report: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the sentences below the client table, which explain each run that did not pass."""
+    by_detail: dict[str, list[str]] = {}
+    cells = [(row["client"], use, cell) for row in report["clients"] for use, cell in row["uses"].items()]
+    for client, use, cell in cells:
+        if detail := cell.get("run", {}).get("detail"):
+            by_detail.setdefault(detail, []).append(f"{client}, {use}")
+    for detail, places in by_detail.items():
+        yield f"{'; '.join(places) if len(places) <= 4 else counted(len(places), 'use')}: {detail}"
+    if (is_accepted := report.get("accepts_old_librdkafka_scram")) is not None:
+        result = (
+            "can log in with SCRAM, unlike on Kafka 4" if is_accepted else "cannot log in with SCRAM, as on Kafka 4"
+        )
+        yield f"librdkafka before 2.6.1, and so kcat 1.7, {result}."
+    if any(evidence(cell) == f"run {PASSED}" for _, _, cell in cells):
+        yield "A client can be broken although its run passed: the run has no retries, failures or load."
 
 
 def _text_lines(texts: Mapping[str, Any] | None, *, is_detailed: bool) -> Iterator[str]:

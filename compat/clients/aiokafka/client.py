@@ -37,7 +37,9 @@ class _Loop:
 
 
 class _Producer:
-    def __init__(self, loop: _Loop, bootstrap: str, compression: str, idempotent: bool) -> None:
+    def __init__(
+        self, loop: _Loop, bootstrap: str, compression: str, idempotent: bool, transactional_id: str | None
+    ) -> None:
         self._loop = loop
         self._sent: list[tuple[Record, asyncio.Future[Any]]] = []
 
@@ -46,6 +48,7 @@ class _Producer:
                 bootstrap_servers=bootstrap,
                 compression_type=None if compression == "none" else compression,
                 enable_idempotence=idempotent,
+                transactional_id=transactional_id,
                 acks="all",
                 linger_ms=5,
             )
@@ -76,12 +79,18 @@ class _Producer:
         acks = self._loop.run(wait())
         return [Fetched(ack.offset, record) for ack, (record, _) in zip(acks, sent, strict=True)]
 
+    def begin(self) -> None:
+        self._loop.run(self._producer.begin_transaction())
+
+    def end(self, *, commit: bool) -> None:
+        self._loop.run(self._producer.commit_transaction() if commit else self._producer.abort_transaction())
+
     def close(self) -> None:
         self._loop.run(self._producer.stop())
 
 
 class _Consumer:
-    def __init__(self, loop: _Loop, bootstrap: str, group: str | None) -> None:
+    def __init__(self, loop: _Loop, bootstrap: str, group: str | None, read_committed: bool) -> None:
         self._loop = loop
 
         async def start() -> AIOKafkaConsumer:
@@ -90,6 +99,7 @@ class _Consumer:
                 group_id=group,
                 auto_offset_reset="earliest",
                 enable_auto_commit=False,
+                isolation_level="read_committed" if read_committed else "read_uncommitted",
                 partition_assignment_strategy=[RoundRobinPartitionAssignor],
                 **tuned({"heartbeat_interval_ms": 300, "session_timeout_ms": 10_000, "fetch_max_wait_ms": 100}),
             )
@@ -162,12 +172,16 @@ class Client:
 
         self._loop.run(create())
 
-    def producer(self, bootstrap: str, *, compression: str, idempotent: bool) -> _Producer:
-        return _Producer(self._loop, bootstrap, compression, idempotent)
+    def producer(
+        self, bootstrap: str, *, compression: str, idempotent: bool, transactional_id: str | None = None
+    ) -> _Producer:
+        return _Producer(self._loop, bootstrap, compression, idempotent, transactional_id)
 
-    def consumer(self, bootstrap: str, *, group: str | None, protocol: str = "eager") -> _Consumer:
+    def consumer(
+        self, bootstrap: str, *, group: str | None, protocol: str = "eager", read_committed: bool = False
+    ) -> _Consumer:
         assert protocol == "eager"
-        return _Consumer(self._loop, bootstrap, group)
+        return _Consumer(self._loop, bootstrap, group, read_committed)
 
 
 def opened() -> nullcontext[Client]:

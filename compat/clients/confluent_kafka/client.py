@@ -27,9 +27,13 @@ def _settings(bootstrap: str) -> dict[str, Any]:
 
 
 class _Producer:
-    def __init__(self, bootstrap: str, compression: str, idempotent: bool) -> None:
+    def __init__(self, bootstrap: str, compression: str, idempotent: bool, transactional_id: str | None) -> None:
         settings = {"compression.type": compression, "enable.idempotence": idempotent, "acks": "all", "linger.ms": 5}
+        if transactional_id:
+            settings["transactional.id"] = transactional_id
         self._producer = confluent_kafka.Producer(_settings(bootstrap) | settings)
+        if transactional_id:
+            self._producer.init_transactions(TIMEOUT_S)
         self._acks: list[Fetched] = []
         self._failures: list[str] = []
 
@@ -55,6 +59,12 @@ class _Producer:
         assert not left and not self._failures, f"{left} not acknowledged, failures: {self._failures}"
         acks, self._acks = self._acks, []
         return acks
+
+    def begin(self) -> None:
+        self._producer.begin_transaction()
+
+    def end(self, *, commit: bool) -> None:
+        (self._producer.commit_transaction if commit else self._producer.abort_transaction)(TIMEOUT_S)
 
     def close(self) -> None:
         self._producer.flush(5)
@@ -138,11 +148,15 @@ class Client:
         for created in admin.create_topics([NewTopic(topic, partitions, 1)]).values():
             created.result(30)
 
-    def producer(self, bootstrap: str, *, compression: str, idempotent: bool) -> _Producer:
-        return _Producer(bootstrap, compression, idempotent)
+    def producer(
+        self, bootstrap: str, *, compression: str, idempotent: bool, transactional_id: str | None = None
+    ) -> _Producer:
+        return _Producer(bootstrap, compression, idempotent, transactional_id)
 
-    def consumer(self, bootstrap: str, *, group: str | None, protocol: str = "eager") -> _Consumer:
-        return _Consumer(bootstrap, group, protocol)
+    def consumer(
+        self, bootstrap: str, *, group: str | None, protocol: str = "eager", read_committed: bool = False
+    ) -> _Consumer:
+        return _Consumer(bootstrap, group, protocol)  # librdkafka reads committed records by default
 
 
 def opened() -> nullcontext[Client]:

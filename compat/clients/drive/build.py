@@ -20,10 +20,15 @@ BUILD_TIMEOUT_S = 900
 DRIVE = Path(__file__).resolve().parent
 
 
+def go_program_path(source: Path, uses: Sequence[Path]) -> Path:
+    """Return where `go_program` keeps its build, without building it."""
+    files = [path for folder in (source, *uses) for path in _files(folder, "*.go", "go.mod", "go.sum")]
+    return cache_dir() / "go" / f"{source.name}-{_digest(files)}"
+
+
 def go_program(source: Path, *, uses: Sequence[Path] = (), has_cgo: bool = False) -> Path:
     """The executable of the Go module in the folder `source`, which replaces modules with the folders `uses`."""
-    files = [path for folder in (source, *uses) for path in _files(folder, "*.go", "go.mod", "go.sum")]
-    place = cache_dir() / "go" / f"{source.name}-{_digest(files)}"
+    place = go_program_path(source, uses)
     with cache_lock(f"go-{source.name}"):
         if not place.exists():
             place.parent.mkdir(exist_ok=True)
@@ -66,17 +71,25 @@ def go_tool(package: str) -> Path:
     return place
 
 
+def _node_files(source: Path) -> list[Path]:
+    return [*_files(source, "package.json", "package-lock.json"), *_files(source, "*.js")]
+
+
+def node_package_path(source: Path) -> Path:
+    """Return where `node_package` keeps its build, without building it."""
+    return cache_dir() / "node" / f"{source.name}-{_digest(_node_files(source))}"
+
+
 def node_package(source: Path) -> Path:
     """A folder with the `.js` files of `source` and its `node_modules`, exactly those of package-lock.json."""
-    lock = _files(source, "package.json", "package-lock.json")
-    place = cache_dir() / "node" / f"{source.name}-{_digest([*lock, *_files(source, '*.js')])}"
+    place = node_package_path(source)
     with cache_lock(f"node-{source.name}"):
         if not place.exists():
             place.parent.mkdir(exist_ok=True)
             with tempfile.TemporaryDirectory(dir=place.parent) as beside:
                 built = Path(beside) / source.name
                 built.mkdir()
-                for path in [*lock, *_files(source, "*.js")]:
+                for path in _node_files(source):
                     shutil.copy(path, built)
                 _run([program("npm"), "ci", "--no-audit", "--no-fund", "--ignore-scripts"], built, dict(os.environ))
                 built.rename(place)

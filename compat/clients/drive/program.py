@@ -156,6 +156,12 @@ class _Producer:
         sent, self._sent = self._sent, []
         return [Fetched(future.result(ANSWER_TIMEOUT_S), record) for record, future in sent]
 
+    def begin(self) -> None:
+        self._program.call("producer.begin", handle=self._handle)
+
+    def end(self, *, commit: bool) -> None:
+        self._program.call("producer.end", handle=self._handle, commit=commit)
+
     def close(self) -> None:
         self._program.call("producer.close", handle=self._handle)
 
@@ -205,14 +211,18 @@ class DrivenClient:
     def create_topic(self, bootstrap: str, topic: str, partitions: int) -> None:
         self.program.call("create_topic", bootstrap=bootstrap, topic=topic, partitions=partitions, **self._options)
 
-    def producer(self, bootstrap: str, *, compression: str, idempotent: bool) -> _Producer:
+    def producer(
+        self, bootstrap: str, *, compression: str, idempotent: bool, transactional_id: str | None = None
+    ) -> _Producer:
         handle = next(self._handles)
         self.program.call("producer.open", handle=handle, bootstrap=bootstrap, compression=compression,
-                          idempotent=idempotent, **self._options)  # fmt: skip
+                          idempotent=idempotent, transactional_id=transactional_id, **self._options)  # fmt: skip
         return _Producer(self.program, handle)
 
-    def consumer(self, bootstrap: str, *, group: str | None, protocol: str = "eager") -> _Consumer:
+    def consumer(
+        self, bootstrap: str, *, group: str | None, protocol: str = "eager", read_committed: bool = False
+    ) -> _Consumer:
         handle = next(self._handles)
         self.program.call("consumer.open", handle=handle, bootstrap=bootstrap, group=group, protocol=protocol,
-                          **self._options)  # fmt: skip
+                          read_committed=read_committed, **self._options)  # fmt: skip
         return _Consumer(self.program, handle)

@@ -26,9 +26,10 @@ var consumers drive.Table[*consumer]
 
 type openConsumer struct {
 	address
-	Handle   int64  `json:"handle"`
-	Group    string `json:"group"`
-	Protocol string `json:"protocol"`
+	Handle        int64  `json:"handle"`
+	Group         string `json:"group"`
+	Protocol      string `json:"protocol"`
+	ReadCommitted bool   `json:"read_committed"`
 }
 
 var balancers = map[string]kgo.GroupBalancer{
@@ -46,6 +47,13 @@ func beginOpenConsumer(_ context.Context, args openConsumer, reply drive.Reply) 
 type consumerTopic struct {
 	Handle int64  `json:"handle"`
 	Topic  string `json:"topic"`
+}
+
+func (c *consumer) isolation() kgo.Opt {
+	if c.args.ReadCommitted {
+		return kgo.FetchIsolationLevel(kgo.ReadCommitted())
+	}
+	return kgo.FetchIsolationLevel(kgo.ReadUncommitted())
 }
 
 func runAssign(ctx context.Context, args consumerTopic) (any, error) {
@@ -68,6 +76,7 @@ func runAssign(ctx context.Context, args consumerTopic) (any, error) {
 		c.args.Bootstrap,
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{args.Topic: found.(map[int32]kgo.Offset)}),
 		kgo.FetchMaxWait(100*time.Millisecond),
+		c.isolation(),
 	)
 	return nil, err
 }
@@ -81,7 +90,7 @@ func runSubscribe(_ context.Context, args consumerTopic) (any, error) {
 	if !known {
 		return nil, fmt.Errorf("no protocol is called %q", c.args.Protocol)
 	}
-	options := []kgo.Opt{}
+	options := []kgo.Opt{c.isolation()}
 	if c.args.Protocol == "consumer" {
 		options = append(options, kgo.ServerSideBalancer())
 	}

@@ -68,9 +68,10 @@ var producers drive.Table[*kgo.Client]
 
 type openProducer struct {
 	address
-	Handle      int64  `json:"handle"`
-	Compression string `json:"compression"`
-	Idempotent  bool   `json:"idempotent"`
+	Handle          int64  `json:"handle"`
+	Compression     string `json:"compression"`
+	Idempotent      bool   `json:"idempotent"`
+	TransactionalID string `json:"transactional_id"`
 }
 
 func runOpenProducer(_ context.Context, args openProducer) (any, error) {
@@ -86,6 +87,9 @@ func runOpenProducer(_ context.Context, args openProducer) (any, error) {
 	}
 	if !args.Idempotent {
 		options = append(options, kgo.DisableIdempotentWrite())
+	}
+	if args.TransactionalID != "" {
+		options = append(options, kgo.TransactionalID(args.TransactionalID))
 	}
 	client, err := connect(args.Bootstrap, options...)
 	if err == nil {
@@ -124,6 +128,27 @@ type handle struct {
 	Handle int64 `json:"handle"`
 }
 
+func runBegin(_ context.Context, args handle) (any, error) {
+	client, err := producers.Get(args.Handle)
+	if err != nil {
+		return nil, err
+	}
+	return nil, client.BeginTransaction()
+}
+
+type endTransaction struct {
+	Handle int64 `json:"handle"`
+	Commit bool  `json:"commit"`
+}
+
+func runEnd(ctx context.Context, args endTransaction) (any, error) {
+	client, err := producers.Get(args.Handle)
+	if err != nil {
+		return nil, err
+	}
+	return nil, client.EndTransaction(ctx, kgo.TransactionEndTry(args.Commit))
+}
+
 func runCloseProducer(_ context.Context, args handle) (any, error) {
 	client, err := producers.Take(args.Handle)
 	if err == nil {
@@ -137,6 +162,8 @@ func main() {
 		"create_topic":        drive.Apart(runCreateTopic),
 		"producer.open":       drive.Ordered(func(ctx context.Context, args openProducer, reply drive.Reply) { reply(runOpenProducer(ctx, args)) }),
 		"producer.send":       drive.Ordered(beginSend),
+		"producer.begin":      drive.Apart(runBegin),
+		"producer.end":        drive.Apart(runEnd),
 		"producer.close":      drive.Apart(runCloseProducer),
 		"consumer.open":       drive.Ordered(beginOpenConsumer),
 		"consumer.assign":     drive.Apart(runAssign),

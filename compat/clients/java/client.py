@@ -16,7 +16,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-from compat.clients.java.jvm import Jvm, JvmGone
+from compat.clients.java.jvm import Jvm, JvmGone, classes_path
 from compat.clients.scenario import Fetched, Record, tuned
 from compat.harness import kafka_jars
 
@@ -143,6 +143,12 @@ class Producer(JavaObject):
             assert partition == record.partition, f"sent to {record.partition}, acknowledged by {partition}"
         return [Fetched(offset, record) for record, (_, offset, _) in zip(sent, acks, strict=True)]
 
+    def begin(self) -> None:
+        self.call("begin")
+
+    def end(self, *, commit: bool) -> None:
+        self.call("commit" if commit else "abort")
+
 
 class Consumer(JavaObject):
     def __init__(self, driver: Driver, settings: dict[str, str]) -> None:
@@ -189,7 +195,9 @@ class Client:
     def admin(self, bootstrap: str) -> JavaObject:
         return self.driver.object("admin", {"bootstrap.servers": bootstrap})
 
-    def producer(self, bootstrap: str, *, compression: str, idempotent: bool) -> Producer:
+    def producer(
+        self, bootstrap: str, *, compression: str, idempotent: bool, transactional_id: str | None = None
+    ) -> Producer:
         return Producer(
             self.driver,
             {
@@ -199,15 +207,25 @@ class Client:
                 "acks": "all",
                 "linger.ms": "5",
                 "reconnect.backoff.max.ms": "500",
+                **({"transactional.id": transactional_id} if transactional_id else {}),
             },
         )
 
-    def consumer(self, bootstrap: str, *, group: str | None, protocol: str = "eager", **settings: str) -> Consumer:
+    def consumer(
+        self,
+        bootstrap: str,
+        *,
+        group: str | None,
+        protocol: str = "eager",
+        read_committed: bool = False,
+        **settings: str,
+    ) -> Consumer:
         """`settings` are further configuration names, with "_" for "."."""
         chosen = {
             "bootstrap.servers": bootstrap,
             "auto.offset.reset": "earliest",
             "enable.auto.commit": "false",
+            "isolation.level": "read_committed" if read_committed else "read_uncommitted",
             "reconnect.backoff.max.ms": "500",
             **tuned({"fetch.max.wait.ms": "100"}),
         }
@@ -222,6 +240,10 @@ class Client:
         if group is not None:
             chosen["group.id"] = group
         return Consumer(self.driver, chosen | {name.replace("_", "."): value for name, value in settings.items()})
+
+
+def is_built(version: str) -> bool:
+    return (classes_path("ScenarioClient", JARS[version]) / "ScenarioClient.class").exists()
 
 
 @contextmanager

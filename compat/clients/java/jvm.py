@@ -26,11 +26,16 @@ class JvmGone(RuntimeError):
     """The process ended, or closed its output, while a call waited."""
 
 
+def classes_path(program: str, jar_set: str, sources: Path = SOURCES) -> Path:
+    """Return where `compiled` keeps its classes, without compiling them."""
+    digest = hashlib.sha256((sources / f"{program}.java").read_bytes()).hexdigest()[:16]
+    return kafka_jars.cache_dir() / "classes" / f"{program}-{jar_set}-{digest}"
+
+
 def compiled(program: str, jar_set: str, sources: Path = SOURCES) -> Path:
     """The folder with the classes of `<program>.java`, compiled against a set of jars."""
     source = sources / f"{program}.java"
-    digest = hashlib.sha256(source.read_bytes()).hexdigest()[:16]
-    place = kafka_jars.cache_dir() / "classes" / f"{program}-{jar_set}-{digest}"
+    place = classes_path(program, jar_set, sources)
     classpath = kafka_jars.classpath(jar_set)
     with kafka_jars.cache_lock("classes"):
         if not (place / f"{program}.class").exists():

@@ -5,6 +5,7 @@ seeking.
 from __future__ import annotations
 
 import time
+from typing import Any
 
 import pytest
 
@@ -71,7 +72,7 @@ def test_a_static_member_comes_back_without_a_rebalance(target: scenario.Broker,
 def test_a_second_holder_of_an_instance_id_fences_the_first(target: scenario.Broker, client: Client) -> None:
     topic, group = _topic(client, target), free_name("fenced")
     # If a heartbeat is fenced first, the client refuses the commit itself, with another exception.
-    rarely = {"heartbeat_interval_ms": "200000", "session_timeout_ms": "300000"}
+    rarely: dict[str, Any] = {"heartbeat_interval_ms": "200000", "session_timeout_ms": "300000"}
     old = client.consumer(target.bootstrap, group=group, group_instance_id="x", **rarely)
     old.subscribe(topic)
     wait_until(lambda: old.poll(100) == [] and len(old.assignment()) == PARTITIONS, lambda: "no assignment")

@@ -21,15 +21,18 @@ def _partitions(topic: str) -> list[TopicPartition]:
 
 
 class _Producer:
-    def __init__(self, bootstrap: str, compression: str, idempotent: bool) -> None:
+    def __init__(self, bootstrap: str, compression: str, idempotent: bool, transactional_id: str | None) -> None:
         self._producer = KafkaProducer(
             bootstrap_servers=bootstrap,
             compression_type=None if compression == "none" else compression,
             enable_idempotence=idempotent,
+            transactional_id=transactional_id,
             acks="all",
             linger_ms=5,
             reconnect_backoff_max_ms=500,
         )
+        if transactional_id:
+            self._producer.init_transactions()
         self._sent: list[tuple[Record, Any]] = []
 
     def send(self, topic: str, record: Record) -> None:
@@ -47,17 +50,24 @@ class _Producer:
         sent, self._sent = self._sent, []
         return [Fetched(future.get(timeout=60).offset, record) for record, future in sent]
 
+    def begin(self) -> None:
+        self._producer.begin_transaction()
+
+    def end(self, *, commit: bool) -> None:
+        (self._producer.commit_transaction if commit else self._producer.abort_transaction)()
+
     def close(self) -> None:
         self._producer.close()
 
 
 class _Consumer:
-    def __init__(self, bootstrap: str, group: str | None, protocol: str) -> None:
+    def __init__(self, bootstrap: str, group: str | None, protocol: str, read_committed: bool) -> None:
         self._consumer = KafkaConsumer(
             bootstrap_servers=bootstrap,
             group_id=group,
             auto_offset_reset="earliest",
             enable_auto_commit=False,
+            isolation_level="read_committed" if read_committed else "read_uncommitted",
             partition_assignment_strategy=ASSIGNORS[protocol],
             reconnect_backoff_max_ms=500,
             **tuned({"heartbeat_interval_ms": 300, "session_timeout_ms": 10_000, "fetch_max_wait_ms": 100}),
@@ -104,11 +114,15 @@ class Client:
         with KafkaAdminClient(bootstrap_servers=bootstrap) as admin:
             admin.create_topics([NewTopic(topic, partitions, 1)], wait_for_metadata=True)
 
-    def producer(self, bootstrap: str, *, compression: str, idempotent: bool) -> _Producer:
-        return _Producer(bootstrap, compression, idempotent)
+    def producer(
+        self, bootstrap: str, *, compression: str, idempotent: bool, transactional_id: str | None = None
+    ) -> _Producer:
+        return _Producer(bootstrap, compression, idempotent, transactional_id)
 
-    def consumer(self, bootstrap: str, *, group: str | None, protocol: str = "eager") -> _Consumer:
-        return _Consumer(bootstrap, group, protocol)
+    def consumer(
+        self, bootstrap: str, *, group: str | None, protocol: str = "eager", read_committed: bool = False
+    ) -> _Consumer:
+        return _Consumer(bootstrap, group, protocol, read_committed)
 
 
 def opened() -> nullcontext[Client]:

@@ -6,12 +6,16 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from compat.clients.drive.build import node_package
+from compat.clients.drive.build import node_package, node_package_path
 from compat.clients.drive.program import DrivenClient, Program
 
 
 class KafkaJs(DrivenClient):
     null_headers = False  # kafkajs takes the length of a header as if it were text
+
+
+def is_built() -> bool:
+    return node_package_path(Path(__file__).resolve().parent).exists()
 
 
 @contextmanager

@@ -45,13 +45,16 @@ serve({
       await admin.disconnect()
     }
   },
-  'producer.open': ({ handle, bootstrap, compression, idempotent }) => {
-    const producer = new Producer(connect(bootstrap), { compression, idempotent })
+  'producer.open': ({ handle, bootstrap, compression, idempotent, transactional_id: transactionalId }) => {
+    const producer = new Producer(connect(bootstrap), { compression, idempotent, transactionalId })
     producers.set(handle, producer)
     return producer.open()
   },
   'producer.send': ({ handle, topic, record }) => find(producers, handle).send(topic, record),
+  'producer.begin': ({ handle }) => find(producers, handle).begin(),
+  'producer.end': ({ handle, commit }) => find(producers, handle).end(commit),
   'producer.close': ({ handle }) => remove(producers, handle).close(),
+  // kafkajs reads committed records by default.
   'consumer.open': ({ handle, bootstrap, group }) => {
     consumers.set(handle, new Consumer(connect(bootstrap), group))
   },

@@ -14,16 +14,18 @@ const CODECS = {
 }
 
 class Producer {
-  constructor(kafka, { compression, idempotent }) {
+  constructor(kafka, { compression, idempotent, transactionalId }) {
     this.compression = CODECS[compression]
     if (this.compression === undefined) throw new Error(`no codec is called ${compression}`)
     this.client = kafka.producer({
       idempotent,
+      transactionalId: transactionalId ?? undefined,
       maxInFlightRequests: 1,
       allowAutoTopicCreation: false,
     })
     this.queue = []
     this.pumping = null
+    this.transaction = null
   }
 
   open() {
@@ -53,7 +55,7 @@ class Producer {
 
   async sendAll(sending) {
     const [{ topic }] = sending
-    const answers = await this.client.send({
+    const answers = await (this.transaction ?? this.client).send({
       topic,
       acks: -1,
       compression: this.compression,
@@ -65,6 +67,15 @@ class Producer {
       next.set(record.partition, offset + 1)
       resolve(offset)
     }
+  }
+
+  async begin() {
+    this.transaction = await this.client.transaction()
+  }
+
+  async end(commit) {
+    await (commit ? this.transaction.commit() : this.transaction.abort())
+    this.transaction = null
   }
 
   async close() {

@@ -6,9 +6,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from compat.clients.drive.build import DRIVE, go_program
+from compat.clients.drive.build import DRIVE, go_program, go_program_path
 from compat.clients.drive.program import DrivenClient, Program
 from klamm.kproto.release import KAFKA_VERSION
+
+
+def is_built(release: str = KAFKA_VERSION) -> bool:
+    return go_program_path(Path(__file__).resolve().parent, [DRIVE]).exists()
 
 
 @contextmanager

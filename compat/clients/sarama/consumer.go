@@ -38,9 +38,10 @@ var consumers drive.Table[*consumer]
 
 type openConsumer struct {
 	address
-	Handle   int64  `json:"handle"`
-	Group    string `json:"group"`
-	Protocol string `json:"protocol"`
+	Handle        int64  `json:"handle"`
+	Group         string `json:"group"`
+	Protocol      string `json:"protocol"`
+	ReadCommitted bool   `json:"read_committed"`
 }
 
 var strategies = map[string]func() sarama.BalanceStrategy{
@@ -67,6 +68,9 @@ func (c *consumer) configure() (*sarama.Config, error) {
 	}
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Consumer.Offsets.AutoCommit.Enable = false
+	if c.args.ReadCommitted {
+		config.Consumer.IsolationLevel = sarama.ReadCommitted
+	}
 	if drive.IsTuned {
 		config.Consumer.MaxWaitTime = 100 * time.Millisecond
 		config.Consumer.Retry.Backoff = 100 * time.Millisecond

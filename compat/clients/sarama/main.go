@@ -83,9 +83,10 @@ var producers drive.Table[*producer]
 
 type openProducer struct {
 	address
-	Handle      int64  `json:"handle"`
-	Compression string `json:"compression"`
-	Idempotent  bool   `json:"idempotent"`
+	Handle          int64  `json:"handle"`
+	Compression     string `json:"compression"`
+	Idempotent      bool   `json:"idempotent"`
+	TransactionalID string `json:"transactional_id"`
 }
 
 func beginOpenProducer(_ context.Context, args openProducer, reply drive.Reply) {
@@ -100,6 +101,7 @@ func beginOpenProducer(_ context.Context, args openProducer, reply drive.Reply) 
 	}
 	config.Producer.RequiredAcks = sarama.WaitForAll
 	config.Producer.Idempotent = args.Idempotent
+	config.Producer.Transaction.ID = args.TransactionalID
 	config.Producer.Compression = codec
 	config.Producer.Partitioner = sarama.NewManualPartitioner
 	config.Producer.Return.Successes = true
@@ -175,6 +177,30 @@ type handle struct {
 	Handle int64 `json:"handle"`
 }
 
+func runBegin(_ context.Context, args handle) (any, error) {
+	found, err := producers.Get(args.Handle)
+	if err != nil {
+		return nil, err
+	}
+	return nil, found.client.BeginTxn()
+}
+
+type endTransaction struct {
+	Handle int64 `json:"handle"`
+	Commit bool  `json:"commit"`
+}
+
+func runEnd(_ context.Context, args endTransaction) (any, error) {
+	found, err := producers.Get(args.Handle)
+	if err != nil {
+		return nil, err
+	}
+	if args.Commit {
+		return nil, found.client.CommitTxn()
+	}
+	return nil, found.client.AbortTxn()
+}
+
 func runCloseProducer(_ context.Context, args handle) (any, error) {
 	found, err := producers.Take(args.Handle)
 	if err == nil {
@@ -190,6 +216,8 @@ func main() {
 		"create_topic":        drive.Apart(runCreateTopic),
 		"producer.open":       drive.Ordered(beginOpenProducer),
 		"producer.send":       drive.Ordered(beginSend),
+		"producer.begin":      drive.Apart(runBegin),
+		"producer.end":        drive.Apart(runEnd),
 		"producer.close":      drive.Apart(runCloseProducer),
 		"consumer.open":       drive.Ordered(beginOpenConsumer),
 		"consumer.assign":     drive.Apart(runAssign),

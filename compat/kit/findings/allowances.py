@@ -116,12 +116,15 @@ class Allowances:
             APIS[key].name: (span.start, span.stop - 1) for key, span in pair.served[""][0].items() if key in APIS
         }
         self._has_share_groups = "ShareFetch" in served
-        picks = [negotiated(client["versions"], served) for client in clients().values()]
-        self._oldest_in_use = {api: min(each.get(api, 99) for each in picks) for each in picks for api in each}
+        picks = {name: negotiated(client["versions"], served) for name, client in clients().items()}
+        self._picked = {pair for each in picks.values() for pair in each.items()}
+        # A client with hard-coded old versions says nothing about the versions between its own and those of the others.
+        current = [each for name, each in picks.items() if not clients()[name].get("has_fixed_versions")]
+        self._oldest_in_use = {api: min(each.get(api, 99) for each in current) for each in current for api in each}
 
     def is_outdated(self, api: str, version: int) -> bool:
-        """Return whether all common clients would pick a newer version of an API with the tested server."""
-        return bool(version < self._oldest_in_use.get(api, 0))
+        """Return whether a version of an API is so old that no common client would pick it with the tested server."""
+        return version < self._oldest_in_use.get(api, 0) and (api, version) not in self._picked
 
     def reason(self, case: str, step: Step, mismatch: Mismatch) -> str:
         """Return the reason if a mismatch is allowed, or else ""."""

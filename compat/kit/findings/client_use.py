@@ -1,6 +1,6 @@
 """What real clients do with the fields and error codes of a response. A finding's grade is based on these tables.
 
-They describe the Java client, librdkafka and franz-go. The other clients use a subset of the same fields.
+They describe the clients in `clients.toml`. A field is listed if any of them acts on it.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ _SKIPPED: Final = "A consumer never gets these records."
 _CHANGED: Final = "The application gets another record than the one that was produced."
 _ISOLATION: Final = "A read_committed consumer uses it to tell aborted records and markers from committed records."
 _ASSIGNMENT: Final = "A member consumes the partitions that it is assigned."
+_PROTOCOL: Final = "The Java consumer fails unless this is null or the value that it has sent."
 _EPOCH: Final = "A member sends this epoch with its heartbeats and commits."
 
 _RECORDS: Final[Mapping[str, str]] = {
@@ -46,6 +47,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "consumedValues": "Records are lost, repeated or reordered.",
         "committedValues": "A read_committed consumer gets exactly these records.",
         **dict.fromkeys(("topic", "topicId", "partitionIndex"), _ENTRY),
+        **dict.fromkeys(("responses", "partitions"), _SKIPPED),
     },
     "ListOffsets": {
         "offset": "A consumer starts to read at this offset.",
@@ -61,9 +63,10 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
     "JoinGroup": {
         **dict.fromkeys(("generationId", "memberId"), "A member identifies itself with it in every later request."),
         "protocolName": "It selects the assignor that the members use.",
+        "protocolType": _PROTOCOL,
         **dict.fromkeys(("leader", "members", "metadata", "skipAssignment"), "The leader assigns partitions from it."),
     },
-    "SyncGroup": {"assignment": _ASSIGNMENT},
+    "SyncGroup": {"assignment": _ASSIGNMENT, "protocolType": _PROTOCOL, "protocolName": _PROTOCOL},
     "Heartbeat": {},
     "LeaveGroup": {},
     "OffsetCommit": dict.fromkeys(("topics", "partitions", "name", "topicId", "partitionIndex"), _ENTRY),
@@ -73,6 +76,11 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         **dict.fromkeys(("groups", "topics", "partitions", "groupId", "name", "topicId", "partitionIndex"), _ENTRY),
     },
     "InitProducerId": {"producerId": "If two producers have the same id, their batches are dropped as duplicates."},
+    "AddPartitionsToTxn": dict.fromkeys(
+        ("resultsByTopicV3AndBelow", "resultsByPartition", "name", "partitionIndex"), _ENTRY
+    ),
+    "AddOffsetsToTxn": {},
+    "TxnOffsetCommit": dict.fromkeys(("topics", "partitions", "name", "topicId", "partitionIndex"), _ENTRY),
     "EndTxn": {"producerId": "A producer uses it for its next transaction."},
     "ConsumerGroupHeartbeat": {
         **dict.fromkeys(("assignment", "topicPartitions", "topicId", "partitions", "owners"), _ASSIGNMENT),
@@ -89,6 +97,17 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
     "ApiVersions": {"differFromVersion0": "Clients pick their API versions from this list."},
 }
 """The fields that clients act on, with the reason, by API. Clients ignore the other fields of these APIs."""
+
+NOT_NULL: Final[Mapping[tuple[str, str], str]] = {
+    ("Fetch", "records"): "kafka-python's consumer raises TypeError, and librdkafka fails to parse the response.",
+}
+"""The API and name of each nullable field in which some client cannot handle null, with the effect."""
+
+MAY_BE_NULL: Final = ("protocolType", "protocolName")
+"""Fields of SyncGroup that clients check only if they are not null."""
+
+TOLERATED_BY_ALL: Final = ("Fetch/value/waitsForRecords", "OffsetCommit/accepts/ILLEGAL_GENERATION")
+"""Serious causes with which every client still works. They cost CPU time, or repeat records after a rebalance."""
 
 INFORMATIVE: Final = frozenset({
     "errorMessage", "acknowledgeErrorMessage", "message", "statusDetail", "statusMessage", "throttleTimeMs",
@@ -112,7 +131,7 @@ ERRORS: Final[Mapping[int, str]] = {
         "A member needs this error to give up its partitions and rejoin.",
     ),
 }
-"""The errors from which clients recover in a specific way, so that another error code does not do."""
+"""The errors from which clients recover in a specific way, so that no other error code can replace them."""
 
 SAME_REACTION: Final = (
     {errors.NONE, errors.DUPLICATE_SEQUENCE_NUMBER},

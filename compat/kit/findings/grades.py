@@ -12,6 +12,7 @@ from compat.kit.findings import client_use
 from compat.kit.findings.mismatches import Kind, Mismatch, is_failure
 from compat.kit.findings.ordinary import is_ordinary
 from klamm.kproto import errors
+from klamm.proxy.normalize import Json
 
 
 class Grade(StrEnum):
@@ -39,9 +40,7 @@ def grade_of(case: str, step: Step, mismatch: Mismatch) -> tuple[Grade, str]:
     """Return the grade, and a sentence about the effect on clients."""
     grade = Grade.SERIOUS if is_ordinary(case, step.request) else Grade.UNUSUAL
     if mismatch.kind == Kind.ERROR:
-        # The replayed batches of real clients do not begin with sequence 0, as their first batches would.
-        is_replay = case.startswith("client_batches.") and mismatch.target == errors.OUT_OF_ORDER_SEQUENCE_NUMBER
-        return _of_error(Grade.UNUSUAL if is_replay else grade, mismatch.target, mismatch.reference)
+        return _of_error(grade, mismatch.target, mismatch.reference)
     if mismatch.kind == Kind.FAILURE:
         if not is_failure(mismatch.target):
             return Grade.COSMETIC, "Clients do not rely on Kafka's failure to respond."
@@ -83,6 +82,8 @@ def _of_error(grade: Grade, target: int, reference: int) -> tuple[Grade, str]:
 def _use_of(step: Step, mismatch: Mismatch) -> str | None:
     """Return what clients do with the field, or None if they ignore the mismatch."""
     field, api = mismatch.field, step.api.partition(" ")[0]
+    if mismatch.target is None and not mismatch.is_beside_error and (api, field) in client_use.NOT_NULL:
+        return client_use.NOT_NULL[api, field]
     is_formal = mismatch.kind == Kind.NULL or (mismatch.kind == Kind.ORDER and not field.endswith("Values"))
     if mismatch.is_beside_error or is_formal or field in client_use.INFORMATIVE:
         return None
@@ -91,6 +92,10 @@ def _use_of(step: Step, mismatch: Mismatch) -> str | None:
     uses = client_use.FIELDS[api]
     if api == "Fetch" and field in client_use.ONLY_READ_COMMITTED:
         return uses[field] if step.sent and getattr(step.sent.request, "isolation_level", 0) == 1 else None
+    if api == "Fetch" and field in ("responses", "partitions") and not _has_records(mismatch.reference):
+        return None  # a server may leave out a partition that has nothing new
+    if api == "SyncGroup" and field in client_use.MAY_BE_NULL and mismatch.target is None:
+        return None
     if api == "InitProducerId" and step.sent and getattr(step.sent.request, "transactional_id", None):
         return None  # a transactional producer accepts a new id; later steps show whether the old one is fenced
     if api == "OffsetFetch" and mismatch.kind in (Kind.MISSING, Kind.EXTRA):
@@ -98,3 +103,9 @@ def _use_of(step: Step, mismatch: Mismatch) -> str | None:
         if all(row.get("committedOffset") == -1 for row in entry.get("partitions", [entry])):
             return None  # a partition without a committed offset may be left out
     return uses.get(field)
+
+
+def _has_records(entry: Json) -> bool:
+    """Return whether a topic or a partition of a Fetch response contains records."""
+    rows = entry.get("partitions", [entry]) if isinstance(entry, dict) else []
+    return any(isinstance(row.get("records"), dict) and row["records"].get("records") for row in rows)

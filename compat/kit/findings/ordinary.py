@@ -1,6 +1,9 @@
-"""Says which steps send a request that an ordinary client sends. Only those steps can yield a serious finding.
+"""Classifies the steps of the cases by how real clients come to send their requests.
 
-Most cases probe the edges of an API, so a step counts as unusual unless it is listed here.
+A step is *ordinary* if a real client sends such a request. Only ordinary steps can yield a serious finding. Most cases
+probe the edges of an API, so a step counts as unusual unless it is listed here.
+
+Each table maps a case to a regular expression for the notes of its steps.
 """
 
 from __future__ import annotations
@@ -8,6 +11,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from typing import Final
+
+from compat.kit.client_versions import clients
 
 SETUP: Final = "while preparing the case"
 """The note of a step that stands for a failed unrecorded request."""
@@ -23,11 +28,9 @@ NOTES: Final[Mapping[str, str]] = {
     "fetch.after_delete_records": "from .*",
     "fetch.offsets": "from [0-7]|an empty partition",
     "fetch.session_sees_appends": _ALL,
-    "groups.static_members": "join|sync|new id",
     "metadata.auto_creation": "created|may not be created",
     "metadata.by_name": "one|two|unknown|known and unknown",
     "metadata.everything": _ALL,
-    "offsets.commit_and_fetch": "simple|leader epoch|null metadata|all, .*",
     "pending_offsets.committed_or_aborted": "commit (True|False), (open|ended), stable True",
     "produce.acks": "after one without answer",
     "produce.several_codecs_read_back": _ALL,
@@ -37,9 +40,56 @@ NOTES: Final[Mapping[str, str]] = {
     "topics.create_partitions": "three",
     "topics.delete": "one",
 }
-"""A regular expression for the notes of the ordinary steps, by case. The other `everyday` cases are wholly ordinary."""
+"""The ordinary steps. The `everyday` cases that are not listed are wholly ordinary."""
+
+_OPTIONAL: Final[Mapping[str, str]] = {
+    "everyday.produce_and_consume": "the offset for a time .*|a gzip batch|a batch that exceeds .*|beyond the end",
+    "everyday.committed_offsets": "a new group|another group",  # a member asks only after it has joined
+    "everyday.offsets_of_several_partitions": "all offsets of the group",
+    "client_batches.stored_as_kafka_stores_them": ".*, codec [1-9].*",
+    "fetch.offsets": "from 7",  # beyond the end
+    "produce.several_codecs_read_back": _ALL,
+}
+"""Ordinary steps that an application must ask for, such as a seek, compression or a small fetch limit."""
+
+_PIPELINED: Final[Mapping[str, str]] = {
+    "everyday.idempotence": "a retry of the first batch|.*overtaken.*",
+    "everyday.five_batches_in_flight": "a retry of batch [2-5] of 6",
+}
+"""Ordinary steps that a producer sends only if it can have several batches of one partition in flight."""
+
+_OCCASIONAL: Final[Mapping[str, str]] = {
+    "everyday.produce_and_consume": ".*(middle|later batch|latest).*",
+    "everyday.several_partitions": ".*latest.*",
+    "everyday.idempotence": ".*(retry|overtaken|new epoch).*",
+    "everyday.five_batches_in_flight": ".*retry.*",
+    "everyday.retried_transaction": ".*retry.*",
+    "everyday.zombie_producer": _ALL,
+    "everyday.offsets_in_transactions": _ALL,
+    "everyday.rebalance": ".*(earlier generation|left|leaves|alone again).*",
+    "everyday.consumer_group": "two members|a member leaves|one member again",
+    "fetch.after_delete_records": _ALL,
+    "fetch.offsets": "from [1-6]",
+    "pending_offsets.committed_or_aborted": _ALL,
+}
+"""Ordinary steps that a client sends only in some situations, such as a retry after a lost response."""
 
 
 def is_ordinary(case: str, note: str) -> bool:
-    pattern = NOTES.get(case, _ALL if case.startswith("everyday.") else None)
-    return pattern is not None and re.fullmatch(pattern, note) is not None
+    return _is_listed(NOTES, case, note) or (case.startswith("everyday.") and case not in NOTES)
+
+
+def is_sent_by_default(client: str, case: str, note: str) -> bool:
+    """Return whether `client` sends an ordinary request without the application having asked for a special feature."""
+    is_of_another_client = case.startswith("client_batches.") and not note.startswith(f"{client}-")
+    needs_pipelining = clients()[client].get("has_one_batch_in_flight") and _is_listed(_PIPELINED, case, note)
+    return not (is_of_another_client or needs_pipelining or _is_listed(_OPTIONAL, case, note))
+
+
+def is_occasional(case: str, note: str) -> bool:
+    """Return whether a short, undisturbed run of a client library can pass without sending such a request."""
+    return _is_listed(_OCCASIONAL, case, note)
+
+
+def _is_listed(table: Mapping[str, str], case: str, note: str) -> bool:
+    return case in table and re.fullmatch(table[case], note) is not None

@@ -159,6 +159,9 @@ public final class ScenarioClient {
 
         DrivenProducer(Properties settings) {
             producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+            if (settings.containsKey("transactional.id")) {
+                producer.initTransactions();
+            }
         }
 
         @Override
@@ -169,6 +172,15 @@ public final class ScenarioClient {
                     return "null";
                 case "flush":
                     return flush();
+                case "begin":
+                    producer.beginTransaction();
+                    return "null";
+                case "commit":
+                    producer.commitTransaction();
+                    return "null";
+                case "abort":
+                    producer.abortTransaction();
+                    return "null";
                 case "close":
                     producer.close();
                     return "null";

@@ -13,7 +13,7 @@ from functools import wraps
 from typing import Any
 
 from compat.kit.differential.cases import CaseFunction, add_case
-from compat.kit.differential.run import NotServed, Run, Show, Topic, records_for
+from compat.kit.differential.run import NotServed, Run, Show, Topic, batch, records_for
 from compat.kit.guard.client import UnsuitableServer
 from compat.kit.guard.rules import Refused, api_of
 from klamm.kproto import records
@@ -54,6 +54,13 @@ class App:
 
     def quiet(self, cls: type[Message], **values: Any) -> Any:
         return self.run.quiet(cls, self.versions[cls], **values)
+
+    def filled_topic(self) -> Topic:
+        """Create a topic with ten records in each of two partitions. Consumers commit only offsets that exist."""
+        topic = self.run.topic(2)
+        for partition in range(2):
+            self.quiet(ProduceRequest, **records_for(topic, batch(*[b"a"] * 10), partition))
+        return topic
 
     def produce(self, note: str, topic: Topic, data: bytes, show: Show | None = None, **more: Any) -> Any:
         return self.ask(ProduceRequest, note, show=show, **records_for(topic, data, **more))

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from compat.kit.differential.cases import case
+from compat.kit.differential.cases.produce import patched
 from compat.kit.differential.run import Run, Topic, records_for
 from klamm.kproto import records
 from klamm.kproto.messages.fetch import FetchRequest
@@ -21,6 +22,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 
 FILE = Path(__file__).resolve().parents[1] / "client_batches.json"
 _SECOND_MS = 1000
+_PRODUCER_ID_AT, _EPOCH_AT, _SEQUENCE_AT = 43, 51, 53
 
 
 @cache
@@ -32,10 +34,11 @@ def client_batches() -> list[dict[str, Any]]:
 
 @case
 def stored_as_kafka_stores_them(run: Run) -> None:
-    for row in client_batches():
+    # Idempotent batches come last, because the case ends there if the server lacks InitProducerId.
+    for row in sorted(client_batches(), key=lambda row: _is_idempotent(bytes.fromhex(row["hex"]))):
         topic = run.topic()
         note = f"{row['client']}, codec {row['codec']}"
-        data = bytes.fromhex(row["hex"])
+        data = _as_first_batch(run, bytes.fromhex(row["hex"]))
         run.ask(ProduceRequest, row["version"], note, **records_for(topic, data))
         _read_back(run, topic, note)
         first_ms = next(records.batches(data)).base_timestamp
@@ -53,6 +56,19 @@ def refused_on_a_compacted_topic(run: Run) -> None:
         note = f"{row['client']}, codec {row['codec']}"
         run.ask(ProduceRequest, row["version"], note, **records_for(topic, bytes.fromhex(row["hex"])))
     _read_back(run, topic, "nothing is stored")
+
+
+def _is_idempotent(data: bytes) -> bool:
+    return next(records.batches(data)).producer_id >= 0
+
+
+def _as_first_batch(run: Run, data: bytes) -> bytes:
+    """Give an idempotent batch a producer id from this server and sequence 0, as its client would have done."""
+    if not _is_idempotent(data):
+        return data
+    for at, form, value in ((_PRODUCER_ID_AT, ">q", run.producer_id()), (_EPOCH_AT, ">h", 0), (_SEQUENCE_AT, ">i", 0)):
+        data = patched(data, at, form, value)
+    return data
 
 
 def _read_back(run: Run, topic: Topic, note: str) -> None:

@@ -13,7 +13,7 @@ from compat.kit.differential.cases.application import (
     everyday,
     patiently,
 )
-from compat.kit.differential.run import Peer, SetupFailed, Topic, batch
+from compat.kit.differential.run import NotServed, Peer, SetupFailed, Topic, batch
 from klamm.kproto import errors
 from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
@@ -27,13 +27,14 @@ from klamm.kproto.messages.share_acknowledge import ShareAcknowledgeRequest
 from klamm.kproto.messages.share_fetch import ShareFetchRequest
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
+from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text
 
 
 @everyday(FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest)
 def committed_offsets(app: App) -> None:
     """A consumer that assigns its partitions itself commits offsets and reads them back."""
-    topic, group, other = app.run.topic(2), app.find_coordinator(GROUP, "group"), app.run.new_name("group")
+    topic, group, other = app.filled_topic(), app.find_coordinator(GROUP, "group"), app.run.new_name("group")
     app.committed("a new group", group, topic)
     for offset, note in ((5, "the first commit"), (9, "a later offset"), (3, "an earlier offset, after a seek")):
         app.commit(note, group, topic, offset)
@@ -41,23 +42,46 @@ def committed_offsets(app: App) -> None:
     app.committed("another group", other, topic)
 
 
+@everyday(OffsetCommitRequest, OffsetFetchRequest)
+def offsets_of_several_partitions(app: App) -> None:
+    """A consumer commits all of its partitions in one request, and an admin client lists the group's offsets."""
+    topics, group = [app.filled_topic(), app.filled_topic()], app.find_coordinator(GROUP, "group")
+    rows = [
+        {
+            "name": topic.name,
+            "topic_id": topic.topic_id,
+            "partitions": [
+                {"partition_index": index, "committed_offset": first + index, "committed_metadata": None}
+                for index in range(2)
+            ],
+        }
+        for first, topic in zip((1, 3), topics, strict=True)
+    ]
+    app.ask(OffsetCommitRequest, "two topics with two partitions", group_id=group, topics=rows)
+    app.committed("the second topic", group, topics[1])
+    if app.versions[OffsetFetchRequest] >= 2:
+        app.committed("all offsets of the group", group, None)
+
+
 class _Consumer:
     """A member of a classic group. It accepts any member id, leader and generation number that clients accept."""
 
-    def __init__(self, app: App, group: str, name: str, partition: int) -> None:
-        self._app, self._group, self._name, self.partition = app, group, name, partition
+    def __init__(self, app: App, group: str, topic: Topic, name: str, instance_id: str | None = None) -> None:
+        self._app, self._group, self._topic, self._name = app, group, topic, name
+        self._static = {"group_instance_id": instance_id} if instance_id else {}
         self._peer: Peer = app.run.peer(name)
         self.member_id, self.generation, self._is_leader, self._pending = "", -1, False, 0
 
     @property
     def _identity(self) -> dict[str, Any]:
-        return {"group_id": self._group, "generation_id": self.generation, "member_id": self.member_id}
+        return {"group_id": self._group, "generation_id": self.generation, "member_id": self.member_id, **self._static}
 
     def _join_values(self) -> dict[str, Any]:
-        subscription = b"\0\0" + ConsumerProtocolSubscription(topics=[self._name]).encode(0)
+        topics = ConsumerProtocolSubscription(topics=[self._topic.name], user_data=self._name.encode())
+        subscription = b"\0\0" + topics.encode(0)
         return {"group_id": self._group, "member_id": self.member_id, "session_timeout_ms": 10000,
                 "rebalance_timeout_ms": 10000, "protocol_type": "consumer",
-                "protocols": [{"name": "range", "metadata": subscription}]}  # fmt: skip
+                "protocols": [{"name": "range", "metadata": subscription}], **self._static}  # fmt: skip
 
     def join_alone(self) -> bool:
         """Join an empty group. Returns whether the server first asks for a member id (KIP-394)."""
@@ -69,6 +93,12 @@ class _Consumer:
         self._app.run.record("JoinGroup", version, f"{self._name} joins alone", self._shown(answer, [self]))
         self._take(answer)
         return bool(needs_member_id)
+
+    def replace(self, old: _Consumer) -> None:
+        """Join with the instance id of a static member. Whether the generation changes is up to the server."""
+        answer = self._app.ask(JoinGroupRequest, f"{self._name} replaces {old._name}", **self._join_values(),
+                               show=lambda answer: {"errorCode": answer.error_code})  # fmt: skip
+        self._take(answer)
 
     def ask_for_member_id(self) -> None:
         self.member_id = self._app.quiet(JoinGroupRequest, **self._join_values()).member_id
@@ -89,6 +119,7 @@ class _Consumer:
             "errorCode": answer.error_code,
             "generationId": "<higher than before>" if answer.generation_id > self.generation else "<not higher>",
             "protocolName": answer.protocol_name,
+            "protocolType": "consumer" if answer.protocol_type is None else answer.protocol_type,
             "members": "<all subscriptions, for the leader only>" if is_right else subscriptions,
         }
 
@@ -99,7 +130,11 @@ class _Consumer:
         self._is_leader = answer.leader == answer.member_id
 
     def begin_sync(self, *members: _Consumer) -> None:
-        rows = [{"member_id": one.member_id, "assignment": _assignment(one.partition)} for one in members]
+        shares = [[0, 1]] if len(members) == 1 else [[0], [1]]
+        rows = [
+            {"member_id": one.member_id, "assignment": _assignment(self._topic, share)}
+            for one, share in zip(members, shares, strict=True)
+        ]
         values = {"protocol_type": "consumer", "protocol_name": "range", "assignments": rows if self._is_leader else []}
         self._pending = self._peer.send(
             SyncGroupRequest, self._app.versions[SyncGroupRequest], **values, **self._identity
@@ -127,8 +162,8 @@ class _Consumer:
                       members=[{"member_id": self.member_id}])  # fmt: skip
 
 
-def _assignment(partition: int) -> bytes:
-    row = ConsumerProtocolAssignment.TopicPartition(topic="orders", partitions=[partition])
+def _assignment(topic: Topic, partitions: list[int]) -> bytes:
+    row = ConsumerProtocolAssignment.TopicPartition(topic=topic.name, partitions=partitions)
     return b"\0\0" + ConsumerProtocolAssignment(assigned_partitions=[row]).encode(0)
 
 
@@ -150,8 +185,8 @@ def _sync(note: str, *members: _Consumer) -> None:
 @everyday(JoinGroupRequest, SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest)
 def rebalance(app: App) -> None:
     """A second consumer joins a classic group, and leaves it again."""
-    topic, group = app.run.topic(2), app.find_coordinator(GROUP, "group")
-    first, second = _Consumer(app, group, "first", 0), _Consumer(app, group, "second", 1)
+    topic, group = app.filled_topic(), app.find_coordinator(GROUP, "group")
+    first, second = _Consumer(app, group, topic, "first"), _Consumer(app, group, topic, "second")
     needs_member_ids = first.join_alone()
     _sync("alone", first)
     first.commit("a commit in a stable group", topic, 1)
@@ -170,6 +205,24 @@ def rebalance(app: App) -> None:
     first.begin_join()
     _finish_rebalance("alone again", first)
     first.leave()
+
+
+@everyday()
+def static_member(app: App) -> None:
+    """A static member (KIP-345) restarts, and gets its partitions back."""
+    versions: dict[type[Message], int] = {JoinGroupRequest: 5, SyncGroupRequest: 3, HeartbeatRequest: 3}
+    if not all(app.run.plan.allows(api, version) for api, version in versions.items()):
+        raise NotServed("JoinGroup v5, SyncGroup v3 and Heartbeat v3 are not advertised by both servers")
+    app.versions |= versions
+    topic, group = app.filled_topic(), app.find_coordinator(GROUP, "group")
+    old, new = (_Consumer(app, group, topic, name, "instance") for name in ("the old process", "the new process"))
+    old.join_alone()
+    _sync("alone", old)
+    new.replace(old)
+    _sync("after the restart", new)
+    old.heartbeat("after it was replaced")
+    leaving = [{"member_id": new.member_id, "group_instance_id": "instance"}]  # so that the group can be deleted
+    app.run.quiet(LeaveGroupRequest, 3, group_id=group, member_id=new.member_id, members=leaving)
 
 
 def _reconcile(app: App, note: str, group: str, topic: Topic, members: dict[str, dict[str, Any]]) -> None:
@@ -197,7 +250,7 @@ def _reconcile(app: App, note: str, group: str, topic: Topic, members: dict[str,
 @everyday(ConsumerGroupHeartbeatRequest)
 def consumer_group(app: App) -> None:
     """A second member joins a group of the consumer protocol (KIP-848), and leaves it again."""
-    topic, group = app.run.topic(2), app.find_coordinator(GROUP, "group")
+    topic, group = app.filled_topic(), app.find_coordinator(GROUP, "group")
     first, second = (uuid_text(bytes([number]) * 16) for number in (1, 2))
     members: dict[str, dict[str, Any]] = {first: {"epoch": 0, "owned": []}}
     _reconcile(app, "one member", group, topic, members)

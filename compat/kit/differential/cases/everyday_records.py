@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
+from typing import Any
 
 from compat.kit.differential.cases.application import (
     EARLIEST,
@@ -102,3 +104,46 @@ def compacted_topic(app: App) -> None:
         "Fetch", app.versions[FetchRequest], "the latest values", {"errorCode": code, "latestValues": latest}
     )
     app.produce("a record without a key", topic, batch(b"no key"))
+
+
+@everyday(ProduceRequest)
+def five_batches_in_flight(app: App) -> None:
+    """A producer has up to five batches in flight. After a lost connection, it sends all of them again."""
+    topic = app.run.topic()
+    # Without a transactional id, the Java client sends the highest possible timeout, and librdkafka sends -1.
+    for client, timeout_ms in (("librdkafka", -1), ("the Java client", 2**31 - 1)):
+        note = f"a new producer of {client}"
+        producer = app.ask(InitProducerIdRequest, note, transactional_id=None, transaction_timeout_ms=timeout_ms)
+    identity = {"producer_id": producer.producer_id, "producer_epoch": producer.producer_epoch}
+    batches = [batch(b"%d" % sequence, base_sequence=sequence, **identity) for sequence in range(7)]
+    for number, data in enumerate(batches[:6], 1):
+        app.produce(f"batch {number}", topic, data)
+    for number, data in enumerate(batches[1:6], 2):
+        app.produce(f"a retry of batch {number} of 6", topic, data)
+    app.produce("the next batch", topic, batches[6])
+    app.read("every batch once", topic, 7)
+
+
+@everyday(ProduceRequest, FetchRequest, ListOffsetsRequest)
+def several_partitions(app: App) -> None:
+    """Clients put all topics and partitions of one leader into one request."""
+    topics = [app.run.topic(2), app.run.topic(2)]
+
+    def rows(name: str, partitions: str, row: Callable[[int, int], dict[str, Any]]) -> list[dict[str, Any]]:
+        return [
+            {name: topic.name, "topic_id": topic.topic_id, partitions: [row(number, index) for index in range(2)]}
+            for number, topic in enumerate(topics)
+        ]
+
+    def records(number: int, index: int) -> dict[str, Any]:
+        """Give each partition another number of records, so that a server cannot swap them unnoticed."""
+        return {"index": index, "records": batch(*[b"%d-%d" % (number, index)] * (1 + 2 * number + index))}
+
+    for note in ("two topics with two partitions", "the same partitions again"):
+        app.ask(ProduceRequest, note, acks=-1, timeout_ms=30000, topic_data=rows("name", "partition_data", records))
+    app.read("the first partition", topics[0], 2)
+    wanted = rows("topic", "partitions", lambda _, index: {"partition": index, "partition_max_bytes": 1 << 20})
+    app.ask(FetchRequest, "four partitions", replica_id=-1, max_wait_ms=10, min_bytes=1, topics=wanted)
+    ends = rows("name", "partitions", lambda _, index: {"partition_index": index, "timestamp": LATEST})
+    ends = [{"name": row["name"], "partitions": row["partitions"]} for row in ends]
+    app.ask(ListOffsetsRequest, "the latest offsets of four partitions", replica_id=-1, topics=ends)

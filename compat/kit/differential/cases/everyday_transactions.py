@@ -17,6 +17,7 @@ from compat.kit.differential.cases.application import (
 from compat.kit.differential.run import NotServed, Topic, batch
 from klamm.kproto.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from klamm.kproto.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
+from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.end_txn import EndTxnRequest
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
@@ -50,6 +51,11 @@ class _Transactional:
         data = batch(*values, base_sequence=self._sequence, transactional=True, **self.identity)
         self._app.produce(note, topic, data, _only_the_error, transactional_id=self.fields["transactional_id"])
         self._sequence += len(values)
+
+    def resend(self, note: str, topic: Topic, *values: bytes) -> None:
+        """Repeat the requests of the latest `send`."""
+        self._sequence -= len(values)
+        self.send(note, topic, *values)
 
     def end(self, note: str, *, is_commit: bool) -> None:
         answer = self._app.ask(EndTxnRequest, note, committed=is_commit, **self.fields)
@@ -90,6 +96,9 @@ def transactions(app: App) -> None:
 def transactions_v2(app: App) -> None:
     if not (app.run.plan.allows(ProduceRequest, 12) and app.run.plan.allows(EndTxnRequest, 5)):
         raise NotServed("Produce v12 and EndTxn v5 are not advertised by both servers")
+    features = app.run.quiet(ApiVersionsRequest, 3, client_software_name="compat", client_software_version="1")
+    if not any(row.name == "transaction.version" and row.max_version_level >= 2 for row in features.finalized_features):
+        raise NotServed("clients use this protocol only if the server has finalized transaction.version 2")
     _commit_and_abort(App(app.run, {ProduceRequest: 12, EndTxnRequest: 5, InitProducerIdRequest: 5}), is_v2=True)
 
 
@@ -107,9 +116,22 @@ def zombie_producer(app: App) -> None:
     app.read("read_committed after the takeover", topic, 1, COMMITTED)
 
 
+@everyday(AddPartitionsToTxnRequest, EndTxnRequest, highest=_CLASSIC_TRANSACTIONS)
+def retried_transaction(app: App) -> None:
+    """A transactional producer loses each response, and sends the request again. An error would be fatal to it."""
+    topic = app.run.topic()
+    producer = _Transactional(app, app.find_coordinator(TRANSACTION, "transaction"), "a new producer")
+    for end, is_commit in (("an abort", False), ("a commit", True)):
+        producer.send(f"records before {end}", topic, end.encode())
+        producer.resend(f"a retry of the records before {end}", topic, end.encode())
+        producer.end(end, is_commit=is_commit)
+        producer.end(f"a retry of {end}", is_commit=is_commit)
+    app.read("read_committed after the retry", topic, 1, COMMITTED)
+
+
 @everyday(AddOffsetsToTxnRequest, TxnOffsetCommitRequest, EndTxnRequest, highest=_CLASSIC_TRANSACTIONS)
 def offsets_in_transactions(app: App) -> None:
-    topic, group = app.run.topic(2), app.find_coordinator(GROUP, "group")
+    topic, group = app.filled_topic(), app.find_coordinator(GROUP, "group")
     app.commit("a commit outside a transaction", group, topic, 1)
     producer = _Transactional(app, app.find_coordinator(TRANSACTION, "transaction"), "a new producer")
     for offset, is_commit, end in ((2, False, "an abort"), (3, True, "a commit")):

@@ -52,6 +52,7 @@ def fetch(run: Run, note: str, group: str, topic: Topic, partitions: int = 2) ->
 @case
 def committed_or_aborted(run: Run) -> None:
     topic = run.topic(2)
+    run.produce(topic, batch(*[b"a"] * 10))  # consumers commit only offsets that exist
     for version in run.versions(TxnOffsetCommitRequest):
         group = coordinator(run, run.new_name("group"))
         for commit in (False, True, False):

@@ -1,0 +1,219 @@
+"""Runs the installed client libraries against the tested server, to check the predictions in the client table.
+
+Each library runs the scenarios of `compat/clients/uses.py` in its own process, and connects through the guard's proxy.
+The results go into the table's cells. They also become one row of `suites` for each library, so that the exit status,
+baselines and JUnit treat a failed use like a failed test of a client suite.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from typing import IO, Any, Final
+
+from compat.clients.client_libraries import IN_CLIENT_TABLE
+from compat.clients.scenario import PARTITIONS
+from compat.clients.uses import FAILED, GROUP, KIP_848, NOT_RUN, PASSED, PRODUCE, TIMED_OUT, Order, stored_records
+from compat.harness.access import OPEN, accepts_repeated_nonce
+from compat.harness.kafka_jars import ROOT
+from compat.kit import matrix, pairs
+from compat.kit.case_comparison import warm_up
+from compat.kit.client_versions import clients
+from compat.kit.differential.recorded import RECORDED
+from compat.kit.differential.run import NotServed, Run, SetupFailed, Topic, records_for
+from compat.kit.findings.causes import OUTAGE
+from compat.kit.findings.sentences import one_line
+from compat.kit.guard.gate import gated
+from compat.kit.guard.rules import Refused
+from klamm.kproto import records
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.messages.produce import ProduceRequest
+from klamm.kproto.record_encoding import Record
+
+TIMEOUT_S: Final = 13.0
+"""The time for all libraries together. With Kafka's default delays, a new group takes up to six seconds to form."""
+SUITE_SUFFIX: Final = " uses"
+"""A library's row in `suites` has the client's name with this suffix."""
+_SETUP_TIMEOUT_S: Final = 3.0
+_DETAIL_CHARACTERS_MAX: Final = 300
+_SERVER_FAILURES: Final = (RuntimeError, OSError, ProtocolError, KafkaError, NotServed, Refused, IndexError)
+
+Result = dict[str, str]
+"""The `outcome` of a use, and a `detail` that explains it."""
+Results = dict[str, dict[str, Result]]
+"""The results by client and use."""
+
+
+def add_to(report: dict[str, Any], wanted: pairs.PairSpec, note: Callable[[str], None]) -> None:
+    """Run the libraries, and add their results to the report's `clients` and `suites`. Also try an old SCRAM login."""
+    if "clients" not in report or any(cause["id"] == OUTAGE for cause in report["causes"]):
+        return
+    if ":" in wanted.left and (is_accepted := accepts_repeated_nonce(wanted.left, wanted.access)) is not None:
+        report["accepts_old_librdkafka_scram"] = is_accepted
+    rows = {row["client"]: row for row in report["clients"] if row["client"] in IN_CLIENT_TABLE}
+    obstacles = {name: IN_CLIENT_TABLE[name].why_unavailable() for name in rows}
+    chosen = {
+        name: uses
+        for name, row in rows.items()
+        if not obstacles[name] and (uses := [use for use, cell in row["uses"].items() if _can_run(use, cell, wanted)])
+    }
+    note("running the client libraries")
+    results = _run(wanted, chosen, report["broken"], note) if chosen else {}
+    for name, row in rows.items():
+        for use, result in results.get(name, {}).items():
+            matrix.add_run(row["uses"][use], result)
+        version = IN_CLIENT_TABLE[name].installed_version() or row["version"]
+        suite = {"suite": name + SUITE_SUFFIX, "version": version, "lost": {}, "gained": []}
+        if name in results:
+            report["suites"].append(suite | _as_suite(row["uses"]))
+        else:
+            report["suites"].append(suite | {"not_run": obstacles[name] or "none of its uses can run on this server"})
+
+
+def _can_run(use: str, cell: Mapping[str, Any], wanted: pairs.PairSpec) -> bool:
+    """Return whether running a use can tell more than its prediction."""
+    is_proxied = ":" in wanted.left and not (wanted.is_disposable and wanted.access == OPEN)
+    if is_proxied and any(cause.endswith("/malformed-response") for cause in cell["tolerated"]):
+        return False  # the guard's proxy closes the connection at a malformed response that this client would accept
+    # If the server lacks an optional feature, a client would only wait in vain.
+    return use in (PRODUCE, GROUP) or cell["predicted"] in (matrix.WORKS, matrix.BROKEN)
+
+
+def _as_suite(cells: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the counts for a row of `suites`. A use that needs a missing API, or timed out, counts as skipped."""
+    runs = {use: cell["run"] for use, cell in cells.items() if "run" in cell}
+    failed = {use: run["detail"] for use, run in runs.items() if run["outcome"] == FAILED and not cells[use]["missing"]}
+    skipped = {use: run["detail"] for use, run in runs.items() if run["outcome"] != PASSED and use not in failed}
+    passed = len(runs) - len(failed) - len(skipped)
+    return {"target": {"passed": passed, "failed": failed, "skipped": skipped}, "lost": failed}
+
+
+def _run(
+    wanted: pairs.PairSpec, chosen: Mapping[str, Sequence[str]], broken: dict[str, str], note: Callable[[str], None]
+) -> Results:
+    """Run the `chosen` uses of each client. A failed cleanup is added to `broken`."""
+    results: Results = {}
+    ends: dict[str, str] = {}
+    why_not = ""
+    spec = wanted._replace(right=RECORDED, timeout_s=min(wanted.timeout_s, _SETUP_TIMEOUT_S))
+    try:
+        with pairs.running(spec, ends=ends) as pair:
+            if prefix := pair.plan().prefix:
+                note(f"the client libraries change only what begins with {prefix}\n")
+            warm_up(pair)
+            results = _run_on(pair, chosen)
+    except _SERVER_FAILURES as error:
+        why_not = f"the kit could not prepare the topics: {error}"
+    broken |= {f"{name}, after the client libraries": why for name, why in ends.items()}
+    return {
+        name: {use: results.get(name, {}).get(use) or _result(NOT_RUN, why_not) for use in uses}
+        for name, uses in chosen.items()
+    }
+
+
+def _run_on(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]]) -> Results:
+    now_ms = int(time.time() * 1000)
+    topics = _create_topics(pair, chosen, now_ms)
+    with gated(pair.left) as (entrance, refusals), ExitStack() as stack:
+        processes = {}
+        for name in chosen:
+            library, is_idempotent = IN_CLIENT_TABLE[name], clients()[name]["is_idempotent_by_default"]
+            order = Order(library.folder, library.options, entrance.bootstrap, is_idempotent, topics[name], now_ms)
+            processes[name] = stack.enter_context(_started(order))
+        deadline = time.monotonic() + TIMEOUT_S
+        for process, _, _ in processes.values():
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(max(deadline - time.monotonic(), 0))
+        results = {
+            name: outcomes(chosen[name], _text(output), _text(log), process.poll())
+            for name, (process, output, log) in processes.items()
+        }
+        refusal = refusals[0] if refusals else ""
+    for result in (result for by_use in results.values() for result in by_use.values()):
+        if refusal and result["outcome"] != PASSED:  # the guard may be the cause, so the server is not blamed
+            result |= _result(NOT_RUN, f"the guard refused a request of a library: {refusal}")
+    return results
+
+
+def _create_topics(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]], now_ms: int) -> dict[str, dict[str, str]]:
+    """Return the topic of each client and use. All groups read the same topic, and each producer has its own."""
+    run = Run(pair.left, "libraries", pair.plan())
+    run.client.retries = True
+    try:
+        shared = run.topic(PARTITIONS)
+        _fill(run, shared, now_ms)
+        return {
+            name: {use: (shared if use in (GROUP, KIP_848) else run.topic(PARTITIONS)).name for use in uses}
+            for name, uses in chosen.items()
+        }
+    finally:
+        run.close()
+
+
+def _fill(run: Run, topic: Topic, now_ms: int) -> None:
+    stored = stored_records(now_ms)
+    for partition in sorted({record.partition for record in stored}):
+        rows = [
+            Record(offset=offset, timestamp=one.timestamp_ms, key=one.key, value=one.value, headers=one.headers)
+            for offset, one in enumerate(one for one in stored if one.partition == partition)
+        ]
+        response = run.quiet(ProduceRequest, 7, **records_for(topic, records.build_batch(rows), partition))
+        if code := response.responses[0].partition_responses[0].error_code:
+            raise SetupFailed(f"Produce fails with error {code}")
+
+
+@contextmanager
+def _started(order: Order) -> Iterator[tuple[subprocess.Popen[bytes], IO[bytes], IO[bytes]]]:
+    """Yield a library's process, and the files with its output and its log. Afterwards, kill it and its children."""
+    command = [sys.executable, "-m", "compat.clients.uses", json.dumps(order._asdict())]
+    with tempfile.TemporaryFile("a+b") as output, tempfile.TemporaryFile("a+b") as log:
+        process = subprocess.Popen(
+            command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=log, start_new_session=True
+        )
+        try:
+            yield process, output, log
+        finally:
+            if sys.platform != "win32":
+                with suppress(ProcessLookupError, PermissionError):
+                    os.killpg(process.pid, signal.SIGKILL)
+            process.kill()
+            process.wait()
+
+
+def _text(file: IO[bytes]) -> str:
+    file.seek(0)
+    return file.read().decode(errors="replace")
+
+
+def outcomes(uses: Sequence[str], output: str, log: str, status: int | None) -> dict[str, Result]:
+    """Return the result of each use from a process's output. `status` is None if the process is still running."""
+    events: dict[str, dict[str, str]] = {use: {} for use in uses}
+    for line in output.splitlines():
+        with suppress(ValueError, KeyError, TypeError):  # a library may print too
+            event = json.loads(line)
+            events[event["use"]] |= event
+    last_logged = log.strip().rpartition("\n")[2]
+    results = {}
+    for use, event in events.items():
+        if "step" not in event:
+            results[use] = _result(NOT_RUN, f"the library did not start: {last_logged or 'it took too long'}")
+        elif event.get("outcome") == PASSED:
+            results[use] = _result(PASSED, "")
+        elif "outcome" in event:
+            results[use] = _result(FAILED, f"while {event['step']}: {event['detail']}")
+        elif status is None:
+            results[use] = _result(TIMED_OUT, f"still {event['step']} after {TIMEOUT_S:g} s")
+        else:
+            results[use] = _result(FAILED, f"while {event['step']}: the library crashed with exit status {status}")
+    return results
+
+
+def _result(outcome: str, detail: str) -> Result:
+    return {"outcome": outcome, "detail": one_line(detail)[:_DETAIL_CHARACTERS_MAX]}
