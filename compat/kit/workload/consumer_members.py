@@ -39,7 +39,7 @@ class ConsumerMember(Worker):
     def round(self) -> None:
         began_s = time.monotonic()
         while not self._has_committed() and self.goes_on():
-            if self._schedule.is_overdue(began_s):
+            if self._schedule.is_overdue(max(began_s, self._connections.disturbed_s)):
                 raise Failure("ConsumerGroupHeartbeat", None, "assigned no partition")
             self._schedule.pause(0.05)
         if self.rounds % 12 == 11:
