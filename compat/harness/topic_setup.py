@@ -36,6 +36,8 @@ _KEEP_FOREVER: Final = {"retention.ms": "-1"}
 """Always pinned, because the records of the cases are dated 2020."""
 _DENIED: Final = (errors.POLICY_VIOLATION, errors.TOPIC_AUTHORIZATION_FAILED, errors.CLUSTER_AUTHORIZATION_FAILED)
 _FAILURES: Final = (OSError, ProtocolError, KafkaError, IndexError)
+_TIMED_OUT: Final = "timed out"
+"""The message of a socket's TimeoutError."""
 _ATTEMPTS: Final = 3
 _OTHER_VERSION_TIMEOUT_S: Final = 3.0
 """The timeout for the other versions of an API, once its newest version has failed."""
@@ -61,6 +63,8 @@ class TopicSetup:
         """What went wrong if the server advertises CreateTopics, but does not create a plain topic."""
         self.failed_version = 0
         """The CreateTopics version to which `failure` applies."""
+        self.is_silent = False
+        """Whether no CreateTopics version gets a response."""
         self.version = apis.APIS[apis.CREATE_TOPICS].high
         """The newest CreateTopics version to use. It is below `failed_version` if an older version works."""
         self.obstacle = ""
@@ -149,6 +153,7 @@ class _Probe:
         with ThreadPoolExecutor(len(versions) + 1) as pool:  # all of them may time out
             failures = list(pool.map(lambda one: creation_failure(self._server, setup, one, timeout_s), versions[1:]))
         if "" not in failures:
+            setup.is_silent = {setup.failure, *failures} == {_TIMED_OUT}
             return ""
         setup.version = versions[1 + failures.index("")]
         name, code, _ = self._create({})

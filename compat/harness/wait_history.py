@@ -7,7 +7,8 @@ from typing import Final
 
 HOPELESS_S: Final = 4.0
 """The timeout of a wait that will probably fail. It outlasts Kafka's default delay of a group's first rebalance."""
-_NEVER_SUCCEEDED_S: Final = 0.1
+_SHORT_S: Final = 0.5
+_SHORTEST_S: Final = 0.05
 _TIMEOUTS_MAX: Final = 2
 
 
@@ -19,12 +20,18 @@ class WaitHistory:
         """For each kind of wait, how many have timed out since the last one that succeeded."""
         self._succeeded: set[str] = set()
 
-    def limit_s(self, what: str, timeout_s: float, *, has_failed_in_this_case: bool) -> float:
-        """Return how long to wait. That is less than `timeout_s` only after such a wait has timed out."""
+    def limit_s(self, what: str, timeout_s: float, in_this_case: Counter[str]) -> float:
+        """Return how long to wait. That is less than `timeout_s` only after a wait has timed out.
+
+        `in_this_case` counts the timeouts of the waiting case.
+        """
         is_repeated = self.timeouts[what] >= _TIMEOUTS_MAX
-        if what not in self._succeeded and (is_repeated or has_failed_in_this_case):
-            return _NEVER_SUCCEEDED_S
-        return min(timeout_s, HOPELESS_S) if is_repeated else timeout_s
+        if what not in self._succeeded and (is_repeated or in_this_case[what]):
+            return _SHORTEST_S
+        if in_this_case[what] >= _TIMEOUTS_MAX:  # it works elsewhere, for example in other API versions
+            return _SHORT_S
+        # One failure leads to others. For example, without FindCoordinator, no group request finds its coordinator.
+        return min(timeout_s, HOPELESS_S) if is_repeated or in_this_case else timeout_s
 
     def add_success(self, what: str) -> None:
         self._succeeded.add(what)

@@ -18,7 +18,7 @@ from compat.kit.differential.comparing import Difference, compare
 from compat.kit.differential.plan import Plan
 from compat.kit.differential.recorded import RecordedKafka
 from compat.kit.differential.run import CaseEnded, NotServed, Run
-from compat.kit.differential.step import SILENT, STOPPED, Skipped, Step
+from compat.kit.differential.step import STOPPED, Skipped, Step
 from compat.kit.guard.client import UnsuitableServer
 from compat.kit.guard.rules import Refused
 from compat.kit.pairs import Pair
@@ -142,7 +142,7 @@ def _steps_of_overlapping_rounds(target: OwnedTarget, name: str, function: CaseF
         rounds = list(pool.map(lambda one: _run_on(target, name, function, one), plans))
     for run, (own_steps, cut) in rounds:
         steps += _renumbered(own_steps, len(steps), run.names, empty.names)
-        if cut or (own_steps and own_steps[-1].outcome == SILENT):
+        if cut:
             break
     return steps[: plan.last_step or None], cut
 

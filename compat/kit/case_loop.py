@@ -172,39 +172,49 @@ class CaseLoop:
     ) -> None:
         """Run the independent cases side by side. Then go through all cases in order, and run what is missing alone."""
         firsts = runner.run([name for name in names if case_order.may_overlap(name)], show)
-        slow = self._slow_to_confirm([firsts[name] for name in names if name in firsts], allowances)
-        seconds = runner.repeat(slow) if slow and not runner.outage else {}
+        confirmed = self._confirm_slow_ones(runner, [firsts[name] for name in names if name in firsts], allowances)
         for name in names:
             if name not in firsts and not runner.outage:
                 firsts |= runner.run([name], show)
             if (first := firsts.pop(name, None)) is None:
                 continue
             ran, verdict = first.result, self._judge(first.result, allowances)
+            new = {one.cause for one in verdict.findings if self._is_new(one)}
             # On a server with the reference's settings, a difference is due to timing only if other cases ran too.
-            if any(map(self._is_new, verdict.findings)) and (self._wanted.has_address or first.has_overlapped):
-                if name not in seconds and not runner.outage:
-                    seconds |= runner.repeat([first])
-                if name in seconds and not (runner.outage and runner.outage.case == name):
-                    ran, verdict = self._confirmed((ran, seconds[name]), allowances)
+            if (
+                new - confirmed.get(name, set())
+                and (self._wanted.has_address or first.has_overlapped)
+                and not runner.outage
+            ):
+                second = runner.repeat([first], {})[name]
+                if not runner.outage:
+                    ran, verdict = self._confirmed((ran, second), allowances)
             self._add(ran, verdict, allowances)
             runner.count_silences(ran)
             if allowances:
                 allowances.causes |= {finding.cause for finding in verdict.findings}
 
-    def _slow_to_confirm(self, firsts: Sequence[Attempt], allowances: Allowances | None) -> list[Attempt]:
-        """Return the cases whose second run will mostly wait, so that they can do so side by side.
+    def _confirm_slow_ones(
+        self, runner: CaseRunner, firsts: Sequence[Attempt], allowances: Allowances | None
+    ) -> dict[str, set[str]]:
+        """Repeat the slow cases that are the first to show a cause. Return the causes that each one has shown again.
 
-        The other second runs are alone on the server, which rules out that the cases have disturbed each other.
+        These cases mostly wait, so they run side by side, and only until each of their causes has appeared once.
         """
-        slow: list[Attempt] = []
+        last_steps: dict[str, int] = {}
         causes: set[tuple[str, Grade]] = set()
         for first in firsts:
             findings = self._new_findings(first.result, allowances)
-            found = {(one.cause, one.grade) for one in findings}
-            if found - causes and first.seconds > _SLOW_S:
-                slow.append(first)
-            causes |= {(cause, milder) for cause, grade in found for milder in Grade if rank(milder) >= rank(grade)}
-        return slow
+            steps = {(one.cause, one.grade): one.target.number for one in reversed(findings)}
+            if (new := steps.keys() - causes) and first.seconds > _SLOW_S:
+                last_steps[first.result.name] = max(steps[each] for each in new)
+            causes |= {(cause, milder) for cause, grade in steps for milder in Grade if rank(milder) >= rank(grade)}
+        if not last_steps or runner.outage:
+            return {}
+        seconds = runner.repeat([first for first in firsts if first.result.name in last_steps], last_steps)
+        if runner.outage:
+            return {}
+        return {name: {one.cause for one in self._judge(ran, allowances).findings} for name, ran in seconds.items()}
 
     def _judge(self, ran: CaseResult, allowances: Allowances | None) -> Verdict:
         return judge(ran, allowances, partial(self._is_known, ran.name))

@@ -15,7 +15,7 @@ from compat.harness.wait_history import WaitHistory
 from compat.kit.case_comparison import CaseResult, run_case
 from compat.kit.differential.cases import CaseFunction
 from compat.kit.differential.overlap import Overlap
-from compat.kit.differential.plan import SILENCES_MAX
+from compat.kit.differential.plan import SILENCES_MAX, Plan
 from compat.kit.differential.step import SILENT, Skipped
 from compat.kit.pairs import Pair
 
@@ -38,14 +38,16 @@ class Attempt(NamedTuple):
 
 
 class CaseRunner:
-    """Gives each run of a case new names. A case runs at most twice, plus once for each run that an outage cuts off."""
+    """Gives each run of a case new names. A case runs at most five times: in part, to confirm, or after an outage."""
 
     def __init__(self, pair: Pair, cases: Mapping[str, CaseFunction], is_short: bool) -> None:
         self._pair, self._cases = pair, cases
-        self._plans = [pair.plan(is_short=is_short, is_first=number == 0) for number in range(4)]
+        self._plans = [pair.plan(is_short=is_short, is_first=number == 0) for number in range(5)]
         self._runs: Counter[str] = Counter()
         self._seconds: dict[str, float] = {}
         self._silences: Counter[str] = Counter()
+        if isinstance(pair.left, ExternalTarget) and pair.left.topics.is_silent:
+            self._silences["CreateTopics"] = SILENCES_MAX
         self._waits = pair.left.waits if isinstance(pair.left, ExternalTarget) else WaitHistory()
         self.outage: Outage | None = None
 
@@ -53,16 +55,25 @@ class CaseRunner:
         """Run cases side by side. If the server goes down, the result lacks the cases that this has interrupted."""
         silent = frozenset(api for api, count in self._silences.items() if count >= SILENCES_MAX)
         timeouts = self._waits.timeouts.copy()
-        results = self._run(dict.fromkeys(names, silent), on_result)
+        results = self._run({name: self._plan(name, silent) for name in names}, on_result)
         return {
             name: Attempt(result, silent, timeouts, len(names) > 1, self._seconds[name])
             for name, result in results.items()
         }
 
-    def repeat(self, attempts: Sequence[Attempt]) -> dict[str, CaseResult]:
-        """Run cases of one call to `run` again, side by side. The timeouts since then do not shorten their waits."""
+    def repeat(self, attempts: Sequence[Attempt], last_steps: Mapping[str, int]) -> dict[str, CaseResult]:
+        """Run cases of one call to `run` again, side by side. The timeouts since then do not shorten their waits.
+
+        A case that is in `last_steps` ends after that step.
+        """
         later_timeouts, self._waits.timeouts = self._waits.timeouts, attempts[0].earlier_timeouts.copy()
-        results = self._run({one.result.name: one.silent_apis for one in attempts}, lambda result: None)
+        results = self._run(
+            {
+                one.result.name: self._plan(one.result.name, one.silent_apis, last_steps.get(one.result.name, 0))
+                for one in attempts
+            },
+            lambda result: None,
+        )
         self._waits.timeouts |= later_timeouts
         return results
 
@@ -73,10 +84,13 @@ class CaseRunner:
             api = step.sent.api if step.sent else step.api
             self._silences[api] = self._silences[api] + 1 if step is steps[-1] and step.outcome == SILENT else 0
 
-    def _run_one(self, name: str, silent_apis: frozenset[str], overlap: Overlap) -> CaseResult:
-        plan, began = self._plans[self._runs[name]]._replace(silent_apis=silent_apis, overlap=overlap), time.monotonic()
+    def _plan(self, name: str, silent_apis: frozenset[str], last_step: int = 0) -> Plan:
         self._runs[name] += 1
-        result = run_case(self._pair, name, self._cases[name], plan)
+        return self._plans[self._runs[name] - 1]._replace(silent_apis=silent_apis, last_step=last_step)
+
+    def _run_one(self, name: str, plan: Plan, overlap: Overlap) -> CaseResult:
+        began = time.monotonic()
+        result = run_case(self._pair, name, self._cases[name], plan._replace(overlap=overlap))
         self._seconds[name] = time.monotonic() - began
         return result
 
@@ -84,27 +98,23 @@ class CaseRunner:
         target = self._pair.left
         return not isinstance(target, ExternalTarget) or target.is_there(self._pair.timeout_s, may_restart=may_restart)
 
-    def _run(
-        self, silent_apis: Mapping[str, frozenset[str]], on_result: Callable[[CaseResult], None]
-    ) -> dict[str, CaseResult]:
-        if len(silent_apis) != 1:
-            return self._overlapped(silent_apis, on_result)
-        ((name, silent),) = silent_apis.items()
-        result = self._run_one(name, silent, Overlap())
+    def _run(self, plans: Mapping[str, Plan], on_result: Callable[[CaseResult], None]) -> dict[str, CaseResult]:
+        if len(plans) != 1:
+            return self._overlapped(plans, on_result)
+        ((name, plan),) = plans.items()
+        result = self._run_one(name, plan, Overlap())
         if not self._is_there(may_restart=True):
             self.outage = Outage(name, ())
         on_result(result)
         return {name: result}
 
-    def _overlapped(
-        self, silent_apis: Mapping[str, frozenset[str]], on_result: Callable[[CaseResult], None]
-    ) -> dict[str, CaseResult]:
+    def _overlapped(self, plans: Mapping[str, Plan], on_result: Callable[[CaseResult], None]) -> dict[str, CaseResult]:
         overlap = Overlap()
         results: dict[str, CaseResult] = {}
         interrupted: dict[str, CaseResult] = {}
 
         def run_one(name: str) -> CaseResult:
-            result = self._run_one(name, silent_apis[name], overlap)
+            result = self._run_one(name, plans[name], overlap)
             if overlap.is_stopped or not self._is_there(may_restart=False):
                 overlap.is_stopped = True
                 interrupted[name] = result
@@ -115,7 +125,7 @@ class CaseRunner:
                 results[result.name] = result
                 on_result(result)
 
-        overlap.run(silent_apis, run_one, collect)
+        overlap.run(plans, run_one, collect)
         # If the server comes back, the caller runs the missing cases one by one, which shows the one that crashes it.
         if interrupted and not self._is_there(may_restart=True):
             suspects = [*overlap.turns(self._pair.left).unanswered_cases(), *interrupted]

@@ -13,6 +13,7 @@ from compat.kit import pairs
 from compat.kit.case_comparison import run_case, warm_up
 from compat.kit.case_loop import allowances_for, reference_name
 from compat.kit.differential.cases import SPECIAL, all_cases
+from compat.kit.differential.overlap import Overlap
 from compat.kit.differential.recorded import RECORDED
 from compat.kit.differential.step import Skipped, Step
 from compat.kit.findings.causes import CREATE_TOPIC
@@ -48,7 +49,9 @@ def repeat(wanted: pairs.PairSpec, case: str, number: int, is_short: bool) -> tu
         raise ValueError(f"{case} needs a broker with special settings, so it cannot run on a running server")
     with pairs.running(wanted, pairs.KINDS.get(SPECIAL.get(case, ""), pairs.SETTINGS)) as pair:
         warm_up(pair)
-        ran = run_case(pair, case, all_cases()[case], pair.plan(is_short=is_short)._replace(last_step=number))
+        ran = run_case(
+            pair, case, all_cases()[case], pair.plan(is_short=is_short)._replace(last_step=number, overlap=Overlap())
+        )
         verdict = judge(ran, allowances_for(wanted, pair))
     steps = next((steps for steps in verdict.steps if steps[0].number == number), None)
     if steps is None:

@@ -430,3 +430,13 @@ def test_a_case_runs_while_another_waits_and_a_crash_names_its_own_case(tmp_path
         ("server/gone", "metadata.describe_cluster"),
         ("DescribeCluster/closed", "metadata.describe_cluster"),
     ]
+
+
+def test_an_api_that_always_fails_costs_one_timeout_for_each_run(tmp_path):
+    """The case has 88 Produce requests. Retrying each until the timeout would send about 2,000."""
+    with Cluster(config=STRICT) as cluster:
+        fault = cluster.fault("error", times=0, api="Produce", error="NOT_LEADER_OR_FOLLOWER")
+        done, report = run(tmp_path, cluster.bootstrap_servers, "everyday.idempotence")
+        assert 88 < fault.hits < 700
+    assert causes(report)["Produce/fails/NOT_LEADER_OR_FOLLOWER"] == "serious"
+    assert "[serious, not yet confirmed] everyday.idempotence: Produce fails" in done.stderr

@@ -11,6 +11,7 @@ import base64
 import json
 import re
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from itertools import count
@@ -69,6 +70,8 @@ _BROKEN_VERSION = frozenset({
 })  # fmt: skip
 """Errors with which a server reacts to a valid setup request that it has misread."""
 _OTHER_VERSION_TIMEOUT_S = 1.0
+_RETRY_AFTER_A_TIMEOUT_S = 1.0
+"""How long a case retries a transient error once it has already waited for something in vain."""
 _DENIED = {
     errors.POLICY_VIOLATION: "a policy of the server",
     errors.TOPIC_AUTHORIZATION_FAILED: "the ACLs of the server",
@@ -189,13 +192,15 @@ class Peer:
     def exchange(self, sent: Sent) -> Any:
         """Send a prepared request and return its response. Raises OSError, InvalidResponse or Refused."""
         response = message_class(f"{api_of(sent.request)}Response")
+        answer = self._ask_once(sent, response)
         if self.retries:
-            with suppress(SetupFailed):
-                for _ in self._run.attempts_within(self.timeout_s, f"{sent.api} keeps returning a transient error"):
-                    if not error_codes(answer := self._ask_once(sent, response)) & TRANSIENT:
-                        break
-            return answer
-        return self._ask_once(sent, response)
+            what = f"{sent.api} without a transient error"
+            retries = self._run.retries(what, self.timeout_s)
+            while error_codes(answer) & TRANSIENT and next(retries, None) is not None:
+                answer = self._ask_once(sent, response)
+            if not any(error_codes(answer)):
+                self._run.waits.add_success(what)
+        return answer
 
     def _ask_once(self, sent: Sent, response: type[Message]) -> Any:
         with self._run.turn(sent.api):
@@ -248,10 +253,10 @@ class Run:
         self.names.host = target.bootstrap.rpartition(":")[0]
         self.names.node_id = target.node_id
         self.server = Server(target.bootstrap, Guard(plan.prefix)) if plan.prefix else None
-        self.access, self._waits = OPEN, WaitHistory()
-        self._failed_waits: set[str] = set()
+        self.access, self.waits = OPEN, WaitHistory()
+        self._timeouts: Counter[str] = Counter()
         if isinstance(target, ExternalTarget):
-            self.server, self.access, self._waits = target.server, target.access, target.waits
+            self.server, self.access, self.waits = target.server, target.access, target.waits
             self.names.brokers = target.server.brokers
         else:
             self.names.data_dir = str(target.data_dir)
@@ -266,7 +271,7 @@ class Run:
         self._own_prefix = f"{plan.token}{case}.".replace("[", ".").replace("]", "").replace("/", ".")
         self._topic_names: dict[bytes, str] = {}
         self._looped: set[tuple[str, int]] = set()
-        self.fruitless_waits = 0
+        self._fruitless_waits = 0
         """How often the case has waited in vain for something that it then recorded anyway."""
         self.missing_api = ""
         """An API whose loop the case has left out, although that loop changed Kafka's state when it was recorded."""
@@ -300,6 +305,8 @@ class Run:
 
     def prepare(self, api: str, cls: type[Message], version: int, values: Mapping[str, Any], plan: Plan) -> Sent:
         """Build a request (`fit`) in `version`, or else in the nearest version that can be sent. Raises NotServed."""
+        if 0 < self.plan.last_step <= len(self.steps):  # the last step was a stop, which ends only its round
+            raise CaseEnded
         if self.plan.only_round not in (None, self.rounds):
             raise _OtherRound
         if self.missing_api:
@@ -562,32 +569,37 @@ class Run:
 
     def attempts(self, failure: str) -> Iterator[int]:
         """Yield attempt numbers a few milliseconds apart. Raises SetupFailed with `failure` after the timeout."""
-        if (
-            self.last_skip
-        ):  # the skipped step may be what the case waits for, so a timeout says nothing about the server
-            return self._attempts(min(self.plan.timeout_s, HOPELESS_S), failure, WaitHistory())
-        return self.attempts_within(self.plan.timeout_s, failure)
-
-    def attempts_within(self, timeout_s: float, failure: str) -> Iterator[int]:
-        """Yield attempts as `attempts` does, for at most `timeout_s`."""
-        return self._attempts(timeout_s, failure, self._waits)
-
-    def _attempts(self, timeout_s: float, failure: str, history: WaitHistory) -> Iterator[int]:
-        began, has_failed = time.monotonic(), failure in self._failed_waits
-        for number in count():
-            waited_s = time.monotonic() - began
-            try:
-                yield number
-            except GeneratorExit:  # the caller has left its loop
-                history.add_success(failure)
-                raise
-            # The last attempt must begin after the limit, so that a pause of the kit itself cannot fail the wait.
-            if waited_s > history.limit_s(failure, timeout_s, has_failed_in_this_case=has_failed):
-                break
-            time.sleep(min(max(0.005 * min(number + 1, 20), waited_s / 10), 0.5))
-        history.add_timeout(failure)
-        self._failed_waits.add(failure)
+        # A skipped step may be what the case waits for, so the timeout then says nothing about the server.
+        history = WaitHistory() if self.last_skip else self.waits
+        timeout_s = min(self.plan.timeout_s, HOPELESS_S) if self.last_skip else self.plan.timeout_s
+        try:
+            yield 0
+            yield from self._pauses(failure, timeout_s, history)
+        except GeneratorExit:  # the caller has left its loop
+            history.add_success(failure)
+            raise
         raise SetupFailed(failure)
+
+    def patient_attempts(self) -> Iterator[int]:
+        """Yield attempts for a few seconds. Unlike `attempts`, it then ends, so that the next step shows the result.
+
+        The more often the case has waited in vain, the shorter it waits, because each round may do so several times.
+        """
+        failures = self._fruitless_waits + 2 * len(self._timeouts)
+        limit_s = self.plan.timeout_s / (4 if failures < 2 else 40 if failures < 5 else 200)
+        yield 0
+        yield from _paced(lambda: limit_s)
+        self._fruitless_waits += 1
+
+    def retries(self, what: str, timeout_s: float) -> Iterator[int]:
+        """Pause before each retry of a request, and yield its number. Ends after the timeout."""
+        return self._pauses(what, min(timeout_s, _RETRY_AFTER_A_TIMEOUT_S) if self._timeouts else timeout_s, self.waits)
+
+    def _pauses(self, what: str, timeout_s: float, history: WaitHistory) -> Iterator[int]:
+        yield from _paced(lambda: history.limit_s(what, timeout_s, self._timeouts))
+        history.add_timeout(what)
+        if history is self.waits:
+            self._timeouts[what] += 1
 
     def produce(self, topic: Topic, *batches: bytes, partition: int = 0, acks: int = -1) -> int:
         """Append each batch in its own request, and return the last one's base offset."""
@@ -618,6 +630,22 @@ class Run:
         self.last_sent = self.last_response = None
         self.record("frame", 0, note, {"frames": [frame.hex() for frame in frames], "then": end})
         return frames
+
+
+def _paced(limit_s: Callable[[], float]) -> Iterator[int]:
+    """Yield 1, 2, 3 and so on, each after a longer pause, until the limit has passed.
+
+    The last number comes after the limit, so a stall of the kit itself cannot make a wait fail.
+    """
+    began = time.monotonic()
+    for number in count(1):
+        # A short limit means that the wait will probably fail, so frequent attempts would only slow down other cases.
+        shortest_s = limit_s() / 2 if limit_s() < 1 else 0.005 * min(number, 4)
+        time.sleep(min(max(shortest_s, (time.monotonic() - began) / 3), 0.5))
+        is_last = time.monotonic() - began > limit_s()
+        yield number
+        if is_last:
+            return
 
 
 def _strings(value: Any) -> Iterator[str | bytes]:

@@ -7,7 +7,6 @@ topics. Most serious findings come from them (`compat/kit/findings/ordinary.py`)
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator, Mapping
 from functools import wraps
 from typing import Any
@@ -145,12 +144,7 @@ def everyday(
 
 def patiently(run: Run) -> Iterator[int]:
     """Yield attempts for a few seconds. Unlike `run.attempts`, it then ends, so that the next step shows the result."""
-    deadline = time.monotonic() + run.plan.timeout_s / (4 if run.fruitless_waits < 2 else 40)
-    for attempt in run.attempts("a change does not take effect"):
-        yield attempt
-        if time.monotonic() > deadline:
-            run.fruitless_waits += 1
-            return
+    return run.patient_attempts()
 
 
 def _fetch_query(topic: Topic, offset: int, partition: int = 0, limit: int = 1 << 20) -> dict[str, Any]:
