@@ -17,6 +17,8 @@ IN_FLIGHT_MAX: Final = 5
 """The most that an idempotent producer may have, because a broker remembers five batches for each."""
 RECORDS_MAX: Final = 20_000
 """The producers of a topic stop at this number of records, which take about 4 MB."""
+_NEW_IDS_MAX: Final = 2_000
+"""More producer ids than the cases take before the workload."""
 _ALL: Final = -1
 _STORED: Final = (errors.NONE, errors.DUPLICATE_SEQUENCE_NUMBER)
 
@@ -216,6 +218,15 @@ class IdempotentProducer(Producer):
             self._send_and_cut(batches)
             self._note_retry(batches, "it had cut the connection")
         self._deliver(batches)
+
+    def finish(self) -> None:
+        """Take new ids while they lie just below the earlier ones, in case the restart has reset their counter."""
+        if self.holds_across_restart and self._schedule.has_restart and self._ids:
+            first_id, began_s = next(iter(self._ids.copy()))[0], time.monotonic()
+            for _ in range(_NEW_IDS_MAX):
+                distance = first_id - self._new_identity().fields["producer_id"]
+                if not 0 < distance < _NEW_IDS_MAX or self._schedule.is_overdue(began_s):
+                    return
 
     def _new_identity(self) -> Identity:
         connections = self._connections

@@ -3,6 +3,7 @@
 The server is klamm. A bug is a function that changes its requests or responses on their way.
 """
 
+import itertools
 import json
 import time
 from contextlib import contextmanager
@@ -300,6 +301,18 @@ def test_records_that_a_restart_has_lost_are_found(run):
         _, report = run("load.writes", "--restart", command, address=address)
     assert report["causes"][0]["id"] == "load/lost-write"
     assert any("the server responded again" in line for line in report["causes"][0]["history"])
+
+
+def test_producer_ids_that_begin_again_after_a_restart_are_found(run, plant):
+    counters = [itertools.count(500)]
+
+    def renumber(response):
+        response.producer_id = next(counters[-1])
+
+    plant(bug_in("InitProducerId")(lambda request: renumber))
+    with restartable(lambda target: counters.append(itertools.count())) as (address, command):
+        _, report = run("load.idempotence", "--restart", command, address=address, timeout_s=20)
+    assert report["workload"]["checks"][0]["causes"] == ["load/reused-producer-id"]
 
 
 @bug_in("ListOffsets")
