@@ -295,7 +295,7 @@ BUGS: Final[Mapping[str, Bug]] = {
     ),
     "failed-produce-has-offset-zero": _cosmetic(
         _on_response("produce", _zero_offset_on_error),
-        why="Kafka sends -1. The Java client and librdkafka do not use the base offset of a failed batch.",
+        why="Kafka sends -1. librdkafka copies the offset into its delivery report, but the report has the error too.",
     ),
     "aborted-transactions-never-null": _cosmetic(
         _on_response("fetch", _empty_for_null_aborted),

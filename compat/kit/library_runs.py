@@ -16,7 +16,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from typing import IO, Any, Final
+from typing import IO, Any, Final, NamedTuple
 
 from compat.clients.client_libraries import IN_CLIENT_TABLE
 from compat.clients.scenario import PARTITIONS
@@ -39,6 +39,8 @@ from klamm.kproto.record_encoding import Record
 
 TIMEOUT_S: Final = 13.0
 """The time for all libraries together. With Kafka's default delays, a new group takes up to six seconds to form."""
+_EXTENSION_S: Final = 4.0
+"""On a busy machine, the libraries get more time for as long as one of them has begun a step this recently."""
 SUITE_SUFFIX: Final = " uses"
 """A library's row in `suites` has the client's name with this suffix."""
 _SETUP_TIMEOUT_S: Final = 3.0
@@ -49,6 +51,12 @@ Result = dict[str, str]
 """The `outcome` of a use, and a `detail` that explains it."""
 Results = dict[str, dict[str, Result]]
 """The results by client and use."""
+
+
+class _Running(NamedTuple):
+    process: subprocess.Popen[bytes]
+    output: IO[bytes]
+    log: IO[bytes]
 
 
 def add_to(report: dict[str, Any], wanted: pairs.PairSpec, note: Callable[[str], None]) -> None:
@@ -127,10 +135,7 @@ def _run_on(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]]) -> Results:
             library, is_idempotent = IN_CLIENT_TABLE[name], clients()[name]["is_idempotent_by_default"]
             order = Order(library.folder, library.options, entrance.bootstrap, is_idempotent, topics[name], now_ms)
             processes[name] = stack.enter_context(_started(order))
-        deadline = time.monotonic() + TIMEOUT_S
-        for process, _, _ in processes.values():
-            with suppress(subprocess.TimeoutExpired):
-                process.wait(max(deadline - time.monotonic(), 0))
+        _wait(list(processes.values()))
         results = {
             name: outcomes(chosen[name], _text(output), _text(log), process.poll())
             for name, (process, output, log) in processes.items()
@@ -140,6 +145,15 @@ def _run_on(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]]) -> Results:
         if refusal and result["outcome"] != PASSED:  # the guard may be the cause, so the server is not blamed
             result |= _result(NOT_RUN, f"the guard refused a request of a library: {refusal}")
     return results
+
+
+def _wait(processes: Sequence[_Running]) -> None:
+    """Wait until the processes have exited or the time is up. Each step that a use begins extends the time a little."""
+    deadline, printed = time.monotonic() + TIMEOUT_S, 0
+    while time.monotonic() < deadline and any(one.process.poll() is None for one in processes):
+        time.sleep(0.05)
+        if (size := sum(os.fstat(one.output.fileno()).st_size for one in processes)) > printed:
+            deadline, printed = max(deadline, time.monotonic() + _EXTENSION_S), size
 
 
 def _create_topics(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]], now_ms: int) -> dict[str, dict[str, str]]:
@@ -170,15 +184,15 @@ def _fill(run: Run, topic: Topic, now_ms: int) -> None:
 
 
 @contextmanager
-def _started(order: Order) -> Iterator[tuple[subprocess.Popen[bytes], IO[bytes], IO[bytes]]]:
-    """Yield a library's process, and the files with its output and its log. Afterwards, kill it and its children."""
+def _started(order: Order) -> Iterator[_Running]:
+    """Start a library's process. Afterwards, kill it and its children."""
     command = [sys.executable, "-m", "compat.clients.uses", json.dumps(order._asdict())]
     with tempfile.TemporaryFile("a+b") as output, tempfile.TemporaryFile("a+b") as log:
         process = subprocess.Popen(
             command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=log, start_new_session=True
         )
         try:
-            yield process, output, log
+            yield _Running(process, output, log)
         finally:
             if sys.platform != "win32":
                 with suppress(ProcessLookupError, PermissionError):
@@ -209,7 +223,7 @@ def outcomes(uses: Sequence[str], output: str, log: str, status: int | None) -> 
         elif "outcome" in event:
             results[use] = _result(FAILED, f"while {event['step']}: {event['detail']}")
         elif status is None:
-            results[use] = _result(TIMED_OUT, f"still {event['step']} after {TIMEOUT_S:g} s")
+            results[use] = _result(TIMED_OUT, f"timed out while {event['step']}")
         else:
             results[use] = _result(FAILED, f"while {event['step']}: the library crashed with exit status {status}")
     return results

@@ -86,4 +86,4 @@ def test_a_use_that_fails_is_broken_and_one_that_hangs_is_not_tested(
     assert cells["librdkafka", "transactions"] == ("broken", "run failed")
     assert cells["librdkafka", "consume in a group"] == ("not tested", "run timed out")
     assert list(report["suites"][0]["lost"]) == ["transactions"]
-    assert "librdkafka, consume in a group: still joining a group after 6 s" in text.client_notes(report)
+    assert "librdkafka, consume in a group: timed out while joining a group" in text.client_notes(report)

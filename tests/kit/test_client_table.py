@@ -113,6 +113,12 @@ def test_a_difference_is_serious_if_any_client_fails_on_it(api, ours, theirs, gr
     assert [one.grade for one in verdict_of(RECORDS, (api, 5, "any", ours, theirs)).findings] == [grade]
 
 
+def test_null_records_do_not_break_the_clients_that_tolerate_them():
+    shown = cells(GROUP, (RECORDS, ("Fetch", 12, "an empty partition", fetched({"records": None}), fetched(EMPTY))))
+    assert with_verdict("broken", shown) == {"librdkafka", "kafka-python", "kafka-go"}
+    assert shown["java"]["tolerated"] == ["Fetch/null/records"]
+
+
 @pytest.mark.parametrize("table", [ordinary._OPTIONAL, ordinary._PIPELINED, ordinary._OCCASIONAL])
 def test_each_pattern_matches_an_ordinary_step(table):
     for case in table:

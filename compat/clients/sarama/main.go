@@ -32,6 +32,8 @@ func (a address) configure() (*sarama.Config, error) {
 	}
 	config.Version = version
 	config.ChannelBufferSize = 1024
+	// sarama also asks for internal topics by name. The kit's guard refuses such a request if it could create them.
+	config.Metadata.AllowAutoTopicCreation = false
 	if drive.IsTuned {
 		config.Metadata.Retry.Max = 400
 		config.Metadata.Retry.Backoff = 100 * time.Millisecond
