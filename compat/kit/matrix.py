@@ -1,4 +1,4 @@
-"""Answers "will my client work?": a verdict for each feature of Kafka, and for each client library."""
+"""Gives a verdict for each feature of Kafka, and for each use of each client library."""
 
 from __future__ import annotations
 
@@ -96,8 +96,9 @@ def feature_of(case: str) -> Feature | None:
     return next(matches, None)
 
 
-def _features_of_uses(client: Mapping[str, Any]) -> dict[str, list[Feature]]:
-    producer = [RECORDS, IDEMPOTENCE] if client["is_idempotent_by_default"] else [RECORDS]
+def _features_of_uses(client: Mapping[str, Any], advertised: Ranges) -> dict[str, list[Feature]]:
+    falls_back = client.get("falls_back_without_idempotence") and "InitProducerId" not in advertised
+    producer = [RECORDS, IDEMPOTENCE] if client["is_idempotent_by_default"] and not falls_back else [RECORDS]
     features = (producer, [RECORDS, CLASSIC_GROUPS], [RECORDS, IDEMPOTENCE, TRANSACTIONS], [RECORDS, CONSUMER_GROUPS])
     return dict(zip(USES, features, strict=True))
 
@@ -108,7 +109,7 @@ def add_failed_check(
     """Correct the verdicts that depend on a feature whose check under load has failed, or has not run to its end."""
     cells = [row for row in report["features"] if row["feature"] == feature.name]
     for row in report["clients"] if concerns_clients else ():
-        needs = _features_of_uses(clients()[row["client"]])
+        needs = _features_of_uses(clients()[row["client"]], report["advertised"])
         cells += [cell for use, cell in row["uses"].items() if feature in needs[use]]
     for cell in (cell for cell in cells if cell["verdict"] != NOT_ADVERTISED):
         if causes:
@@ -188,7 +189,7 @@ class Matrix:
     def _client(self, name: str, client: Mapping[str, Any], advertised: Mapping[str, Sequence[int]]) -> dict[str, Any]:
         cells = {
             use: self._use(name, features, _UNUSED_APIS[use], advertised)
-            for use, features in _features_of_uses(client).items()
+            for use, features in _features_of_uses(client, advertised).items()
             if _KEY_API[use] in client["versions"]
         }
         return {"client": name, "version": client["version"], "uses": cells}
@@ -201,8 +202,6 @@ class Matrix:
         picked = negotiated(client["versions"], advertised)
         if client["versions"]["ApiVersions"][1] <= advertised.get("ApiVersions", (0, 0))[1]:
             unused_apis = [*unused_apis, "ApiVersions"]  # the server never has to refuse the client's first request
-        if TRANSACTIONS not in features and not picked.keys() >= set(client.get("works_without", ())):
-            features = [one for one in features if not _needs(one).keys() <= set(client["works_without"])]
         needed = [api for feature in features for api in _needs(feature) if api not in unused_apis]
         missing = [api for api in dict.fromkeys(needed) if api not in picked]
         met = [

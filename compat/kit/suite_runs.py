@@ -21,7 +21,7 @@ from compat.kit.pairs import PairSpec
 
 _SETTINGS: dict[str, str] = {}
 BADLY = "the suite itself"
-"""The name under which a suite is shown that could not tell of its tests."""
+"""The test name under which a suite fails if it crashes before reporting its tests."""
 
 Row = dict[str, Any]
 
@@ -33,9 +33,9 @@ def run(
     known: Sequence[Row] = (),
     save: Callable[[list[Row]], None] = lambda rows: None,
 ) -> list[Row]:
-    """A row for each suite: counts on both brokers, tests that were lost and gained, or why it did not run.
+    """Return a row for each suite, with its counts on both brokers and its changed tests, or why it did not run.
 
-    `save` is given all rows whenever one of them has grown.
+    `save` is called with all rows after each suite.
     """
     before = {(row["suite"], row["version"]): row for row in known}
     rows = [before.get((suite.name, suite.version), _empty(suite)) for suite in suites]
@@ -51,7 +51,7 @@ def run(
                 note(f"suite {suite.name} on {broker.name}")
                 began = time.monotonic()
                 _run_one(suite, broker, row, side, is_guarded)
-                note(f"suite {suite.name} on {broker.name}: {_told(row, side)}, {time.monotonic() - began:.0f} s\n")
+                note(f"suite {suite.name} on {broker.name}: {_summary(row, side)}, {time.monotonic() - began:.0f} s\n")
                 save(rows)
     return rows
 
@@ -65,7 +65,7 @@ def _is_open(row: Mapping[str, Any], side: str) -> bool:
 
 
 def _run_one(suite: Suite, broker: OwnedTarget, row: Row, side: str, is_guarded: bool) -> None:
-    if why := _hindrance(suite, is_guarded):
+    if why := _why_not_run(suite, is_guarded):
         row["not_run"] = why
         return
     if is_guarded and suite.run_confined:
@@ -89,7 +89,7 @@ def _run_one(suite: Suite, broker: OwnedTarget, row: Row, side: str, is_guarded:
                 row["lost"] = {test: why for test, why in row["lost"].items() if test in result.failed}
 
 
-def _hindrance(suite: Suite, is_guarded: bool) -> str:
+def _why_not_run(suite: Suite, is_guarded: bool) -> str:
     if is_guarded and suite.run_confined is None:
         return NOT_CONFINED
     missing = suite.missing()
@@ -97,12 +97,12 @@ def _hindrance(suite: Suite, is_guarded: bool) -> str:
 
 
 def either(first: Result, second: Result) -> Result:
-    """What passed in one of two runs; not every test can pass twice on the same broker."""
+    """Merge two runs. A test passes if it passed in either, because not all can pass twice on the same broker."""
     if BADLY in first.failed:
         return second
-    mended = set(second.passed) & first.failed.keys()
-    failed = {name: why for name, why in first.failed.items() if name not in mended}
-    return Result([*first.passed, *sorted(mended)], failed, first.skipped)
+    passed_later = set(second.passed) & first.failed.keys()
+    failed = {name: why for name, why in first.failed.items() if name not in passed_later}
+    return Result([*first.passed, *sorted(passed_later)], failed, first.skipped)
 
 
 def _result(suite: Suite, broker: Target) -> Result:
@@ -112,7 +112,7 @@ def _result(suite: Suite, broker: Target) -> Result:
         return Result([], {BADLY: f"{type(error).__name__}: {str(error)[:300]}"})
 
 
-def _told(row: Mapping[str, Any], side: str) -> str:
+def _summary(row: Mapping[str, Any], side: str) -> str:
     if side not in row:
         return str(row["not_run"])
     found = row[side]

@@ -24,7 +24,8 @@ from compat.kit.pairs import SETTINGS
 Selection = tuple[str, ...]
 """The options that select the cases of a run."""
 
-QUICK: Final[Selection] = ("--quick",)
+QUICK: Final[Selection] = ("--quick", "--skip", "load.*")
+"""Without the workload, which reports some of the bugs again as causes of its own."""
 IN_CI: Final = {
     "retry-is-appended-again": "everyday.idempotence",
     "sequence-error-has-message": "everyday.idempotence",

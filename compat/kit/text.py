@@ -274,7 +274,7 @@ def client_notes(report: Mapping[str, Any]) -> Iterator[str]:
             "can log in with SCRAM, unlike on Kafka 4" if is_accepted else "cannot log in with SCRAM, as on Kafka 4"
         )
         yield f"librdkafka before 2.6.1, and so kcat 1.7, {result}."
-    if any(evidence(cell) == f"run {PASSED}" for _, _, cell in cells):
+    if any(evidence(cell) == f"run {PASSED}" and cell["causes"] for _, _, cell in cells):
         yield "A client can be broken although its run passed: the run has no retries, failures or load."
 
 

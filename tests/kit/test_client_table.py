@@ -87,7 +87,7 @@ def test_kafka_go_needs_an_old_join_group_version():
 
 
 def test_franz_go_produces_without_init_producer_id():
-    shown = cells("produce", advertised=ALL_VERSIONS | {"InitProducerId": (0, -1)})
+    shown = cells("produce", advertised={api: span for api, span in ALL_VERSIONS.items() if api != "InitProducerId"})
     assert with_verdict("not advertised", shown) == {"java", "kafka-python"}
 
 

@@ -252,7 +252,7 @@ def _of_field(mismatch: Mismatch) -> str:
 
 
 def _is_about_an_error(step: Step, mismatch: Mismatch) -> bool:
-    """Return whether error codes differ. In a group of several members, a heartbeat is shown as [error code, ...]."""
+    """Return whether error codes differ. Cases with several share members record a heartbeat as [error code, ...]."""
     ours, theirs = mismatch.target, mismatch.reference
     if step.api == "ShareGroupHeartbeat" and not mismatch.path and isinstance(ours, list) and isinstance(theirs, list):
         return ours[:1] != theirs[:1]

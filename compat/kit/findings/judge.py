@@ -30,7 +30,7 @@ FOLLOWS: Final = "it follows from an earlier difference in the case"
 NOT_REPEATED: Final = "the difference appeared in only one of two runs of the case"
 _OTHER_STEP: Final = "the case takes other steps than on the reference"
 GOES_ON: Final = "the case goes on"
-"""The reference's outcome in a step at which the case stopped on the tested server."""
+"""The placeholder for the reference's outcome, if the case stopped only on the tested server."""
 
 _INVALID_IN_ANY_STATE: Final = frozenset({
     errors.CORRUPT_MESSAGE, errors.INVALID_RECORD, errors.INVALID_REQUEST, errors.INVALID_TOPIC_EXCEPTION,
@@ -40,7 +40,7 @@ _INVALID_IN_ANY_STATE: Final = frozenset({
     errors.INVALID_REGULAR_EXPRESSION,
 })  # fmt: skip
 _STATE_FIELDS: Final = ("producerEpoch", "sessionId", "memberEpoch", "generationId", "leader", "numPartitions")
-"""Fields whose value, even if clients accept any, shows that the two servers' states have parted."""
+"""Fields in which a difference shows that the two servers' states have diverged, even if clients accept any value."""
 _BUMPS_EPOCH_SINCE: Final = 5
 """Since this version, EndTxn also raises the producer's epoch, so no other version has the same effect."""
 
@@ -85,7 +85,7 @@ class Finding(NamedTuple):
 
     @property
     def is_beyond_timing(self) -> bool:
-        """Whether no delay can explain the finding, so that seeing it once is enough."""
+        """Whether timing cannot explain the finding. Such a finding counts even if it appears only once."""
         if self.mismatch.kind == Kind.FAILURE:
             return self.mismatch.target in (MALFORMED, WRONG_CORRELATION_ID, RESPONSE_TO_ACKS_0)
         is_late = self.mismatch.field == NO_RECORDS
@@ -140,12 +140,12 @@ def judge(
 def _parted_by_substitutes(
     targets: Sequence[Step], parting_writes: Sequence[tuple[Step, str]]
 ) -> dict[int, dict[str, str]]:
-    """Return the names whose state each substitute has made differ, with the reasons, by step number.
+    """Return the topics and groups whose state diverges at each substitute, with the reasons, by step number.
 
-    A substitute's response is not compared, but a case that loops over versions also sends the same request in a
-    version that is. For example, if a server has only JoinGroup v5 and a join goes differently in the loop's pass for
-    v5, then it does so in the passes for v6 to v9 too, which use other groups. Names that both requests share are left
-    out, so that a substitute cannot hide the compared request's own finding.
+    A substitute is a request that was sent in another version than the recorded one, so its response is not compared.
+    Its effect is inferred from the same request in a version that was compared. For example, a server has only
+    JoinGroup v5, and a v5 join goes differently than on Kafka. The substitutes for v6 to v9 then do so too, in their
+    own groups. Names that both requests share are left out, so that a substitute cannot hide the compared finding.
     """
     compared = {
         (step.api, step.version, step.request): (step.sent.names, reason)
@@ -324,7 +324,7 @@ class _Judge:
                 self._parted.setdefault(name, reason)
 
     def _why_parted(self, step: Step) -> str:
-        """Return the reason if the state that a step depends on differs. A request without names depends on all."""
+        """Return why the state that a step depends on has diverged, or "". A request without names depends on all."""
         names = (step.sent and step.sent.names) or self._parted
         return next((self._parted[name] for name in sorted(names) if name in self._parted), "")
 

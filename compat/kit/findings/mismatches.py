@@ -71,7 +71,7 @@ class Variables:
         self._equal: list[Json] = []
 
     def add_equal(self, value: Json) -> None:
-        """Pair the variables in a value that both servers have sent with themselves, when a pair is next needed."""
+        """Remember a value that both servers have sent. `are_same` later pairs each variable in it with itself."""
         self._equal.append(value)
 
     def _pair(self, target: str, reference: str) -> None:
@@ -173,7 +173,7 @@ class _Walk:
 
 
 def _identity(item: dict[str, Json]) -> str:
-    """An entry with a name is identified without its topic id, because a server may leave that id out."""
+    """Return the key that pairs an entry. It omits the topic id of a named entry, which a server may leave out."""
     return identity({key: value for key, value in item.items() if key != "topicId" or not item.get("name")})
 
 
