@@ -11,8 +11,10 @@ from compat.kit.case_comparison import CaseResult
 from compat.kit.differential.recorded import RecordedKafka
 from compat.kit.differential.step import CLOSED, STOPPED, Sent, Step
 from compat.kit.findings import ordinary
+from compat.kit.findings.allowances import Allowances
 from compat.kit.findings.judge import judge
 from compat.kit.matrix import Matrix, add_run
+from compat.kit.pairs import Pair
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
 from klamm.server.security.sasl.scram import ScramExchange
@@ -68,6 +70,20 @@ def test_a_consumer_does_not_need_the_search_by_time(note, count):
 def test_a_failure_that_depends_on_the_version_of_another_api_breaks_no_client():
     rows = [("SyncGroup", 0, f"syncs, round {number}", outcome, FINE) for number, outcome in enumerate((CLOSED, FINE))]
     assert with_verdict("broken", cells(GROUP, (GROUPS, *rows))) == set()
+
+
+@pytest.mark.parametrize(("join_version", "grade"), [(0, "unusual"), (2, "serious")])
+def test_a_group_that_no_client_would_join_that_way_yields_nothing_serious(join_version, grade):
+    served = {key: range(api.low, api.high + 1) for key, api in APIS.items()}
+    allowances = Allowances(Pair(None, None, {"": (served, served)}))
+    rows = [("JoinGroup", join_version, FINE), ("SyncGroup", 0, {"errorCode": errors.UNKNOWN_MEMBER_ID})]
+    left = [
+        Step(api, version, "any", outcome, (), number, Sent(api, version, None, frozenset(["group"])))
+        for number, (api, version, outcome) in enumerate(rows, 1)
+    ]
+    right = [step._replace(outcome=FINE) for step in left]
+    verdict = judge(CaseResult(GROUPS, [], [], [], "", Counter(), (left, right)), allowances)
+    assert [one.grade for one in verdict.findings] == [grade]
 
 
 def test_a_forgotten_batch_breaks_only_producers_with_several_in_flight():

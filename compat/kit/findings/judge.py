@@ -199,12 +199,16 @@ class _Judge:
         """The names whose state differs between the servers, each with the reason. "" is the state without a name."""
         self._parted_by_substitutes = parted_by_substitutes
         self._excuse_for_a_stop = ""
+        self._outdated_groups: set[str] = set()
+        """The groups that were joined with a version of JoinGroup that no common client would pick."""
         self.parting_writes: list[tuple[Step, str]] = []
         """The writes that had different effects on the two servers, each with the reason."""
         self.verdict = Verdict([], [], Counter(), Counter(), Counter())
 
     def add(self, target: Step, reference: Step | None) -> None:
         self._excuse_for_a_stop = ""
+        if target.api == "JoinGroup" and target.sent and self._is_outdated(target):
+            self._outdated_groups |= target.sent.names
         if reference is None:
             self._leave_out(target, self._why_parted(target) or _OTHER_STEP, has_parted=True)
         elif isinstance(target.outcome, Skipped) or isinstance(reference.outcome, Skipped):
@@ -302,14 +306,16 @@ class _Judge:
     def _grade(self, target: Step, mismatch: Mismatch) -> tuple[Grade, str]:
         grade, effect = grade_of(self._case, target, mismatch)
         # A request that prepares a case has a fixed version, which says nothing about the newer versions.
-        if (
-            grade == Grade.SERIOUS
-            and target.request != SETUP
-            and self._allowances
-            and self._allowances.is_outdated(target.api, target.version)
-        ):
+        if grade != Grade.SERIOUS or target.request == SETUP:
+            return grade, effect
+        if self._is_outdated(target):
             return Grade.UNUSUAL, f"{effect} However, the common clients use a newer version of this API."
+        if target.sent and target.sent.names & self._outdated_groups:
+            return Grade.UNUSUAL, f"{effect} However, the common clients join with a newer version of JoinGroup."
         return grade, effect
+
+    def _is_outdated(self, step: Step) -> bool:
+        return self._allowances is not None and self._allowances.is_outdated(step.api, step.version)
 
     def _leave_out(self, target: Step, reason: str, *, has_parted: bool) -> None:
         self.verdict.not_counted[reason] += 1
