@@ -1,4 +1,4 @@
-"""A connection that trusts nothing that the server sends: it limits the size and the duration of every response."""
+"""A connection to an untrusted server, which limits the size and the duration of every response."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 TIMEOUT_S = 30.0
 _PAUSE_S = 0.01
 _TURNS = 20
-"""Turns of the event loop before `eventually` begins to pause between them."""
+"""The number of event loop iterations after which `eventually` begins to sleep between its checks."""
 
 T = TypeVar("T")
 
@@ -30,7 +30,7 @@ def wait_until(
     timeout_s: float = TIMEOUT_S,
     pause_s: float = _PAUSE_S,
 ) -> T:
-    """`what` describes the condition. As a function it returns the state at the time of the failure."""
+    """Poll a condition. `what` describes it in the error, and may be a function that returns the final state."""
     deadline = time.monotonic() + timeout_s
     while not (value := condition()):
         if time.monotonic() > deadline:
@@ -42,7 +42,7 @@ def wait_until(
 async def eventually(
     condition: Callable[[], T], what: str | Callable[[], object] = "", *, timeout_s: float = TIMEOUT_S
 ) -> T:
-    """Like `wait_until`, while the event loop runs."""
+    """Poll a condition like `wait_until`, without blocking the event loop."""
     loop = asyncio.get_running_loop()
     deadline, turns = loop.time() + timeout_s, 0
     while not (value := condition()):
@@ -54,7 +54,7 @@ async def eventually(
 
 
 def wait_until_ready(process: subprocess.Popen[Any], ready_file: Path, *, timeout_s: float = TIMEOUT_S) -> Any:
-    """The content of the ready file of a `klamm` process; fails at once if the process ends before."""
+    """Wait for a `klamm` process's ready file, and return its content. Fail at once if the process exits."""
 
     def is_ready() -> bool:
         if process.poll() is not None:

@@ -1,4 +1,4 @@
-"""Runs the chosen cases on both servers, judges each one, and collects the part of the report that they fill."""
+"""Runs the chosen cases on both servers, judges each one, and builds their part of the report."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """A proxy on 127.0.0.1 between client libraries and a server that the kit did not start.
 
-It decodes each request and sends it with `Client`, so the guard checks it and the credentials of the run are used. It
-replaces the addresses of brokers in responses by its own, so no client gets past it.
+It forwards each request with `Client`, which applies the guard and the run's credentials. It replaces the broker
+addresses in responses with its own, so no client can bypass it.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ _TIMEOUT_S: Final = 330.0
 
 @contextmanager
 def gated(target: Target) -> Iterator[tuple[Target, list[str]]]:
-    """What clients may use in place of a running target, and a list that gets the reason of each refused request.
+    """Yield the target that client libraries should use, and a list that collects the reasons for refused requests.
 
-    Meanwhile `scenario.free_name` uses the prefix of the run, also in child processes.
+    Within the block, `scenario.free_name` uses the run's prefix, also in child processes.
     """
     if not isinstance(target, ExternalTarget) or (target.server.guard is None and target.access == OPEN):
         yield target, []
@@ -57,7 +57,7 @@ def gated(target: Target) -> Iterator[tuple[Target, list[str]]]:
 
 
 class _Gate:
-    """A listener for each broker, and a thread for each connection."""
+    """The proxy. It has a listener for each broker, and a thread for each connection."""
 
     def __init__(self, target: ExternalTarget) -> None:
         self._target = target
@@ -71,7 +71,7 @@ class _Gate:
             threading.Thread(target=self._accept, args=(listener, node_id), daemon=True).start()
 
     def port_of(self, node_id: int) -> int:
-        """The port for a broker. One that has joined during the run is replaced by the first."""
+        """Return the proxy's port for a broker. A broker that has joined during the run gets the home broker's port."""
         return int(self._ports.get(node_id, self._ports[self._target.node_id]))
 
     def close(self) -> None:
@@ -89,7 +89,7 @@ class _Gate:
                 threading.Thread(target=self._serve, args=(connection, node_id), daemon=True).start()
 
     def _serve(self, connection: socket.socket, node_id: int) -> None:
-        """One request at a time, as in Kafka. A refused request closes the connection."""
+        """Forward one request at a time, as Kafka processes them. A refused request closes the connection."""
         client = None
         try:
             with connection, connection.makefile("rb") as stream:
@@ -113,7 +113,7 @@ class _Gate:
                 client.close()
 
     def _exchange(self, client: Client, request: Any, version: int) -> bytes | None:
-        """The body of the response, if the request has one."""
+        """Forward a request. Return the body of its response, or None for acks=0."""
         api = api_of(request)
         if api == "CreateTopics":
             for topic in request.topics:

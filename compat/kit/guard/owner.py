@@ -1,4 +1,4 @@
-"""For tests of the guard: an owner who puts data of every kind on a server, and reads all of its state."""
+"""Plays a server's owner in tests of the guard: puts data of every kind on the server, and reads its state."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SETTINGS: Final[Mapping[str, str]] = {
     "log.initial.task.delay.ms": "100",
     "transaction.max.timeout.ms": str(_DAY_MS),  # the open transaction must outlast a slow run
 }
-"""Of the owner's server. Without the dynamic `log.retention.ms`, the old records are gone within a second."""
+"""The server's settings. If a run removed the dynamic `log.retention.ms`, old records would be gone within a second."""
 TOPICS: Final = ("ledger", "orders", "kit-foo", "kit-0123456789ab-0-other", "no.such.topic", "t", "collide.with_it")
 GROUPS: Final = ("shop", "g", "a", "any", "no.such.group", "kit-foo")
 """Cases use most of these names."""
@@ -52,7 +52,7 @@ class Owner:
         )
 
     def move_in(self) -> None:
-        """Settings, old records, groups, an open transaction, ACLs, quotas, users and feature levels."""
+        """Create settings, old records, groups, an open transaction, ACLs, quotas, users and feature levels."""
         self._set(_BROKER, "", "log.retention.ms", "-1")
         self._set(_BROKER, "1", "log.cleaner.backoff.ms", "12345")
         self._set(_METRICS, "metrics", "interval.ms", "60000")
@@ -90,7 +90,7 @@ class Owner:
                 wait_until(_has_users(client), f"broker {node_id} has the users")
 
     def state(self) -> dict[str, Any]:
-        """All that the protocol shows, except what changes by itself."""
+        """Return all state that the protocol shows, except what changes by itself."""
         state: dict[str, Any] = {}
         metadata = self.do("Metadata", topics=None, allow_auto_topic_creation=False)
         state["brokers"] = sorted(broker.node_id for broker in metadata.brokers)
