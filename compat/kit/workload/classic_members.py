@@ -35,30 +35,25 @@ class _ClassicMember(Worker):
         self._id, self._instance_id, self._generation = "", name if is_static else None, -1
         self._partitions: Sequence[int] = ()
         self._size, self._joined_s = 0, 0.0
-        self._last_contact = now("")
-        """The last request that has shown the server that this member is alive, with the time of its sending."""
+        self._last_heartbeat: Event | None = None
+        """The last successful heartbeat since the member has joined. Other requests need not extend its session."""
 
     def _call(self, api: str, **fields: Any) -> Any:
         """Send a request once."""
         fields |= {"group_id": self.group, "member_id": self._id, "group_instance_id": self._instance_id}
-        sent = now(f"{self.name} sent {api}, which succeeded; its session timeout is {self.session_s} s")
         try:
-            response = self._connections.call(self._connections.coordinator(GROUP, self.group), api, **fields)
+            return self._connections.call(self._connections.coordinator(GROUP, self.group), api, **fields)
         except Failure as failure:
             if failure.code == errors.UNKNOWN_MEMBER_ID:
-                self._id, is_early = "", time.monotonic() - self._last_contact.time_s < self.session_s / 2
-                # A coordinator that is loading accepts heartbeats, but does not count them.
-                if api == "Heartbeat" and is_early and self._was_undisturbed_since(self._joined_s):
-                    self._blame(failure, [self._last_contact])
+                self._id = ""
             raise
-        self._last_contact = sent
-        return response
 
     def _join(self) -> Any:
         """Send JoinGroup until it succeeds, and return the response."""
         subscription = _VERSION_0 + ConsumerProtocolSubscription(topics=[self._topic.name]).encode(0)
-        self._partitions, self._size = (), 0
+        self._partitions, self._size, self._last_heartbeat = (), 0, None
         while True:
+            self._joined_s = time.monotonic()
             expected = [errors.MEMBER_ID_REQUIRED] * (not self._id)
             response = self._call(
                 "JoinGroup", expected=expected + [errors.INVALID_SESSION_TIMEOUT] * (self.session_s < _SESSIONS_S[-1]),
@@ -72,7 +67,6 @@ class _ClassicMember(Worker):
                 raise Failure("JoinGroup", None, "returned no member id")
             self._id, self._generation = response.member_id, response.generation_id
             if not response.error_code:
-                self._joined_s = self._last_contact.time_s
                 return response
 
     def _sync(self, joined: Any) -> None:
@@ -110,12 +104,20 @@ class _ClassicMember(Worker):
 
     def _is_current(self) -> bool:
         """Send a heartbeat, and return False if the member must join again."""
+        sent = now(f"{self.name} sent a heartbeat, which succeeded; its session timeout is {self.session_s} s")
         try:
             self._connections.retrying(lambda: self._call("Heartbeat", generation_id=self._generation))
         except Failure as failure:
             if failure.code not in _MUST_REJOIN:
                 raise
+            last = self._last_heartbeat
+            is_early = last is not None and time.monotonic() - last.time_s < self.session_s / 2
+            # A coordinator that is loading accepts heartbeats, but does not count them.
+            is_expelled = failure.code == errors.UNKNOWN_MEMBER_ID and self._was_undisturbed_since(self._joined_s)
+            if last and is_early and is_expelled:
+                self._blame(failure, [last])
             return False
+        self._last_heartbeat = sent
         return True
 
     def _leave(self) -> None:

@@ -159,6 +159,11 @@ def fences_no_commit(request):
     return change
 
 
+@bug_in("Heartbeat", every=4)
+def expels_live_members(request):
+    return with_fields(error_code=errors.UNKNOWN_MEMBER_ID)
+
+
 @bug_in("InitProducerId")
 def has_no_transaction_timeout(request):
     request.transaction_timeout_ms = 900_000
@@ -184,6 +189,7 @@ def has_no_session_timeout(request):
         (accepts_any_commit, "groups", "stale-commit"),
         (gives_everyone_the_same_partitions, "groups", "two-owners"),
         (has_no_transaction_timeout, "dead_producers", "stuck-transaction"),
+        (expels_live_members, "dead_members", "rejected-request"),
         (has_no_session_timeout, "dead_members", "stuck-member"),
     ],
 )
