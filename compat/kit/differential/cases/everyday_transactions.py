@@ -39,6 +39,7 @@ class _Transactional:
 
     def __init__(self, app: App, name: str, note: str, *, is_v2: bool = False) -> None:
         self._app, self._is_v2, self._sequence = app, is_v2, 0
+        self._offset, self._is_retry = -1, False
         answer = app.ask(InitProducerIdRequest, note, transactional_id=name, transaction_timeout_ms=60000)
         self.identity = {"producer_id": answer.producer_id, "producer_epoch": answer.producer_epoch}
         self.fields = {"transactional_id": name, **self.identity}
@@ -49,13 +50,23 @@ class _Transactional:
             topics = [{"name": topic.name, "partitions": [0]}]
             self._app.ask(AddPartitionsToTxnRequest, f"before {note}", v3_and_below_topics=topics, **fields)
         data = batch(*values, base_sequence=self._sequence, transactional=True, **self.identity)
-        self._app.produce(note, topic, data, _only_the_error, transactional_id=self.fields["transactional_id"])
+        self._app.produce(note, topic, data, self._shown, transactional_id=self.fields["transactional_id"])
         self._sequence += len(values)
+
+    def _shown(self, answer: Any) -> dict[str, Any]:
+        """Leave out the offset, except for whether a retry gets the same one as the first attempt."""
+        offset = answer.responses[0].partition_responses[0].base_offset
+        before, self._offset = self._offset, offset
+        if not self._is_retry:
+            return _only_the_error(answer)
+        return {**_only_the_error(answer), "baseOffset": "<as before>" if offset == before else "<another one>"}
 
     def resend(self, note: str, topic: Topic, *values: bytes) -> None:
         """Repeat the requests of the latest `send`."""
         self._sequence -= len(values)
+        self._is_retry = True
         self.send(note, topic, *values)
+        self._is_retry = False
 
     def end(self, note: str, *, is_commit: bool) -> None:
         answer = self._app.ask(EndTxnRequest, note, committed=is_commit, **self.fields)
