@@ -194,7 +194,8 @@ def read(consumer: Consumer, count: int) -> list[Fetched]:
     records: list[Fetched] = []
     deadline = time.monotonic() + TIMEOUT_S
     while len(records) < count:
-        assert time.monotonic() < deadline, f"timed out with {len(records)} of {count} records"
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"timed out with {len(records)} of {count} records")
         records += consumer.poll(POLL_MS)
     return records + consumer.poll(POLL_MS)
 

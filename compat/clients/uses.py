@@ -33,6 +33,8 @@ PASSED: Final = "passed"
 FAILED: Final = "failed"
 TIMED_OUT: Final = "timed out"
 NOT_RUN: Final = "not run"
+TIMEOUT_STATUS: Final = 124
+"""The exit status of a process that has run out of time."""
 
 _ALL_PARTITIONS: Final = frozenset(range(PARTITIONS))
 _ORPHAN_S: Final = 60.0
@@ -88,7 +90,8 @@ class _Use:
             scenarios[self._name]()
         except Exception as error:
             kind = "" if isinstance(error, AssertionError) else f"{type(error).__name__}: "
-            _print(use=self._name, outcome=FAILED, detail=f"{kind}{error}")
+            is_timeout = isinstance(error, TimeoutError) or isinstance(error.__cause__, TimeoutError)
+            _print(use=self._name, outcome=TIMED_OUT if is_timeout else FAILED, detail=f"{kind}{error}")
             return
         _print(use=self._name, outcome=PASSED, detail="")
         for close in self._closers:  # members must leave, so that the cleanup can delete their groups
@@ -173,7 +176,7 @@ def _print(**event: Any) -> None:
 
 def main() -> None:
     order = Order(**json.loads(sys.argv[1]))
-    timer = threading.Timer(_ORPHAN_S, os._exit, [1])
+    timer = threading.Timer(_ORPHAN_S, os._exit, [TIMEOUT_STATUS])
     timer.daemon = True
     timer.start()
     with Library(order.folder, (), options=order.options).opened() as client:

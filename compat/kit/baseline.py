@@ -7,9 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from compat.clients.uses import PASSED
 from compat.kit.differential.step import ON_CONTROLLER
 from compat.kit.findings.causes import WORDING
 from compat.kit.findings.grades import rank
+from compat.kit.library_runs import AFTER_LIBRARIES, SUITE_SUFFIX
 from compat.kit.workload.results import CLEANUP, NOT_TESTED, SETUP
 from klamm.kproto.apis import APIS
 from klamm.system.text_files import decode_text
@@ -19,6 +21,15 @@ Report = Mapping[str, Any]
 _ADDRESSES: Final = "address/"
 _STEPS_MAX: Final = 100_000
 _SAME_OPTIONS: Final = ("against", "short", "quick", "disposable", "strict")
+_CHANGED_SINCE_0_2: Final = (
+    "client_batches.stored_as_kafka_stores_them",
+    "everyday.committed_offsets",
+    "everyday.consumer_group",
+    "everyday.offsets_in_transactions",
+    "everyday.rebalance",
+    "pending_offsets.committed_or_aborted",
+)
+"""The cases that send other requests than in klamm 0.2, including the unrecorded requests that prepare them."""
 
 
 def read(path: Path, now: Report) -> Report:
@@ -47,36 +58,71 @@ def read(path: Path, now: Report) -> Report:
 
 def compared(before: Report, now: Report) -> dict[str, Any]:
     """Return what is worse than in the baseline, the checks that are new, and the ids of the causes that are gone."""
+    is_from_0_2 = "restart" not in before and "restart" in now
     earlier = {row["case"]: row for row in before["by_case"]}
     shared = [(earlier[row["case"]], row) for row in now["by_case"] if row["case"] in earlier]
-    worse = [change for old, new in shared for change in _worse_in_case(old, new, before.get("advertised", {}))]
-    worse += _lost_versions(before, now)
-    is_from_0_2 = "restart" not in before  # klamm 0.2 had no workload, and did not check addresses
+    worse: list[dict[str, str]] = []
     new: list[dict[str, str]] = []
+    for old, row in shared:
+        for change in _worse_in_case(old, row, before.get("advertised", {})):
+            (new if is_from_0_2 and _is_due_to_the_kit(old, row, change["cause"]) else worse).append(change)
+    worse += _lost_versions(before, now)
     for name in (name for name in now["broken"] if name not in before["broken"]):
-        (new if is_from_0_2 and name in (SETUP, CLEANUP) else worse).append(_change(name, "", now["broken"][name]))
-    lost = {(suite["suite"], test) for suite in before["suites"] for test in suite["lost"]}
-    ran = {suite["suite"] for suite in before["suites"] if "target" in suite}
-    for suite in (suite for suite in now["suites"] if suite["suite"] in ran):
-        tests = [test for test in suite["lost"] if (suite["suite"], test) not in lost]
-        worse += [_change(f"suite {suite['suite']}", "", f"the test {test} fails") for test in tests]
+        is_new_part = name in (SETUP, CLEANUP) or name.endswith(AFTER_LIBRARIES)  # klamm 0.2 ran neither
+        (new if is_from_0_2 and is_new_part else worse).append(_change(name, "", now["broken"][name]))
+    suites = _compared_suites(before, now)
+    worse += suites["worse"]
     were = {
-        cause for old, new in shared if _response_count(new) >= _response_count(old) for cause in old.get("causes", ())
+        cause for old, row in shared if _response_count(row) >= _response_count(old) for cause in old.get("causes", ())
     }
     remain = {cause for row in now["by_case"] for cause in row.get("causes", ())}
     known = {cause["id"] for cause in before["causes"]}
     if were - remain or _message_count(now) > _message_count(before):
         known.add(WORDING)  # a fix has added messages, or has uncovered them
     for cause in (cause for cause in now["causes"] if not cause["cases"] and cause["id"] not in known):
-        is_new_check = cause["id"].startswith(_ADDRESSES) and is_from_0_2
+        is_new_check = cause["id"].startswith(_ADDRESSES) and is_from_0_2  # klamm 0.2 did not check addresses
         change = _change("the server", cause["id"], f"a new {cause['grade']} difference")
         (new if is_new_check else worse).append(change)
     checks = _compared_checks(before, now)
     return {
         "worse": worse + checks["worse"],
         "fixed": sorted(were - remain) + checks["fixed"],
-        "new": new + checks["new"],
+        "new": new + suites["new"] + checks["new"],
     }
+
+
+def _is_due_to_the_kit(old: Report, new: Report, cause: str) -> bool:
+    """Return whether a case can look worse than in a baseline of klamm 0.2 although the server is the same."""
+    if new["case"] in _CHANGED_SINCE_0_2:
+        return True
+    if not cause:  # everyday.transactions_v2 now runs only if the server has finalized this feature
+        return "transaction.version" in new.get("cut", "")
+    before, now = old.get("causes", {}).get(cause), new["causes"][cause]
+    # If the same responses differ as before, only the kit's grading has changed.
+    return before is not None and (before["responses"], before["steps"]) == (now["responses"], now["steps"])
+
+
+def _compared_suites(before: Report, now: Report) -> dict[str, Any]:
+    """Compare the client suites and the library runs. A library's use is worse only if it passed in the baseline."""
+    lost = {(suite["suite"], test) for suite in before["suites"] for test in suite["lost"]}
+    ran = {suite["suite"] for suite in before["suites"] if "target" in suite}
+    passed = {
+        (row["client"] + SUITE_SUFFIX, use)
+        for row in before.get("clients", ())
+        for use, cell in row["uses"].items()
+        if "run" in cell and cell["run"]["outcome"] == PASSED
+    }
+    worse: list[dict[str, str]] = []
+    new: list[dict[str, str]] = []
+    for name, test in ((suite["suite"], test) for suite in now["suites"] for test in suite["lost"]):
+        if (name, test) in lost:
+            continue
+        change = _change(f"suite {name}", "", f"the test {test} fails")
+        if name.endswith(SUITE_SUFFIX):
+            (worse if (name, test) in passed else new).append(change)
+        elif name in ran:
+            worse.append(change)
+    return {"worse": worse, "new": new, "fixed": []}
 
 
 def _compared_checks(before: Report, now: Report) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """`klamm compat run` compares two servers' responses to the same requests, and checks one's guarantees under load.
 
-The exit status is 0 if every difference is known, no guarantee is broken and every allow-listed client test passed.
-It is 1 otherwise, and 2 if the run could not take place. With `--baseline`, it is 1 only if something has got worse.
+The exit status is 1 if a difference is unknown, a guarantee is broken, or a client library or an allow-listed client
+test fails. With `--baseline`, it is 1 only if something has got worse. It is 2 if the run could not take place.
 Error message texts are counted separately, and affect the status only for klamm.
 """
 
@@ -317,7 +317,7 @@ def _report(
             raise
         report["broken"]["the client suites"] = one_line(str(error))
     if not options.no_suites and not options.only:
-        library_runs.add_to(report, wanted, _note)
+        library_runs.add_to(report, wanted, _note, partial(_matches, patterns=options.skip))
     workload.correct_verdicts(report)
     report.pop("unfinished", None)
     report.pop("baseline", None)

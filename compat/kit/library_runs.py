@@ -19,19 +19,33 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import IO, Any, Final, NamedTuple
 
 from compat.clients.client_libraries import IN_CLIENT_TABLE
-from compat.clients.scenario import PARTITIONS
-from compat.clients.uses import FAILED, GROUP, KIP_848, NOT_RUN, PASSED, PRODUCE, TIMED_OUT, Order, stored_records
+from compat.clients.scenario import PARTITIONS, PREFIX_VARIABLE
+from compat.clients.uses import (
+    FAILED,
+    GROUP,
+    KIP_848,
+    NOT_RUN,
+    PASSED,
+    PRODUCE,
+    TIMED_OUT,
+    TIMEOUT_STATUS,
+    Order,
+    stored_records,
+)
 from compat.harness.access import OPEN, accepts_repeated_nonce
+from compat.harness.external import ExternalTarget
 from compat.harness.kafka_jars import ROOT
+from compat.harness.targets import Target
 from compat.kit import matrix, pairs
 from compat.kit.case_comparison import warm_up
 from compat.kit.client_versions import clients
 from compat.kit.differential.recorded import RECORDED
 from compat.kit.differential.run import NotServed, Run, SetupFailed, Topic, records_for
-from compat.kit.findings.causes import OUTAGE
+from compat.kit.findings.causes import OUTAGE, UNREACHABLE
 from compat.kit.findings.sentences import one_line
 from compat.kit.guard.gate import gated
 from compat.kit.guard.rules import Refused
+from compat.kit.suite_runs import HAS_UNREACHABLE_ADDRESS
 from klamm.kproto import records
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.produce import ProduceRequest
@@ -40,9 +54,11 @@ from klamm.kproto.record_encoding import Record
 TIMEOUT_S: Final = 13.0
 """The time for all libraries together. With Kafka's default delays, a new group takes up to six seconds to form."""
 _EXTENSION_S: Final = 4.0
-"""On a busy machine, the libraries get more time for as long as one of them has begun a step this recently."""
+"""On a busy machine, each new step of a library extends the deadline to this much later, up to twice `TIMEOUT_S`."""
 SUITE_SUFFIX: Final = " uses"
 """A library's row in `suites` has the client's name with this suffix."""
+AFTER_LIBRARIES: Final = ", after the client libraries"
+"""The suffix of a failed cleanup's key in the report's `broken`."""
 _SETUP_TIMEOUT_S: Final = 3.0
 _DETAIL_CHARACTERS_MAX: Final = 300
 _SERVER_FAILURES: Final = (RuntimeError, OSError, ProtocolError, KafkaError, NotServed, Refused, IndexError)
@@ -59,14 +75,24 @@ class _Running(NamedTuple):
     log: IO[bytes]
 
 
-def add_to(report: dict[str, Any], wanted: pairs.PairSpec, note: Callable[[str], None]) -> None:
-    """Run the libraries, and add their results to the report's `clients` and `suites`. Also try an old SCRAM login."""
+def add_to(
+    report: dict[str, Any],
+    wanted: pairs.PairSpec,
+    note: Callable[[str], None],
+    is_skipped: Callable[[str], bool] = lambda suite: False,
+) -> None:
+    """Run the libraries, and add their results to the report's `clients` and `suites`. Also try an old SCRAM login.
+
+    A library is left out if `is_skipped` is true for the name of its client suite.
+    """
     if "clients" not in report or any(cause["id"] == OUTAGE for cause in report["causes"]):
         return
     if ":" in wanted.left and (is_accepted := accepts_repeated_nonce(wanted.left, wanted.access)) is not None:
         report["accepts_old_librdkafka_scram"] = is_accepted
     rows = {row["client"]: row for row in report["clients"] if row["client"] in IN_CLIENT_TABLE}
-    obstacles = {name: IN_CLIENT_TABLE[name].why_unavailable() for name in rows}
+    rows = {name: row for name, row in rows.items() if not is_skipped(IN_CLIENT_TABLE[name].folder)}
+    unreachable = HAS_UNREACHABLE_ADDRESS if any(cause["id"] == UNREACHABLE for cause in report["causes"]) else ""
+    obstacles = {name: unreachable or IN_CLIENT_TABLE[name].why_unavailable() for name in rows}
     chosen = {
         name: uses
         for name, row in rows.items()
@@ -88,10 +114,10 @@ def add_to(report: dict[str, Any], wanted: pairs.PairSpec, note: Callable[[str],
 def _can_run(use: str, cell: Mapping[str, Any], wanted: pairs.PairSpec) -> bool:
     """Return whether running a use can tell more than its prediction."""
     is_proxied = ":" in wanted.left and not (wanted.is_disposable and wanted.access == OPEN)
-    if is_proxied and any(cause.endswith("/malformed-response") for cause in cell["tolerated"]):
+    if is_proxied and any(cause.endswith("/malformed-response") for cause in cell.get("tolerated", ())):
         return False  # the guard's proxy closes the connection at a malformed response that this client would accept
     # If the server lacks an optional feature, a client would only wait in vain.
-    return use in (PRODUCE, GROUP) or cell["predicted"] in (matrix.WORKS, matrix.BROKEN)
+    return use in (PRODUCE, GROUP) or cell.get("predicted", cell["verdict"]) in (matrix.WORKS, matrix.BROKEN)
 
 
 def _as_suite(cells: Mapping[str, Any]) -> dict[str, Any]:
@@ -115,11 +141,14 @@ def _run(
         with pairs.running(spec, ends=ends) as pair:
             if prefix := pair.plan().prefix:
                 note(f"the client libraries change only what begins with {prefix}\n")
-            warm_up(pair)
-            results = _run_on(pair, chosen)
+            if isinstance(pair.left, ExternalTarget) and pair.left.server.unreachable:
+                why_not = HAS_UNREACHABLE_ADDRESS
+            else:
+                warm_up(pair)
+                results = _run_on(pair, chosen)
     except _SERVER_FAILURES as error:
         why_not = f"the kit could not prepare the topics: {error}"
-    broken |= {f"{name}, after the client libraries": why for name, why in ends.items()}
+    broken |= {name + AFTER_LIBRARIES: why for name, why in ends.items()}
     return {
         name: {use: results.get(name, {}).get(use) or _result(NOT_RUN, why_not) for use in uses}
         for name, uses in chosen.items()
@@ -129,9 +158,10 @@ def _run(
 def _run_on(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]]) -> Results:
     now_ms = int(time.time() * 1000)
     topics = _create_topics(pair, chosen, now_ms)
-    with gated(pair.left) as (entrance, refusals), ExitStack() as stack:
+    with ExitStack() as stack:
+        gates = {name: stack.enter_context(_nested_gate(pair.left)) for name in chosen}
         processes = {}
-        for name in chosen:
+        for name, (entrance, _) in gates.items():
             library, is_idempotent = IN_CLIENT_TABLE[name], clients()[name]["is_idempotent_by_default"]
             order = Order(library.folder, library.options, entrance.bootstrap, is_idempotent, topics[name], now_ms)
             processes[name] = stack.enter_context(_started(order))
@@ -140,17 +170,30 @@ def _run_on(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]]) -> Results:
             name: outcomes(chosen[name], _text(output), _text(log), process.poll())
             for name, (process, output, log) in processes.items()
         }
-        refusal = refusals[0] if refusals else ""
-    for result in (result for by_use in results.values() for result in by_use.values()):
-        if refusal and result["outcome"] != PASSED:  # the guard may be the cause, so the server is not blamed
-            result |= _result(NOT_RUN, f"the guard refused a request of a library: {refusal}")
+        for name, (_, refusals) in gates.items():
+            for result in results[name].values():
+                if refusals and result["outcome"] != PASSED:  # the guard may be the cause, so the server is not blamed
+                    result |= _result(NOT_RUN, f"the guard refused a request of the library: {refusals[0]}")
     return results
+
+
+@contextmanager
+def _nested_gate(target: Target) -> Iterator[tuple[Target, list[str]]]:
+    """Open a gate for one library. Closing it unsets the prefix variable, so restore that for the gates around it."""
+    prefix = os.environ.get(PREFIX_VARIABLE)
+    try:
+        with gated(target) as gate:
+            yield gate
+    finally:
+        if prefix is not None:
+            os.environ[PREFIX_VARIABLE] = prefix
 
 
 def _wait(processes: Sequence[_Running]) -> None:
     """Wait until the processes have exited or the time is up. Each step that a use begins extends the time a little."""
     deadline, printed = time.monotonic() + TIMEOUT_S, 0
-    while time.monotonic() < deadline and any(one.process.poll() is None for one in processes):
+    limit = deadline + TIMEOUT_S
+    while time.monotonic() < min(deadline, limit) and any(one.process.poll() is None for one in processes):
         time.sleep(0.05)
         if (size := sum(os.fstat(one.output.fileno()).st_size for one in processes)) > printed:
             deadline, printed = max(deadline, time.monotonic() + _EXTENSION_S), size
@@ -220,9 +263,9 @@ def outcomes(uses: Sequence[str], output: str, log: str, status: int | None) -> 
             results[use] = _result(NOT_RUN, f"the library did not start: {last_logged or 'it took too long'}")
         elif event.get("outcome") == PASSED:
             results[use] = _result(PASSED, "")
-        elif "outcome" in event:
+        elif event.get("outcome") == FAILED:
             results[use] = _result(FAILED, f"while {event['step']}: {event['detail']}")
-        elif status is None:
+        elif event.get("outcome") == TIMED_OUT or status in (None, TIMEOUT_STATUS):
             results[use] = _result(TIMED_OUT, f"timed out while {event['step']}")
         else:
             results[use] = _result(FAILED, f"while {event['step']}: the library crashed with exit status {status}")

@@ -259,8 +259,9 @@ def add_run(cell: dict[str, Any], run: Mapping[str, str]) -> None:
     run that times out blames nothing, because the server or this machine may only be slow.
     """
     cell["run"] = dict(run)
+    cell.setdefault("predicted", cell["verdict"])  # a resumed report of klamm 0.2 lacks it
     if run["outcome"] == PASSED:
-        cell["causes"] = [cause for cause in cell["causes"] if cause not in cell["refutable"]]
+        cell["causes"] = [cause for cause in cell["causes"] if cause not in cell.get("refutable", ())]
         cell |= {"verdict": BROKEN if cell["causes"] else WORKS, "missing": []}
     elif run["outcome"] == FAILED and not cell["missing"]:
         cell["verdict"] = BROKEN

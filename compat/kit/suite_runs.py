@@ -22,6 +22,8 @@ from compat.kit.pairs import PairSpec
 _SETTINGS: dict[str, str] = {}
 BADLY = "the suite itself"
 """The test name under which a suite fails if it crashes before reporting its tests."""
+HAS_UNREACHABLE_ADDRESS = "clients would follow an advertised address that does not lead to this server"
+"""Why no client library runs. Another cluster may be at that address, and the library would write to it."""
 
 Row = dict[str, Any]
 
@@ -65,9 +67,10 @@ def _is_open(row: Mapping[str, Any], side: str) -> bool:
 
 
 def _run_one(suite: Suite, broker: OwnedTarget, row: Row, side: str, is_guarded: bool) -> None:
-    if why := _why_not_run(suite, is_guarded):
+    if why := _why_not_run(suite, broker, is_guarded):
         row["not_run"] = why
         return
+    row.pop("not_run", None)
     if is_guarded and suite.run_confined:
         suite = replace(suite, run=suite.run_confined)
     with gated(broker) as (target, refusals):
@@ -89,7 +92,9 @@ def _run_one(suite: Suite, broker: OwnedTarget, row: Row, side: str, is_guarded:
                 row["lost"] = {test: why for test, why in row["lost"].items() if test in result.failed}
 
 
-def _why_not_run(suite: Suite, is_guarded: bool) -> str:
+def _why_not_run(suite: Suite, broker: OwnedTarget, is_guarded: bool) -> str:
+    if isinstance(broker, ExternalTarget) and broker.server.unreachable:
+        return HAS_UNREACHABLE_ADDRESS
     if is_guarded and suite.run_confined is None:
         return NOT_CONFINED
     missing = suite.missing()

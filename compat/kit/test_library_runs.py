@@ -8,8 +8,10 @@ from typing import Any
 import pytest
 
 from compat.clients.client_libraries import IN_CLIENT_TABLE
-from compat.kit import library_runs, text
+from compat.clients.suites import Suite
+from compat.kit import library_runs, suite_runs, text
 from compat.kit.differential.recorded import RECORDED
+from compat.kit.guard.client import Server
 from compat.kit.matrix import WORKS, Matrix
 from compat.kit.pairs import PairSpec
 from klamm.kproto.apis import APIS
@@ -71,6 +73,40 @@ def test_the_libraries_work_and_leave_nothing_behind(
     assert {cell for (client, _), cell in cells.items() if client != "kafka-go"} == {("works", "ran")}
     assert cells["kafka-go", "produce"] == ("works", "predicted")
     assert (cluster.topics(), report["broken"]) == ([], {})
+
+
+@pytest.mark.parametrize("causes", [[], [{"id": "address/unreachable"}]])
+def test_no_client_runs_while_an_address_leads_elsewhere(cluster, monkeypatch, causes):
+    monkeypatch.setattr(Server, "_why_unreachable", lambda *arguments: "another cluster responds there")
+    monkeypatch.setattr(library_runs, "_started", lambda order: pytest.fail("the library ran"))
+    wanted = PairSpec(cluster.bootstrap_servers, RECORDED, is_disposable=True)
+    report = _predicted("librdkafka") | {"causes": causes}
+    library_runs.add_to(report, wanted, lambda what: None)
+    rows = suite_runs.run(wanted, [Suite("one", "1", lambda target: pytest.fail("the suite ran"))], lambda what: None)
+    assert rows[0]["not_run"] == suite_runs.HAS_UNREACHABLE_ADDRESS
+    assert suite_runs.HAS_UNREACHABLE_ADDRESS in str(report["suites"])
+    cluster.reset()
+
+
+def test_a_refusal_excuses_only_its_own_library(cluster, monkeypatch):
+    """The report also lacks the keys that a resumed one from klamm 0.2 lacks, and one library is skipped."""
+    started = library_runs._started
+
+    def with_a_foreign_topic(order):
+        topic = "foreign" if order.folder == "kafka_python" else order.topics["produce"]
+        return started(order._replace(topics={"produce": topic}))
+
+    monkeypatch.setattr(library_runs, "_started", with_a_foreign_topic)
+    monkeypatch.setattr(library_runs, "TIMEOUT_S", 3.0)
+    report = _predicted("librdkafka", "kafka-python", "aiokafka")
+    for row in report["clients"]:
+        row["uses"] = {"produce": {"verdict": WORKS, "missing": [], "causes": []}}
+    wanted = PairSpec(cluster.bootstrap_servers, RECORDED)
+    cluster.fault("error", api="Produce", error="INVALID_RECORD", client_id="rdkafka", times=1)
+    library_runs.add_to(report, wanted, lambda what: None, lambda suite: suite == "aiokafka")
+    lost = {row["suite"]: list(row["lost"]) for row in report["suites"]}
+    assert lost == {"librdkafka uses": ["produce"], "kafka-python uses": []}
+    assert "the guard refused" in report["suites"][1]["target"]["skipped"]["produce"]
 
 
 def test_a_use_that_fails_is_broken_and_one_that_hangs_is_not_tested(

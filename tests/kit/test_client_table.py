@@ -5,6 +5,7 @@ from collections import Counter
 
 import pytest
 
+from compat.clients import uses
 from compat.harness.access import Access, accepts_repeated_nonce
 from compat.kit import library_runs
 from compat.kit.case_comparison import CaseResult
@@ -161,11 +162,23 @@ def test_a_run_corrects_only_what_it_can_show(note, ours, outcome, verdict):
     assert (cell["verdict"], cell["predicted"]) == (verdict, predicted)
 
 
-@pytest.mark.parametrize(("status", "outcome"), [(None, "timed out"), (-11, "failed")])
+@pytest.mark.parametrize(
+    ("status", "outcome"), [(None, "timed out"), (uses.TIMEOUT_STATUS, "timed out"), (-11, "failed")]
+)
 def test_a_hang_or_crash_affects_only_the_unfinished_uses(status, outcome):
     events = [{"use": "a", "step": "one"}, {"use": "b", "step": "two"}, {"use": "a", "outcome": "passed"}]
     results = library_runs.outcomes("abc", "\n".join(["a library's own line", *map(json.dumps, events)]), "", status)
     assert [result["outcome"] for result in results.values()] == ["passed", outcome, "not run"]
+
+
+@pytest.mark.parametrize(("error", "outcome"), [(TimeoutError("slow"), "timed out"), (ValueError("wrong"), "failed")])
+def test_a_wait_that_times_out_does_not_blame_the_server(capsys, error, outcome):
+    class Client:
+        def producer(self, *arguments, **options):
+            raise error
+
+    uses._Use(Client(), uses.Order("", {}, "", False, {"produce": "topic"}, 0), "produce").run()
+    assert library_runs.outcomes(["produce"], capsys.readouterr().out, "", 0)["produce"]["outcome"] == outcome
 
 
 @pytest.mark.parametrize("is_lenient", [False, True])

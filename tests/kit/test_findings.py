@@ -349,6 +349,35 @@ def test_what_is_worse_than_a_baseline(before, now, is_worse):
     assert bool(baseline.compared(before, now)["worse"]) == is_worse
 
 
+NO_FEATURE = {"equal": 0, "unexplained": 0, "cut": "only if the server has finalized transaction.version 2"}
+
+
+@pytest.mark.parametrize(
+    ("case", "causes", "row", "listed_as"),
+    [
+        ("a.b", {"x": ("serious", 1, 2, "Produce", 9)}, {}, "new"),
+        ("a.b", {"x": ("serious", 1, 3, "Produce", 9)}, {}, "worse"),
+        ("a.b", OLD | {"y": ("serious", 3, 3, "Produce", 9)}, {}, "worse"),
+        ("everyday.rebalance", OLD | {"y": ("serious", 3, 3, "Produce", 9)}, {}, "new"),
+        ("everyday.transactions_v2", {}, NO_FEATURE, "new"),
+        ("everyday.transactions_v2", {}, NO_FEATURE | {"cut": "the server did not respond"}, "worse"),
+    ],
+)
+def test_a_baseline_from_0_2_does_not_fail_for_changes_of_the_kit(case, causes, row, listed_as):
+    before, now = run_with(OLD, case=case), run_with(causes, case=case, **row) | {"restart": False}
+    assert [key for key in ("worse", "new") if baseline.compared(before, now)[key]] == [listed_as]
+    assert baseline.compared(before | {"restart": False}, now)["worse"]
+
+
+@pytest.mark.parametrize(("outcome", "is_worse"), [("passed", True), ("timed out", False), ("not run", False)])
+def test_a_failed_library_is_worse_only_if_it_has_passed(outcome, is_worse):
+    suite = {"suite": "java uses", "target": {}, "lost": {}}
+    clients = [{"client": "java", "uses": {"produce": {"run": {"outcome": outcome}}}}]
+    before = run_with(OLD) | {"suites": [suite], "clients": clients}
+    now = before | {"suites": [suite | {"lost": {"produce": "an error"}}]}
+    assert bool(baseline.compared(before, now)["worse"]) == is_worse
+
+
 @pytest.mark.parametrize(("messages", "is_worse"), [(4, True), (5, True), (6, False)])
 def test_new_wording_is_worse_unless_there_are_more_messages(messages, is_worse):
     """A run of fewer cases than in the baseline has fewer messages."""
