@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -240,25 +241,35 @@ class Survivor(_ClassicMember, SingleTask):
         while not self._other.has_joined and self._other.is_alive():
             self._schedule.pause(0.05)
         self.session_s = self._other.session_s
-        self._connections.wait_s = 2 * self.session_s
+        # Like librdkafka, it joins again if a response takes longer than this. Some servers rely on that.
+        self._connections.timeout_s = self.session_s + 3
         if self._other.has_joined:
             super()._repeat()
 
     def round(self) -> None:
+        held_since_s = math.inf  # since when every JoinGroup or SyncGroup has timed out
         while not (self._other.died and self._size == 1) and not self._other.gap:
             sent_s = time.monotonic()
             try:
                 if not self._size or not self._is_current():
                     self._sync(self._join())
+                    held_since_s = math.inf
                 elif self._has_waited_in_vain(sent_s):
                     self._report(f"a heartbeat of {self.name} succeeded, so the group still has both members")
                     return
             except Failure as failure:
-                is_held_back = failure.code is None and time.monotonic() - sent_s > self._patience_s
-                if is_held_back and not self._schedule.has_restarted_since(sent_s) and self._is_server_quick():
+                failed_s = time.monotonic()
+                is_held = failure.code is None and failure.api != "Heartbeat" and failed_s - sent_s > self.session_s
+                is_held &= not self._schedule.has_restarted_since(sent_s)
+                held_since_s = min(held_since_s, sent_s) if is_held else math.inf
+                if (
+                    self._is_overdue(failed_s)
+                    and failed_s - held_since_s > self._patience_s
+                    and self._is_server_quick()
+                ):
                     self._report(f"{failure.api} of {self.name} is still waiting, although other requests are not")
                     return
-                if self._is_overdue(time.monotonic()):
+                if self._is_overdue(failed_s) and not is_held:
                     raise
                 self._schedule.wait_for_restart()
             if self._is_overdue(sent_s - self._patience_s):

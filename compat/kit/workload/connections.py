@@ -89,7 +89,7 @@ class Connections:
     def __init__(self, context: Context, name: str, topic: Topic, *, is_old: bool = False, wait_s: float = 0) -> None:
         """`wait_s` is the time for which the server may hold back a response on purpose."""
         self._context, self._name, self._topic = context, name, topic
-        self.wait_s = wait_s
+        self.timeout_s = context.schedule.timeout_s + wait_s
         self._newest = _NEWEST | ({} if any(topic.topic_id) else _WITHOUT_TOPIC_IDS) | (_OLD_CLIENT if is_old else {})
         self._clients: dict[int, Client] = {}
         self._leaders: dict[int, int] = {}
@@ -113,7 +113,7 @@ class Connections:
         self._context.schedule.pause(0)
         request = fit(message_class(f"{api}Request"), version, **fields)
         if broker not in self._clients:
-            self._clients[broker] = Client(server, self._name, self._context.schedule.timeout_s + self.wait_s, broker)
+            self._clients[broker] = Client(server, self._name, self.timeout_s, broker)
         try:
             return Pending(self._clients[broker], api, version, self._clients[broker].send(request, version))
         except (OSError, ProtocolError, KafkaError) as error:

@@ -20,13 +20,16 @@ def check_offsets(scene: Scene, connections: Connections, group: str, ended: Tra
     promised = ledger.committed(group)
     topics = [{"name": topic.name, "partition_indexes": [*range(topic.partitions)]}]
     try:
-        response = connections.ask(GROUP, group, "OffsetFetch", group_id=group, topics=topics, require_stable=True)
+        # Some servers return an error for a group without offsets.
+        fields: dict[str, Any] = {"group_id": group, "topics": topics, "require_stable": True}
+        response = connections.ask(GROUP, group, "OffsetFetch", expected=[errors.GROUP_ID_NOT_FOUND], **fields)
     except Failure as failure:
         if failure.code == errors.UNSTABLE_OFFSET_COMMIT and failure.has_lasted and ended and ended.is_ended:
             history = [*ended.events, now(f"for {scene.context.schedule.timeout_s:g} s, {failure}")]
             ledger.report(Kind.BLOCKED_READER, history.copy)
         raise
     rows = [row for each in response.topics for row in each.partitions if row.committed_offset >= 0]
+    rows = [row for row in rows if not (row.error_code or response.error_code)]
     check_committed(ledger, group, promised, {row.partition_index: row.committed_offset for row in rows})
 
 
