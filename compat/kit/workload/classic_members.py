@@ -101,7 +101,7 @@ class _ClassicMember(Worker):
             except Failure as failure:
                 if not (failure.is_retriable or failure.code in _MUST_REJOIN) or self._schedule.is_overdue(began_s):
                     raise
-                self._schedule.pause(0.05)
+                self._schedule.pause(0.01 if failure.code in _MUST_REJOIN else 0.25)
 
     def _is_current(self) -> bool:
         """Send a heartbeat, and return False if the member must join again."""
@@ -271,6 +271,7 @@ class Survivor(_ClassicMember, SingleTask):
                     return
                 if self._is_overdue(failed_s) and not is_held:
                     raise
+                self._schedule.pause(0.15)
                 self._schedule.wait_for_restart()
             if self._is_overdue(sent_s - self._patience_s):
                 raise Failure("JoinGroup", None, "did not lead to a stable group")

@@ -29,7 +29,7 @@ _OLD_CLIENT: Final = {"Produce": 7, "Fetch": 11, "JoinGroup": 5, "SyncGroup": 3,
 _WITHOUT_TOPIC_IDS: Final = {"Produce": 12, "Fetch": 12}
 _BRIEF_WAITS: Final = (errors.CONCURRENT_TRANSACTIONS, errors.UNSTABLE_OFFSET_COMMIT)
 """Retriable errors that occur in normal operation. Any other suggests that a leader or coordinator has changed."""
-_BACKOFF_S: Final = 0.05
+_BACKOFF_MIN_S, _BACKOFF_MAX_S = 0.01, 0.5
 
 
 class Failure(Exception):
@@ -151,7 +151,7 @@ class Connections:
         """Repeat `attempt` up to the timeout while it raises a Failure that is retriable, or has a code in `also`."""
         schedule = self._context.schedule
         began_s = changed_s = time.monotonic()
-        code = None
+        code, backoff_s = None, _BACKOFF_MIN_S
         while True:
             try:
                 return attempt()
@@ -161,7 +161,8 @@ class Connections:
                 if not (failure.is_retriable or code in also) or schedule.is_overdue(began_s):
                     failure.has_lasted = schedule.is_overdue(changed_s - schedule.timeout_s / 4)
                     raise
-                schedule.pause(_BACKOFF_S / 10 if failure.code in _BRIEF_WAITS else _BACKOFF_S)
+                schedule.pause(backoff_s)
+                backoff_s = min(2 * backoff_s, _BACKOFF_MAX_S)
 
     def ask(self, kind: int, key: str, api: str, newest: int | None = None, /, **fields: Any) -> Any:
         """Send a request to a coordinator, with retries."""

@@ -76,6 +76,7 @@ class Worker(threading.Thread, ABC):
                 self.last_failure = str(failure)
                 if failures >= _FAILURES_MAX or self._schedule.is_overdue(succeeded_s):
                     raise
+                self._schedule.pause(_PAUSE_S)
             self._schedule.pause(self._random.uniform(0, _PAUSE_S))
 
     def goes_on(self) -> bool:
