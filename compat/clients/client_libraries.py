@@ -28,7 +28,7 @@ class Library:
 
     folder: str
     protocols: tuple[str, ...]
-    """The rebalance protocols that it supports; "consumer" is that of KIP-848."""
+    """The rebalance protocols that it supports; "consumer" means KIP-848."""
     needs: tuple[str, ...] = ()
     """Programs that must be on the path."""
     options: Mapping[str, str] = field(default_factory=dict)
@@ -42,7 +42,7 @@ class Library:
         return "-".join((self.folder, *self.options.values()))
 
     def opened(self) -> AbstractContextManager[Client]:
-        """The client, with the program that runs it if it is not written in Python."""
+        """Open the client. For a library in another language, this also starts its program."""
         module = importlib.import_module(f"compat.clients.{self.folder}.client")
         client: AbstractContextManager[Client] = module.opened(**self.options)
         return client

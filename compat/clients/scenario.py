@@ -24,7 +24,7 @@ COMPRESSIONS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
 class Broker(Protocol):
-    """What the steps need of a target: an address that survives a restart, and two ways to go down."""
+    """A broker that the steps can stop or kill, and restart at the same address."""
 
     @property
     def bootstrap(self) -> str: ...
@@ -57,7 +57,7 @@ class Producer(Protocol):
         """Queue one record for its partition."""
 
     def flush(self) -> list[Fetched]:
-        """Wait for every queued record; return what was acknowledged since the last call. Raise if one was not."""
+        """Wait for all queued records, and return those acknowledged since the last call. Raises if any has failed."""
 
     def begin(self) -> None:
         """Begin a transaction. The producer must have a transactional id."""
@@ -76,13 +76,13 @@ class Consumer(Protocol):
     def poll(self, timeout_ms: int) -> list[Fetched]: ...
 
     def assignment(self) -> frozenset[int]:
-        """The partitions that the group has given to this member."""
+        """Return the partitions that are assigned to this member."""
 
     def commit(self) -> bool:
-        """Commit the positions; False when the group must settle first (a rebalance, a lost coordinator)."""
+        """Commit the positions. Return False if a retry is needed, as during a rebalance or a coordinator change."""
 
     def committed(self, topic: str) -> dict[int, int]:
-        """The group's committed offset of each partition that has one."""
+        """Return the group's committed offset for each partition that has one."""
 
     def close(self) -> None: ...
 
@@ -105,21 +105,21 @@ class Client(Protocol):
 
 PREFIX_VARIABLE = "KLAMM_COMPAT_PREFIX"
 DEFAULTS_VARIABLE = "KLAMM_COMPAT_DEFAULTS"
-"""If it is set, the adapters leave the intervals, timeouts and backoffs of their libraries as they are."""
+"""If this variable is set, the adapters keep their libraries' default intervals, timeouts and backoffs."""
 
 
 def tuned(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Settings that make a client faster than its defaults, or none."""
+    """Return these settings, which speed a client up, unless `DEFAULTS_VARIABLE` is set."""
     return {} if os.environ.get(DEFAULTS_VARIABLE) else dict(settings)
 
 
 def free_name(stem: str) -> str:
-    """A topic or group name that no other test uses. On a guarded server it has the prefix of the run."""
+    """Return a unique topic or group name. On a guarded server, it has the run's prefix."""
     return f"{os.environ.get(PREFIX_VARIABLE, '')}{stem}-{uuid.uuid4().hex[:10]}"
 
 
 def make_records(client: Client, count: int, seed: int = 1) -> list[Record]:
-    """`count` records over all partitions: nulls, empties, repeated headers, text outside ASCII, 60 KB values."""
+    """Return records for all partitions, with null, empty and 60 KB values, and repeated and non-ASCII headers."""
     entropy = random.Random(seed)
     # Create times must lie within retention.ms of now, or the broker may delete the segment under the test.
     start_ms = int(time.time() * 1000) - 3_600_000
@@ -142,7 +142,7 @@ def make_records(client: Client, count: int, seed: int = 1) -> list[Record]:
                 value = entropy.randbytes(3_000)
             case 6:
                 value = (b"compressible " * 5_000)[:60_000]
-        # Times jump back now and then: create times need not be ordered.
+        # Some timestamps go backwards, because create times need not be ordered.
         timestamp_ms = start_ms + i * 1_000 - (5_000 if i % 9 == 0 else 0)
         records.append(Record(i % PARTITIONS, key, value, headers, timestamp_ms))
     return records
@@ -150,12 +150,12 @@ def make_records(client: Client, count: int, seed: int = 1) -> list[Record]:
 
 @dataclass
 class Ledger:
-    """What was acknowledged, by partition and offset: the truth that every read is compared with."""
+    """The acknowledged records by partition and offset. Every read is compared with them."""
 
     acknowledged: dict[tuple[int, int], Record] = field(default_factory=dict)
 
     def add(self, sent: Sequence[Record], acks: Sequence[Fetched]) -> dict[tuple[int, int], Record]:
-        """Take acknowledgements in; each sent record must have one, at the next free offset of its partition."""
+        """Add acknowledgements. Each sent record must have one, at its partition's next offset."""
         batch = {(ack.record.partition, ack.offset): ack.record for ack in acks}
         assert len(batch) == len(acks), "two records were acknowledged at one offset"
         assert not batch.keys() & self.acknowledged.keys(), "an offset was acknowledged again"
@@ -177,7 +177,7 @@ class Ledger:
 
 
 def assert_same(expected: dict[tuple[int, int], Record], fetched: Iterable[Fetched]) -> None:
-    """Every expected record was fetched exactly once, with its key, value, headers, timestamp, and nothing else was."""
+    """Assert that exactly the expected records were fetched, each once and unchanged."""
     seen: dict[tuple[int, int], Record] = {}
     for item in fetched:
         place = (item.record.partition, item.offset)
@@ -190,7 +190,7 @@ def assert_same(expected: dict[tuple[int, int], Record], fetched: Iterable[Fetch
 
 
 def read(consumer: Consumer, count: int) -> list[Fetched]:
-    """Poll until `count` records came, then once more, so that a record too many is seen."""
+    """Poll until `count` records have arrived, and then once more to detect extra records."""
     records: list[Fetched] = []
     deadline = time.monotonic() + TIMEOUT_S
     while len(records) < count:
@@ -201,7 +201,7 @@ def read(consumer: Consumer, count: int) -> list[Fetched]:
 
 
 def commit(consumer: Consumer) -> list[Fetched]:
-    """Commit, polling on while the group settles; return what those polls brought."""
+    """Retry a commit until it succeeds. Return the records that were polled between the attempts."""
     records: list[Fetched] = []
     deadline = time.monotonic() + TIMEOUT_S
     while not consumer.commit():
@@ -213,14 +213,14 @@ def commit(consumer: Consumer) -> list[Fetched]:
 def send(
     producer: Producer, topic: str, records: Sequence[Record], ledger: Ledger, in_flight: Sequence[Record] = ()
 ) -> dict[tuple[int, int], Record]:
-    """Send `records`, wait for them and for those `in_flight` before them; return the acknowledged ones by place."""
+    """Send `records`, and wait for them and the earlier `in_flight` ones. Return all by partition and offset."""
     for record in records:
         producer.send(topic, record)
     return ledger.add([*in_flight, *records], producer.flush())
 
 
 class Member(threading.Thread):
-    """One group member on a thread of its own: polls, commits what it read, remembers every assignment it held."""
+    """A group member in its own thread. It polls, commits what it reads, and records each assignment."""
 
     def __init__(self, consumer: Consumer, topic: str) -> None:
         super().__init__(daemon=True)
@@ -281,7 +281,7 @@ def round_trip(client: Client, broker: Broker, *, compression: str, idempotent: 
 
 
 def group_of_two(client: Client, broker: Broker, *, protocol: str) -> None:
-    """One member, then two, then one again: each phase's records are read once, and the commits say so."""
+    """Run a group with one member, then two, then one. Each record must be read once and committed."""
     topic, group, ledger = free_name("group"), free_name("group"), Ledger()
     client.create_topic(broker.bootstrap, topic, PARTITIONS)
     producer = client.producer(broker.bootstrap, compression="none", idempotent=True)
@@ -290,7 +290,7 @@ def group_of_two(client: Client, broker: Broker, *, protocol: str) -> None:
     members = [first]
 
     def phase(seed: int) -> None:
-        """Produce with the group at rest, and wait until its members have read and committed exactly that."""
+        """Produce while the group is stable, and wait until its members have read and committed those records."""
         before = [len(member.records) for member in members]
         expected = send(producer, topic, make_records(client, 60, seed), ledger)
 
@@ -335,7 +335,7 @@ def group_of_two(client: Client, broker: Broker, *, protocol: str) -> None:
 
 
 def restart_in_the_middle(client: Client, broker: Broker, *, kill: bool) -> None:
-    """Producer and group consumer live through a broker restart; nothing is lost, read twice, or committed back."""
+    """Restart the broker under a producer and a consumer. No record or commit may be lost, and no record repeated."""
     topic, group, ledger = free_name("restart"), free_name("group"), Ledger()
     client.create_topic(broker.bootstrap, topic, PARTITIONS)
     producer = client.producer(broker.bootstrap, compression="lz4", idempotent=True)
@@ -350,8 +350,8 @@ def restart_in_the_middle(client: Client, broker: Broker, *, kill: bool) -> None
         flying, late = make_records(client, 200, 2), make_records(client, 60, 3)
         for record in flying:
             producer.send(topic, record)
-        # The broker goes down under requests in flight: the producer must retry them, and idempotence must drop the
-        # retries of those that had been appended already.
+        # The broker stops while requests are in flight. The producer must retry them, and the broker must discard
+        # the batches that it has already appended.
         broker.kill() if kill else broker.stop()
         broker.start()
         check = client.consumer(broker.bootstrap, group=group)

@@ -4,8 +4,8 @@
 prints a line of JSON for each step that a use begins, and one for its outcome. The kit starts one such process for each
 library, so that a library that hangs or crashes cannot take down the run.
 
-The kit creates the topics and fills the one that the groups read. So a use fails only because of the requests that it
-needs itself: a consumer does not depend on its library's producer or admin client.
+The kit creates the topics, and fills the one that the groups read. This keeps the uses independent: for example, a
+consumer can pass although its library's producer fails.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _printing = threading.Lock()
 
 
 class Order(NamedTuple):
-    """What one process runs."""
+    """The instructions for one library's process."""
 
     folder: str
     options: Mapping[str, str]

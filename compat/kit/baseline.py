@@ -5,18 +5,17 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from compat.clients.uses import PASSED
 from compat.kit.differential.step import ON_CONTROLLER
 from compat.kit.findings.causes import WORDING
 from compat.kit.findings.grades import rank
 from compat.kit.library_runs import AFTER_LIBRARIES, SUITE_SUFFIX
+from compat.kit.report import CaseRow, CauseInCase, Change, Changes, Options, Report, response_count
 from compat.kit.workload.results import CLEANUP, NOT_TESTED, SETUP
 from klamm.kproto.apis import APIS
 from klamm.system.text_files import decode_text
-
-Report = Mapping[str, Any]
 
 _ADDRESSES: Final = "address/"
 _STEPS_MAX: Final = 100_000
@@ -32,10 +31,10 @@ _CHANGED_SINCE_0_2: Final = (
 """The cases that send other requests than in klamm 0.2, including the unrecorded requests that prepare them."""
 
 
-def read(path: Path, now: Report) -> Report:
+def read(path: Path, now: Options) -> Report:
     """Read a baseline for a run whose options are in `now`. Raises ValueError if the file cannot serve as one."""
     try:
-        before = json.loads(decode_text(path.read_bytes()))
+        before: Report = json.loads(decode_text(path.read_bytes()))
     except OSError as error:
         raise ValueError(f"cannot read the baseline {path}: {error.strerror}; write one with --json") from None
     except (ValueError, RecursionError) as error:
@@ -53,16 +52,16 @@ def read(path: Path, now: Report) -> Report:
             raise ValueError(f"the baseline {path} needs the same --{key} as this run: it is {values}")
     if before.get("restart") and not now.get("restart"):
         raise ValueError(f"the baseline {path} is from a run with --restart, so this run needs that option too")
-    return dict(before)
+    return before
 
 
-def compared(before: Report, now: Report) -> dict[str, Any]:
+def compared(before: Report, now: Report) -> Changes:
     """Return what is worse than in the baseline, the checks that are new, and the ids of the causes that are gone."""
     is_from_0_2 = "restart" not in before and "restart" in now
     earlier = {row["case"]: row for row in before["by_case"]}
     shared = [(earlier[row["case"]], row) for row in now["by_case"] if row["case"] in earlier]
-    worse: list[dict[str, str]] = []
-    new: list[dict[str, str]] = []
+    worse: list[Change] = []
+    new: list[Change] = []
     for old, row in shared:
         for change in _worse_in_case(old, row, before.get("advertised", {})):
             (new if is_from_0_2 and _is_due_to_the_kit(old, row, change["cause"]) else worse).append(change)
@@ -73,7 +72,7 @@ def compared(before: Report, now: Report) -> dict[str, Any]:
     suites = _compared_suites(before, now)
     worse += suites["worse"]
     were = {
-        cause for old, row in shared if _response_count(row) >= _response_count(old) for cause in old.get("causes", ())
+        cause for old, row in shared if response_count(row) >= response_count(old) for cause in old.get("causes", ())
     }
     remain = {cause for row in now["by_case"] for cause in row.get("causes", ())}
     known = {cause["id"] for cause in before["causes"]}
@@ -91,7 +90,7 @@ def compared(before: Report, now: Report) -> dict[str, Any]:
     }
 
 
-def _is_due_to_the_kit(old: Report, new: Report, cause: str) -> bool:
+def _is_due_to_the_kit(old: CaseRow, new: CaseRow, cause: str) -> bool:
     """Return whether a case can look worse than in a baseline of klamm 0.2 although the server is the same."""
     if new["case"] in _CHANGED_SINCE_0_2:
         return True
@@ -102,7 +101,7 @@ def _is_due_to_the_kit(old: Report, new: Report, cause: str) -> bool:
     return before is not None and (before["responses"], before["steps"]) == (now["responses"], now["steps"])
 
 
-def _compared_suites(before: Report, now: Report) -> dict[str, Any]:
+def _compared_suites(before: Report, now: Report) -> Changes:
     """Compare the client suites and the library runs. A library's use is worse only if it passed in the baseline."""
     lost = {(suite["suite"], test) for suite in before["suites"] for test in suite["lost"]}
     ran = {suite["suite"] for suite in before["suites"] if "target" in suite}
@@ -112,8 +111,8 @@ def _compared_suites(before: Report, now: Report) -> dict[str, Any]:
         for use, cell in row["uses"].items()
         if "run" in cell and cell["run"]["outcome"] == PASSED
     }
-    worse: list[dict[str, str]] = []
-    new: list[dict[str, str]] = []
+    worse: list[Change] = []
+    new: list[Change] = []
     for name, test in ((suite["suite"], test) for suite in now["suites"] for test in suite["lost"]):
         if (name, test) in lost:
             continue
@@ -125,9 +124,9 @@ def _compared_suites(before: Report, now: Report) -> dict[str, Any]:
     return {"worse": worse, "new": new, "fixed": []}
 
 
-def _compared_checks(before: Report, now: Report) -> dict[str, Any]:
-    """Compare the checks of the workload. With a restart, a check is a different one than without."""
-    old_rows, rows = (each.get("workload", {}).get("checks", ()) for each in (before, now))
+def _compared_checks(before: Report, now: Report) -> Changes:
+    """Compare the checks of the workload. If only this run has `--restart`, all of them count as new."""
+    old_rows, rows = (each["workload"]["checks"] if "workload" in each else [] for each in (before, now))
     is_comparable = before.get("restart", False) or not now.get("restart")
     earlier = {row["check"]: row for row in old_rows if is_comparable and row["result"] != NOT_TESTED}
     known = {cause for row in earlier.values() for cause in row["causes"]}
@@ -144,23 +143,19 @@ def _compared_checks(before: Report, now: Report) -> dict[str, Any]:
     return {"worse": worse, "new": new, "fixed": sorted(fixed.difference(*(row["causes"] for row in rows)))}
 
 
-def _change(case: str, cause: str, why: str) -> dict[str, str]:
+def _change(case: str, cause: str, why: str) -> Change:
     return {"case": case, "cause": cause, "why": why}
 
 
-def _response_count(row: Report) -> int:
-    return int(row["equal"] + row["explained"] + row["unexplained"])
-
-
 def _message_count(report: Report) -> int:
-    return int(report.get("texts", {}).get("messages", 0))
+    return report["texts"]["messages"] if "texts" in report else 0
 
 
 def _numbers(ranges: Sequence[Sequence[int]]) -> set[int]:
     return {number for first, last in ranges for number in range(first, min(last, _STEPS_MAX) + 1)}
 
 
-def _worse_in_case(old: Report, new: Report, advertised: Mapping[str, Sequence[int]]) -> list[dict[str, str]]:
+def _worse_in_case(old: CaseRow, new: CaseRow, advertised: Mapping[str, Sequence[int]]) -> list[Change]:
     """Return what has got worse in one case. `advertised` has the version ranges of the baseline."""
     before, now = old.get("causes", {}), new.get("causes", {})
     changes = [
@@ -169,7 +164,7 @@ def _worse_in_case(old: Report, new: Report, advertised: Mapping[str, Sequence[i
         if (why := _why_worse(before.get(cause), each))
         and not _was_out_of_sight(old, before.get(cause), each, advertised)
     ]
-    counts = _response_count(old), _response_count(new)
+    counts = response_count(old), response_count(new)
     if not now and new["unexplained"] > old["unexplained"]:
         changes.append(_change(new["case"], "", f"{new['unexplained']} responses differ, up from {old['unexplained']}"))
     elif (
@@ -182,7 +177,7 @@ def _worse_in_case(old: Report, new: Report, advertised: Mapping[str, Sequence[i
     return changes
 
 
-def _why_worse(before: Report | None, now: Report) -> str:
+def _why_worse(before: CauseInCase | None, now: CauseInCase) -> str:
     if before is None:
         return f"a new {now['grade']} difference"
     if rank(now["grade"]) < rank(before["grade"]):
@@ -192,17 +187,19 @@ def _why_worse(before: Report | None, now: Report) -> str:
     return ""
 
 
-def _was_out_of_sight(old: Report, before: Report | None, now: Report, advertised: Mapping[str, Sequence[int]]) -> bool:
+def _was_out_of_sight(
+    old: CaseRow, before: CauseInCase | None, now: CauseInCase, advertised: Mapping[str, Sequence[int]]
+) -> bool:
     """Return whether a cause has spread only to steps or versions that the baseline could not compare.
 
     For example, a fix uncovers the steps that the fixed difference has hidden.
     """
-    before = before or {"steps": [], "versions": []}
+    before = before or {"grade": "", "responses": 0, "steps": [], "versions": []}
     added = {(api, version) for api, version, _ in now["versions"]} - {(row[0], row[1]) for row in before["versions"]}
     if added and all(_is_newly_advertised(api, version, advertised) for api, version in added):
         return True
     if "compared_steps" not in old:
-        return _response_count(old) == 0
+        return response_count(old) == 0
     steps = _numbers(now["steps"]) - _numbers(before["steps"])
     return bool(steps) and 0 not in steps and steps.isdisjoint(_numbers(old["compared_steps"]))
 
@@ -213,7 +210,7 @@ def _is_newly_advertised(api: str, version: int, advertised: Mapping[str, Sequen
     return any(known.name == api.removesuffix(ON_CONTROLLER) for known in APIS.values()) and not low <= version <= high
 
 
-def _lost_versions(before: Report, now: Report) -> Iterator[dict[str, str]]:
+def _lost_versions(before: Report, now: Report) -> Iterator[Change]:
     if "advertised" not in now:
         return
     for api, (low, high) in before.get("advertised", {}).items():

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import groupby
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from compat.harness.external import ExternalTarget
 from compat.harness.providers import KLAMM_PROFILES
@@ -29,6 +29,7 @@ from compat.kit.findings.judge import Finding, Verdict, judge
 from compat.kit.findings.mismatches import Kind, Mismatch
 from compat.kit.matrix import BROKEN, Matrix
 from compat.kit.random_search import search
+from compat.kit.report import CaseFindings, CaseResults, CauseInCase, ClientRow, PairFacts, UnconfirmedCause, Verdicts
 from klamm.kproto.release import KAFKA_VERSION
 
 _SLOW_S: Final = 3.0
@@ -77,14 +78,14 @@ class CaseLoop:
         )
         self._broken: dict[str, str] = {}
         self._allowed: Counter[str] = Counter()
-        self._not_repeated: list[dict[str, str]] = []
+        self._not_repeated: list[UnconfirmedCause] = []
         self._needs_live_kafka: list[str] = []
         self._announced: set[str] = set()
 
-    def run(self, cases: Mapping[str, CaseFunction], random: RandomRequests) -> dict[str, Any]:
-        """Return the report without the client suites."""
+    def run(self, cases: Mapping[str, CaseFunction], random: RandomRequests) -> CaseResults:
+        """Run the cases, and return their part of the report."""
         wanted, card = self._wanted, self._card
-        report: dict[str, Any] = {"reference": reference_name(wanted.right)}
+        report: PairFacts = {"reference": reference_name(wanted.right)}
         usual = [name for name in cases if name not in SPECIAL]
         if usual or random.count_per_version:
             with pairs.running(wanted, ends=self._broken) as pair:
@@ -100,7 +101,7 @@ class CaseLoop:
                     report["random"] = search(
                         pair, card, random.count_per_version, random.seed, self._note, random.apis
                     )
-                report |= coverage(pair, card)
+                report = {**report, **coverage(pair, card)}
             if isinstance(pair.left, ExternalTarget) and pair.left.left_behind:
                 report["left_behind"] = pair.left.left_behind
         for kind, settings in pairs.KINDS.items():
@@ -112,10 +113,11 @@ class CaseLoop:
                 with pairs.running(wanted, settings, self._broken) as pair:
                     self._run_cases(pair, special)
         causes = self._causes.as_json()
-        verdicts = self._matrix.as_json(report["advertised"]) if "advertised" in report else {}
+        verdicts: Verdicts = self._matrix.as_json(report["advertised"]) if "advertised" in report else {}
         if any(cause["id"] == UNREACHABLE for cause in causes):
             _break_all_clients(verdicts["clients"], UNREACHABLE)
-        return report | {
+        return {
+            **report,
             **card.as_json(),
             "errors": self._errors.as_json(),
             "broken": self._broken,
@@ -180,7 +182,7 @@ class CaseLoop:
                 continue
             ran, verdict = first.result, self._judge(first.result, allowances)
             new = {one.cause for one in verdict.findings if self._is_new(one)}
-            # On a server with the reference's settings, a difference is due to timing only if other cases ran too.
+            # Confirm a new cause if timing could explain it: on a foreign server, or if other cases ran alongside.
             if (
                 new - confirmed.get(name, set())
                 and (self._wanted.has_address or first.has_overlapped)
@@ -247,7 +249,7 @@ class CaseLoop:
     def _add(self, ran: CaseResult, verdict: Verdict, allowances: Allowances | None) -> None:
         targets, references = [pair[0] for pair in verdict.steps], [pair[1] for pair in verdict.steps]
         differences = compare(ran.name, targets, references) if allowances is None else _differences(verdict)
-        more: dict[str, Any] = {"not_counted": dict(verdict.not_counted), "causes": _by_cause(verdict.findings)}
+        more: CaseFindings = {"not_counted": dict(verdict.not_counted), "causes": _by_cause(verdict.findings)}
         if verdict.not_counted or verdict.skipped or verdict.findings or ran.cut:
             more["compared_steps"] = _ranges(step.number for step in references)
         self._card.add(ran.name, targets, differences, ran.cut, verdict.skipped, more)
@@ -275,7 +277,7 @@ def _has_uncompared_substitute(ran: CaseResult) -> bool:
     return any(api in compared_apis for api, _ in substitutes - compared)
 
 
-def _break_all_clients(clients: Iterable[Mapping[str, Any]], cause: str) -> None:
+def _break_all_clients(clients: Iterable[ClientRow], cause: str) -> None:
     """Add a cause to every cell of the client table."""
     for cell in (cell for client in clients for cell in client["uses"].values()):
         cell["causes"] = [cause, *cell["causes"]]
@@ -297,7 +299,7 @@ def _differences(verdict: Verdict) -> list[Difference]:
     ]
 
 
-def _by_cause(findings: Sequence[Finding]) -> dict[str, dict[str, Any]]:
+def _by_cause(findings: Sequence[Finding]) -> dict[str, CauseInCase]:
     """Return the worst grade, the response count, the reference's steps and the API versions of each cause."""
     grouped: dict[str, list[Finding]] = {}
     for finding in findings:

@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import cast
 
 from compat.clients.suites import Suite, all_suites
 from compat.harness import providers
@@ -33,6 +33,7 @@ from compat.kit.differential.plan import TIMEOUT_S
 from compat.kit.differential.recorded import RECORDED
 from compat.kit.findings.causes import OUTAGE
 from compat.kit.findings.sentences import one_line
+from compat.kit.report import Options, Report, SuiteRow
 from compat.kit.workload import results as workload
 from compat.kit.workload.checks import CHECKS
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -172,7 +173,7 @@ def _check_restart(options: argparse.Namespace, checks: Sequence[str]) -> None:
         raise ValueError("--restart needs a check of the workload, such as --only 'load.*'")
 
 
-def _status(report: Mapping[str, Any], do_texts_count: bool) -> int:
+def _status(report: Report, do_texts_count: bool) -> int:
     if "baseline" in report:
         if report["baseline"]["worse"]:
             return 1
@@ -182,7 +183,9 @@ def _status(report: Mapping[str, Any], do_texts_count: bool) -> int:
         if report["unexplained"] or report["broken"] or other_texts or is_serious or lost:
             return 1
     has_checks = any(row["result"] != workload.NOT_TESTED for row in report.get("workload", {}).get("checks", ()))
-    if not (report["answers"] or has_checks or any(row.get("target", {}).get("passed") for row in report["suites"])):
+    if not (
+        report["answers"] or has_checks or any("target" in row and row["target"]["passed"] for row in report["suites"])
+    ):
         sys.stderr.write("klamm compat: nothing was compared, because every case and suite was skipped\n")
         return 2
     return 0
@@ -274,7 +277,7 @@ def _rerun(options: argparse.Namespace, wanted: pairs.PairSpec) -> str:
     return shlex.join(["klamm", "compat", "run", *words])
 
 
-def _save(options: argparse.Namespace, report: Mapping[str, Any]) -> None:
+def _save(options: argparse.Namespace, report: Report) -> None:
     if options.json:
         text_of = json.dumps(report, indent=1) + "\n"
         beside = options.json.with_name(f".{options.json.name}.{os.getpid()}.new")
@@ -288,24 +291,30 @@ def _report(
     cases: Mapping[str, CaseFunction],
     checks: Sequence[str],
     suites: Sequence[Suite],
-) -> dict[str, Any]:
-    """Run everything, and return the report. After each part, the --json file gets it with the key `unfinished`."""
-    report: dict[str, Any] = {"target": wanted.left, "against": wanted.right, "short": options.short}
-    report |= {"quick": options.quick, "is_part": bool(options.only), "restart": bool(options.restart)}
-    switches = {"disposable": options.disposable, "strict": options.strict}
-    earlier = options.baseline and baseline.read(options.baseline, report | switches)
-    if before := _unfinished(options, report):
+) -> Report:
+    """Run everything, and return the report. After each part, save it to the --json file, marked as `unfinished`."""
+    selection: Options = {
+        "target": wanted.left,
+        "against": wanted.right,
+        "short": options.short,
+        "quick": options.quick,
+        "is_part": bool(options.only),
+        "restart": bool(options.restart),
+    }
+    head: Options = {**selection, "disposable": options.disposable, "strict": options.strict}
+    earlier = baseline.read(options.baseline, head) if options.baseline else None
+    if before := _unfinished(options, selection):
         report = before
     else:
         runs = CaseLoop(wanted, _has_few_versions(options), _rerun(options, wanted), _note)
         random = RandomRequests(options.random, options.seed, _random_apis(options))
-        report |= switches | runs.run(cases, random) | {"suites": []}
+        report = cast(Report, {**head, **runs.run(cases, random), "suites": []})
         _save(options, report | {"unfinished": True})
     if checks and "workload" not in report and "causes" in report:  # a resumed report of klamm 0.1 has no causes
         workload.add_checks(report, wanted, checks, options.restart or "", _rerun(options, wanted), _note)
         _save(options, report | {"unfinished": True})
 
-    def save(rows: list[suite_runs.Row]) -> None:
+    def save(rows: list[SuiteRow]) -> None:
         report["suites"] = rows
         _save(options, report | {"unfinished": True})
 
@@ -327,11 +336,11 @@ def _report(
     return report
 
 
-def _unfinished(options: argparse.Namespace, same: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the report that --resume continues, or {}. Raises ValueError if its run had other options."""
+def _unfinished(options: argparse.Namespace, same: Options) -> Report | None:
+    """Return the report that --resume continues, or None. Raises ValueError if its run had other options."""
     if not options.resume or not options.json.exists():
-        return {}
-    found: dict[str, Any] = json.loads(options.json.read_text())
+        return None
+    found: Report = json.loads(options.json.read_text())
     is_same = all(found.get(name, False) == value for name, value in same.items())  # older reports lack `quick`
     if not is_same:
         raise ValueError(f"{options.json} is the report of another run; leave --resume out to start again")
@@ -339,7 +348,7 @@ def _unfinished(options: argparse.Namespace, same: Mapping[str, Any]) -> dict[st
 
 
 def _note(what: str) -> None:
-    """Print progress. On a terminal, the next note overwrites a note that does not end with a newline."""
+    """Print progress. On a terminal, a note without a final newline is overwritten by the next one."""
     what = text.printable(what)
     if sys.stderr.isatty():
         sys.stderr.write(f"\r\x1b[K{what}")

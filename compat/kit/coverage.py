@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Any
 
 from compat.kit.differential.card import Card
 from compat.kit.differential.plan import Served
 from compat.kit.differential.step import Step
 from compat.kit.pairs import Pair
+from compat.kit.report import ApiVersions, Coverage
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
 from klamm.proxy.normalize import Json
@@ -44,15 +44,15 @@ def error_codes_in(outcome: Json) -> Iterator[int]:
             yield from error_codes_in(item)
 
 
-def coverage(pair: Pair, card: Card) -> dict[str, Any]:
+def coverage(pair: Pair, card: Card) -> Coverage:
     """Return the report's entries on API coverage.
 
     `advertised` maps each API of the left broker to its lowest and highest version. `not_asked` lists the versions that
     no case requested, and `absent` lists those that only the right broker serves.
     """
     advertised: dict[str, list[int]] = {}
-    not_asked: list[dict[str, Any]] = []
-    absent: list[dict[str, Any]] = []
+    not_asked: list[ApiVersions] = []
+    absent: list[ApiVersions] = []
     for listener, (left, right) in pair.served.items():
         for key, versions in sorted(left.items()):
             name = _name(key, listener)
@@ -63,8 +63,8 @@ def coverage(pair: Pair, card: Card) -> dict[str, Any]:
     return {"advertised": advertised, "not_asked": not_asked, "absent": absent}
 
 
-def _absent(left: Served, right: Served, listener: str) -> list[dict[str, Any]]:
-    rows = [
+def _absent(left: Served, right: Served, listener: str) -> list[ApiVersions]:
+    rows: list[ApiVersions] = [
         {"api": _name(key, listener), "versions": [v for v in versions if v not in left.get(key, range(0))]}
         for key, versions in sorted(right.items())
     ]

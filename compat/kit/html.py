@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from html import escape
-from typing import Any
 
 from compat.kit import matrix, text
-from compat.kit.findings.grades import MEANINGS
+from compat.kit.findings.grades import MEANINGS, Grade
+from compat.kit.report import Cause, Cell, CheckRow, Report, UseCell
 from compat.kit.text import by_api, counted, not_passed, share, verdict
-
-Report = Mapping[str, Any]
 
 _STYLE = """
 :root { color-scheme: light dark; --text: #1d2125; --faint: #5d666e; --line: #dde1e5; --page: #fff; --panel: #f5f6f7;
@@ -95,7 +93,7 @@ def _head(report: Report) -> Iterator[str]:
         yield '<div class="tiles">'
         for grade, count in report["grades"].items():
             shown = counted(count, f"{grade} cause")
-            yield f'<div class="{grade if count else "works"}"><b>{shown}</b>{MEANINGS[grade]}</div>'
+            yield f'<div class="{grade if count else "works"}"><b>{shown}</b>{MEANINGS[Grade(grade)]}</div>'
         yield "</div>\n"
 
 
@@ -104,7 +102,7 @@ def _table(head: Sequence[str], rows: Iterable[str]) -> str:
     return f'<div class="scroll"><table><tr>{names}</tr>\n{"".join(f"<tr>{row}</tr>" for row in rows)}</table></div>\n'
 
 
-def _cause_details(report: Report, cause: Report) -> str:
+def _cause_details(report: Report, cause: Cause) -> str:
     facts = text.cause_facts(report, cause)
     if cause["other_requests"]:
         facts.append(("other requests", "; ".join(cause["other_requests"])))
@@ -112,7 +110,7 @@ def _cause_details(report: Report, cause: Report) -> str:
     return f"<p>{escape(cause['effect'])}</p><dl>{rows}</dl><code>{escape(cause['command'])}</code>"
 
 
-def _cause_title(number: int, cause: Report) -> str:
+def _cause_title(number: int, cause: Cause) -> str:
     return f'{number}. <span class="grade {cause["grade"]}">{cause["grade"]}</span> {escape(cause["summary"])}'
 
 
@@ -145,7 +143,7 @@ def _baseline(report: Report) -> Iterator[str]:
         yield "<ul>" + "".join(f"<li>{escape(row['case'])}: {escape(row['why'])}</li>" for row in rows) + "</ul>\n"
 
 
-def _check_result(report: Report, row: Report) -> str:
+def _check_result(report: Report, row: CheckRow) -> str:
     links = _links(text.cause_numbers(report, row))
     return f"{row['result']} {links}" if links else escape(text.check_result(report, row))
 
@@ -161,11 +159,15 @@ def _workload(report: Report) -> Iterator[str]:
         yield _table(("check", "guarantee", "result"), rows) + f"<p>{text.durability(report)}</p>"
 
 
-def _verdict_cell(report: Report, cell: Report | None) -> str:
+def _use_cell(report: Report, cell: UseCell | None) -> str:
     if cell is None:
         return "<td><small>not in this client</small></td>"
+    return _verdict_cell(report, cell, text.evidence(cell))
+
+
+def _verdict_cell(report: Report, cell: Cell, evidence: str = "") -> str:
     details = f"<br><small>{escape(', '.join(cell['missing']))}</small>" if cell["missing"] else ""
-    details += f"<br><small>{text.evidence(cell)}</small>" if "feature" not in cell else ""
+    details += f"<br><small>{evidence}</small>" if evidence else ""
     links = _links(text.cause_numbers(report, cell))
     return f'<td class="{_CLASSES.get(cell["verdict"], "none")}">{cell["verdict"]} {links}{details}</td>'
 
@@ -184,7 +186,7 @@ def _clients(report: Report) -> Iterator[str]:
         yield "<p>Each cell says whether the real library ran, or the verdict is only predicted.</p>"
         rows = (
             f"<td>{row['client']} {row['version']}</td>"
-            + "".join(_verdict_cell(report, row["uses"].get(use)) for use in matrix.USES)
+            + "".join(_use_cell(report, row["uses"].get(use)) for use in matrix.USES)
             for row in report["clients"]
         )
         yield _table(("client", *matrix.USES), rows)
@@ -201,8 +203,8 @@ def _apis(report: Report) -> Iterator[str]:
         api: {version: grades.get((api, version)) or verdict(row) for version, row in rows.items()}
         for api, rows in by_name.items()
     }
-    for kind, mark in (("not_asked", "none"), ("absent", "absent")):
-        for entry in report.get(kind, ()):
+    for entries, mark in ((report.get("not_asked", []), "none"), (report.get("absent", []), "absent")):
+        for entry in entries:
             marks.setdefault(entry["api"], {}).update(dict.fromkeys(entry["versions"], mark))
     rows = []
     for api in sorted(by_name if report.get("is_part") else marks):

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 from xml.etree import ElementTree
 
+from compat.kit.report import Report, response_count
 from compat.kit.text import cause_lines, causes_by_id
 
 _NOT_IN_XML: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
@@ -15,7 +16,7 @@ Test = tuple[str, str, list[str], str]
 """A test's class and name, its failures, and the reason if it did not run."""
 
 
-def document(report: Mapping[str, Any]) -> str:
+def document(report: Report) -> str:
     """Return the XML. With a baseline, a test fails only if it has got worse."""
     suite = ElementTree.Element("testsuite", name="klamm compat")
     for group, name, failures, not_run in _tests(report):
@@ -34,24 +35,24 @@ def document(report: Mapping[str, Any]) -> str:
     return f'<?xml version="1.0" encoding="utf-8"?>\n{text}\n'
 
 
-def _tests(report: Mapping[str, Any]) -> Iterator[Test]:
+def _tests(report: Report) -> Iterator[Test]:
     failures = _failures(report)
     for row in report["by_case"]:
-        is_compared = row["equal"] + row["explained"] + row["unexplained"] > 0
+        is_compared = response_count(row) > 0
         not_run = "" if is_compared else row.get("cut") or next(iter(row.get("skipped", ())), "nothing to compare")
         module, _, name = row["case"].partition(".")
         yield module, name, failures.pop(row["case"], []), not_run
-    for row in report.get("workload", {}).get("checks", ()):
-        module, _, name = row["check"].partition(".")
-        excuse = "it has failed, but that is known from the baseline or new since it" if row["causes"] else ""
-        yield module, name, failures.pop(row["check"], []), row["reason"] or excuse
-    for row in report["suites"]:
-        yield "suites", row["suite"], failures.pop(f"suite {row['suite']}", []), row.get("not_run", "")
+    for check in report.get("workload", {}).get("checks", ()):
+        module, _, name = check["check"].partition(".")
+        excuse = "it has failed, but that is known from the baseline or new since it" if check["causes"] else ""
+        yield module, name, failures.pop(check["check"], []), check["reason"] or excuse
+    for suite in report["suites"]:
+        yield "suites", suite["suite"], failures.pop(f"suite {suite['suite']}", []), suite.get("not_run", "")
     for name, reasons in failures.items():
         yield "server", name, reasons, ""
 
 
-def _failures(report: Mapping[str, Any]) -> dict[str, list[str]]:
+def _failures(report: Report) -> dict[str, list[str]]:
     """Return the failure texts by the name of the case, or of whatever else has failed."""
     causes = causes_by_id(report)
 
@@ -60,8 +61,8 @@ def _failures(report: Mapping[str, Any]) -> dict[str, list[str]]:
 
     failures: dict[str, list[str]] = {}
     if "baseline" in report:
-        for row in report["baseline"]["worse"]:
-            failures.setdefault(row["case"], []).append(f"{described(row['cause'])}\n{row['why']}".strip())
+        for change in report["baseline"]["worse"]:
+            failures.setdefault(change["case"], []).append(f"{described(change['cause'])}\n{change['why']}".strip())
         return failures
     for row in report["by_case"]:
         if row["unexplained"]:
@@ -69,8 +70,8 @@ def _failures(report: Mapping[str, Any]) -> dict[str, list[str]]:
                 described(cause) for cause in sorted(row.get("causes", ()), key=lambda one: causes[one][0])
             )
             failures[row["case"]] = list(texts) or row.get("differences", ["responses differ"])
-    for row in report.get("workload", {}).get("checks", ()):
-        failures[row["check"]] = [*map(described, row["causes"])]
+    for check in report.get("workload", {}).get("checks", ()):
+        failures[check["check"]] = [*map(described, check["causes"])]
     for cause in report.get("causes", ()):
         if cause["grade"] == "serious" and not cause["cases"]:
             failures.setdefault("the server", []).append(described(cause["id"]))

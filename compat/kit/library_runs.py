@@ -16,7 +16,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, Final, NamedTuple
 
 from compat.clients.client_libraries import IN_CLIENT_TABLE
 from compat.clients.scenario import PARTITIONS, PREFIX_VARIABLE
@@ -45,6 +45,7 @@ from compat.kit.findings.causes import OUTAGE, UNREACHABLE
 from compat.kit.findings.sentences import one_line
 from compat.kit.guard.gate import gated
 from compat.kit.guard.rules import Refused
+from compat.kit.report import LibraryRun, Report, SuiteCounts, SuiteRow, UseCell
 from compat.kit.suite_runs import HAS_UNREACHABLE_ADDRESS
 from klamm.kproto import records
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -63,9 +64,7 @@ _SETUP_TIMEOUT_S: Final = 3.0
 _DETAIL_CHARACTERS_MAX: Final = 300
 _SERVER_FAILURES: Final = (RuntimeError, OSError, ProtocolError, KafkaError, NotServed, Refused, IndexError)
 
-Result = dict[str, str]
-"""The `outcome` of a use, and a `detail` that explains it."""
-Results = dict[str, dict[str, Result]]
+Results = dict[str, dict[str, LibraryRun]]
 """The results by client and use."""
 
 
@@ -76,7 +75,7 @@ class _Running(NamedTuple):
 
 
 def add_to(
-    report: dict[str, Any],
+    report: Report,
     wanted: pairs.PairSpec,
     note: Callable[[str], None],
     is_skipped: Callable[[str], bool] = lambda suite: False,
@@ -104,29 +103,31 @@ def add_to(
         for use, result in results.get(name, {}).items():
             matrix.add_run(row["uses"][use], result)
         version = IN_CLIENT_TABLE[name].installed_version() or row["version"]
-        suite = {"suite": name + SUITE_SUFFIX, "version": version, "lost": {}, "gained": []}
+        suite: SuiteRow = {"suite": name + SUITE_SUFFIX, "version": version, "lost": {}, "gained": []}
         if name in results:
-            report["suites"].append(suite | _as_suite(row["uses"]))
+            suite["target"] = _suite_counts(row["uses"])
+            suite["lost"] = suite["target"]["failed"]
         else:
-            report["suites"].append(suite | {"not_run": obstacles[name] or "none of its uses can run on this server"})
+            suite["not_run"] = obstacles[name] or "none of its uses can run on this server"
+        report["suites"].append(suite)
 
 
-def _can_run(use: str, cell: Mapping[str, Any], wanted: pairs.PairSpec) -> bool:
+def _can_run(use: str, cell: UseCell, wanted: pairs.PairSpec) -> bool:
     """Return whether running a use can tell more than its prediction."""
     is_proxied = ":" in wanted.left and not (wanted.is_disposable and wanted.access == OPEN)
     if is_proxied and any(cause.endswith("/malformed-response") for cause in cell.get("tolerated", ())):
         return False  # the guard's proxy closes the connection at a malformed response that this client would accept
-    # If the server lacks an optional feature, a client would only wait in vain.
+    # If the server lacks an optional feature, the client would just time out.
     return use in (PRODUCE, GROUP) or cell.get("predicted", cell["verdict"]) in (matrix.WORKS, matrix.BROKEN)
 
 
-def _as_suite(cells: Mapping[str, Any]) -> dict[str, Any]:
+def _suite_counts(cells: Mapping[str, UseCell]) -> SuiteCounts:
     """Return the counts for a row of `suites`. A use that needs a missing API, or timed out, counts as skipped."""
     runs = {use: cell["run"] for use, cell in cells.items() if "run" in cell}
     failed = {use: run["detail"] for use, run in runs.items() if run["outcome"] == FAILED and not cells[use]["missing"]}
     skipped = {use: run["detail"] for use, run in runs.items() if run["outcome"] != PASSED and use not in failed}
     passed = len(runs) - len(failed) - len(skipped)
-    return {"target": {"passed": passed, "failed": failed, "skipped": skipped}, "lost": failed}
+    return {"passed": passed, "failed": failed, "skipped": skipped}
 
 
 def _run(
@@ -249,7 +250,7 @@ def _text(file: IO[bytes]) -> str:
     return file.read().decode(errors="replace")
 
 
-def outcomes(uses: Sequence[str], output: str, log: str, status: int | None) -> dict[str, Result]:
+def outcomes(uses: Sequence[str], output: str, log: str, status: int | None) -> dict[str, LibraryRun]:
     """Return the result of each use from a process's output. `status` is None if the process is still running."""
     events: dict[str, dict[str, str]] = {use: {} for use in uses}
     for line in output.splitlines():
@@ -272,5 +273,5 @@ def outcomes(uses: Sequence[str], output: str, log: str, status: int | None) -> 
     return results
 
 
-def _result(outcome: str, detail: str) -> Result:
+def _result(outcome: str, detail: str) -> LibraryRun:
     return {"outcome": outcome, "detail": one_line(detail)[:_DETAIL_CHARACTERS_MAX]}

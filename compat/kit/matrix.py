@@ -17,6 +17,7 @@ from compat.kit.findings.grades import Grade
 from compat.kit.findings.judge import Finding, Verdict
 from compat.kit.findings.mismatches import Kind
 from compat.kit.findings.ordinary import SETUP, is_occasional, is_ordinary, is_sent_by_default
+from compat.kit.report import Cell, ClientRow, FeatureRow, LibraryRun, Report, UseCell, Verdicts
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
 
@@ -103,11 +104,9 @@ def _features_of_uses(client: Mapping[str, Any], advertised: Ranges) -> dict[str
     return dict(zip(USES, features, strict=True))
 
 
-def add_failed_check(
-    report: dict[str, Any], feature: Feature, causes: Sequence[str], *, concerns_clients: bool
-) -> None:
-    """Correct the verdicts that depend on a feature whose check under load has failed, or has not run to its end."""
-    cells = [row for row in report["features"] if row["feature"] == feature.name]
+def add_failed_check(report: Report, feature: Feature, causes: Sequence[str], *, concerns_clients: bool) -> None:
+    """Correct the verdicts that depend on a feature, after its check under load has failed or has not finished."""
+    cells: list[Cell] = [row for row in report["features"] if row["feature"] == feature.name]
     for row in report["clients"] if concerns_clients else ():
         needs = _features_of_uses(clients()[row["client"]], report["advertised"])
         cells += [cell for use, cell in row["uses"].items() if feature in needs[use]]
@@ -162,14 +161,14 @@ class Matrix:
                 _Seen(one.cause, one.grade, step.api, step.version, (case, step.request), *traits)
             )
 
-    def as_json(self, advertised: Mapping[str, Sequence[int]]) -> dict[str, Any]:
-        """`advertised` has the lowest and highest version of each API on the tested server."""
+    def as_json(self, advertised: Mapping[str, Sequence[int]]) -> Verdicts:
+        """Return both tables. `advertised` has the lowest and highest version of each API on the tested server."""
         return {
             "features": [self._feature(feature, advertised) for feature in FEATURES],
             "clients": [self._client(name, client, advertised) for name, client in clients().items()],
         }
 
-    def _feature(self, feature: Feature, advertised: Mapping[str, Sequence[int]]) -> dict[str, Any]:
+    def _feature(self, feature: Feature, advertised: Mapping[str, Sequence[int]]) -> FeatureRow:
         needs = _needs(feature).items()
         missing = [
             f"{api} v{low}" if api in advertised else api for api, low in needs if advertised.get(api, (0, -1))[1] < low
@@ -183,10 +182,10 @@ class Matrix:
             verdict = NOT_TESTED
         else:
             verdict = DIFFERS if causes[Grade.UNUSUAL] else WORKS
-        row = {"feature": feature.name, "kips": list(feature.kips), "verdict": verdict, "missing": missing}
-        return row | {"causes": [] if missing else causes[Grade.SERIOUS]}
+        cell: Cell = {"verdict": verdict, "missing": missing, "causes": [] if missing else causes[Grade.SERIOUS]}
+        return {"feature": feature.name, "kips": list(feature.kips), **cell}
 
-    def _client(self, name: str, client: Mapping[str, Any], advertised: Mapping[str, Sequence[int]]) -> dict[str, Any]:
+    def _client(self, name: str, client: Mapping[str, Any], advertised: Mapping[str, Sequence[int]]) -> ClientRow:
         cells = {
             use: self._use(name, features, _UNUSED_APIS[use], advertised)
             for use, features in _features_of_uses(client, advertised).items()
@@ -194,9 +193,7 @@ class Matrix:
         }
         return {"client": name, "version": client["version"], "uses": cells}
 
-    def _use(
-        self, name: str, features: Sequence[Feature], unused_apis: Sequence[str], advertised: Ranges
-    ) -> dict[str, Any]:
+    def _use(self, name: str, features: Sequence[Feature], unused_apis: Sequence[str], advertised: Ranges) -> UseCell:
         """Predict one use of a client from the serious findings in the API versions that the client would pick."""
         client = clients()[name]
         picked = negotiated(client["versions"], advertised)
@@ -234,10 +231,10 @@ class Matrix:
         return finding.version in (version, self._stand_in(finding, version))
 
     def _stand_in(self, finding: _Seen, version: int) -> int:
-        """Return the compared version that tells best what a finding's request would get in `version`.
+        """Return the tested version that best predicts how the server handles a finding's request in `version`.
 
-        That is the nearest version with the same encoding, because many bugs concern only flexible versions. A setup
-        request goes out in a single version, so for it, any request of the API counts as a comparison.
+        This is the nearest version with the same encoding, because many bugs affect only flexible versions. A setup
+        request is sent in only one version, so the versions of the API's other requests count for it too.
         """
         is_setup = finding.request[1] == SETUP
         compared = {finding.version} | {
@@ -252,13 +249,13 @@ class Matrix:
         )
 
 
-def add_run(cell: dict[str, Any], run: Mapping[str, str]) -> None:
+def add_run(cell: UseCell, run: LibraryRun) -> None:
     """Add the result of running a real library to its cell, and correct the predicted verdict.
 
     A run that passes refutes only the causes that would have failed it. A bug in retries, for example, still stands. A
     run that times out blames nothing, because the server or this machine may only be slow.
     """
-    cell["run"] = dict(run)
+    cell["run"] = run.copy()
     cell.setdefault("predicted", cell["verdict"])  # a resumed report of klamm 0.2 lacks it
     if run["outcome"] == PASSED:
         cell["causes"] = [cause for cause in cell["causes"] if cause not in cell.get("refutable", ())]

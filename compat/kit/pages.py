@@ -10,13 +10,14 @@ import json
 import re
 import sys
 import textwrap
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from compat.kit import html
 from compat.kit.differential.known import KNOWN, Known, Patterns, alternatives
 from compat.kit.library_runs import SUITE_SUFFIX
+from compat.kit.report import Report, SuiteRow, Texts, response_count
 from compat.kit.text import by_api, not_passed, share, verdict
 from klamm.kproto.release import KAFKA_VERSION
 
@@ -41,8 +42,6 @@ _SECTIONS: Final = {
     "Differences that can hide a bug": "These exist in both profiles, and matter only in the situations described.",
     "Harmless differences": "These exist in both profiles, but cannot hide a bug in your application.",
 }
-
-Report = Mapping[str, Any]
 
 
 def compatibility(report: Report, default: Report, itself: Report) -> str:
@@ -121,12 +120,12 @@ def _compatibility(report: Report, default: Report, itself: Report) -> Iterator[
     yield "| --- | ---: | ---: |"
     for row in report["by_case"]:
         if row["case"].partition(".")[0] in SCENARIOS:
-            responses = row["equal"] + row["explained"] + row["unexplained"]
+            responses = response_count(row)
             yield f"| {_MARKS[verdict(row)]} `{row['case']}` | {responses} | {row['equal']} |"
     yield _UNFOLDED.rstrip()
 
 
-def _texts(texts: Mapping[str, Any]) -> Iterator[str]:
+def _texts(texts: Texts) -> Iterator[str]:
     yield "## Error messages"
     yield ""
     yield from _WRAPPER.wrap(
@@ -151,7 +150,7 @@ def anchor(heading: str) -> str:
     return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
 
 
-def _suites(suites: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+def _suites(suites: Sequence[SuiteRow]) -> Iterator[str]:
     if not suites:
         return
     yield "## Client suites"

@@ -21,6 +21,7 @@ from compat.kit.differential.step import Skipped, Step
 from compat.kit.guard.client import UnsuitableServer
 from compat.kit.guard.rules import Refused
 from compat.kit.pairs import Pair
+from compat.kit.report import RandomSearch, ShrunkRequest
 from klamm.kproto.catalog import message_class
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Message
@@ -121,9 +122,9 @@ def unexplained(case: str, left: Step, right: Step) -> list[Difference]:
 
 def search(
     pair: Pair, card: Card, count: int, seed: int, note: Callable[[str], None], apis: Sequence[str] = NAMES
-) -> dict[str, Any]:
+) -> RandomSearch:
     """Send `count` requests for each version of each API. The result has shrunk examples of those that differed."""
-    smallest: list[dict[str, Any]] = []
+    smallest: list[ShrunkRequest] = []
     asked = 0
     plan = pair.plan()
     with ThreadPoolExecutor(2) as pool:

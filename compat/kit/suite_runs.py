@@ -1,4 +1,4 @@
-"""Runs the client suites on both brokers. The right broker is the reference, and the left one must pass the allow-list.
+"""Runs the client suites on the reference and on the tested server, which must pass each suite's allow-list.
 
 A suite with failures is retried once, because clients' own tests have timeouts of a second or two, which a busy machine
 can exceed. To resume an unfinished run, pass its rows as `known`; those suites are not run again.
@@ -7,9 +7,9 @@ can exceed. To resume an unfinished run, pass its rows as `known`; those suites 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Literal
 
 from compat.clients.suites import Result, Suite, judge
 from compat.harness.external import ExternalTarget
@@ -18,6 +18,7 @@ from compat.harness.targets import Target
 from compat.kit.differential.recorded import RECORDED
 from compat.kit.guard.gate import INVALID_NAME, NOT_CONFINED, gated
 from compat.kit.pairs import PairSpec
+from compat.kit.report import SuiteRow
 
 _SETTINGS: dict[str, str] = {}
 BADLY = "the suite itself"
@@ -25,16 +26,16 @@ BADLY = "the suite itself"
 HAS_UNREACHABLE_ADDRESS = "clients would follow an advertised address that does not lead to this server"
 """Why no client library runs. Another cluster may be at that address, and the library would write to it."""
 
-Row = dict[str, Any]
+_Side = Literal["against", "target"]
 
 
 def run(
     wanted: PairSpec,
     suites: Sequence[Suite],
     note: Callable[[str], None],
-    known: Sequence[Row] = (),
-    save: Callable[[list[Row]], None] = lambda rows: None,
-) -> list[Row]:
+    known: Sequence[SuiteRow] = (),
+    save: Callable[[list[SuiteRow]], None] = lambda rows: None,
+) -> list[SuiteRow]:
     """Return a row for each suite, with its counts on both brokers and its changed tests, or why it did not run.
 
     `save` is called with all rows after each suite.
@@ -42,7 +43,8 @@ def run(
     before = {(row["suite"], row["version"]): row for row in known}
     rows = [before.get((suite.name, suite.version), _empty(suite)) for suite in suites]
     is_guarded = wanted.has_address and not wanted.is_disposable
-    for side, name in (("against", wanted.right), ("target", wanted.left)):
+    servers: dict[_Side, str] = {"against": wanted.right, "target": wanted.left}
+    for side, name in servers.items():
         open_rows = [(suite, row) for suite, row in zip(suites, rows, strict=True) if _is_open(row, side)]
         if not open_rows or name == RECORDED:
             continue
@@ -58,15 +60,15 @@ def run(
     return rows
 
 
-def _empty(suite: Suite) -> Row:
+def _empty(suite: Suite) -> SuiteRow:
     return {"suite": suite.name, "version": suite.version, "lost": {}, "gained": []}
 
 
-def _is_open(row: Mapping[str, Any], side: str) -> bool:
+def _is_open(row: SuiteRow, side: _Side) -> bool:
     return side not in row or BADLY in row[side]["failed"]
 
 
-def _run_one(suite: Suite, broker: OwnedTarget, row: Row, side: str, is_guarded: bool) -> None:
+def _run_one(suite: Suite, broker: OwnedTarget, row: SuiteRow, side: _Side, is_guarded: bool) -> None:
     if why := _why_not_run(suite, broker, is_guarded):
         row["not_run"] = why
         return
@@ -102,7 +104,7 @@ def _why_not_run(suite: Suite, broker: OwnedTarget, is_guarded: bool) -> str:
 
 
 def either(first: Result, second: Result) -> Result:
-    """Merge two runs. A test passes if it passed in either, because not all can pass twice on the same broker."""
+    """Merge two runs. A test passes if it passed in either, because some can pass only once on a broker."""
     if BADLY in first.failed:
         return second
     passed_later = set(second.passed) & first.failed.keys()
@@ -117,8 +119,8 @@ def _result(suite: Suite, broker: Target) -> Result:
         return Result([], {BADLY: f"{type(error).__name__}: {str(error)[:300]}"})
 
 
-def _summary(row: Mapping[str, Any], side: str) -> str:
+def _summary(row: SuiteRow, side: _Side) -> str:
     if side not in row:
-        return str(row["not_run"])
+        return row["not_run"]
     found = row[side]
     return f"{found['passed']} passed, {len(found['failed'])} failed, {len(found['skipped'])} skipped"

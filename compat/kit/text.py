@@ -5,11 +5,25 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 from textwrap import wrap
-from typing import Any
 
 from compat.clients.uses import NOT_RUN, PASSED
 from compat.kit.findings.grades import MEANINGS, rank
 from compat.kit.matrix import USES, WORKS
+from compat.kit.report import (
+    Cause,
+    Cell,
+    Change,
+    CheckRow,
+    Counts,
+    HasCauses,
+    Report,
+    SuiteCounts,
+    SuiteRow,
+    Texts,
+    UseCell,
+    VersionRow,
+    response_count,
+)
 
 WIDTH = 140
 """The width at which long lines are wrapped."""
@@ -18,18 +32,19 @@ WORST = 10
 _MORE_CAUSES = 20
 _REASONS = 12
 
+_NO_TESTS: SuiteCounts = {"passed": 0, "failed": {}, "skipped": {}}
 _MARKS = {"equal": "=", "explained": "~", "unexplained": "?"}
 _GRADE_MARKS = {"serious": "!", "unusual": "u", "cosmetic": "c"}
 _LEGEND = "= equal  ~ documented  c cosmetic  u unusual  ! serious  ? not graded  . not tested  - not advertised"
 
 
-def verdict(row: Mapping[str, int]) -> str:
-    """The worst result that a row counts."""
-    return next((name for name in ("unexplained", "explained") if row[name]), "equal")
+def verdict(row: Counts) -> str:
+    """Return the worst result among a row's responses."""
+    return "unexplained" if row["unexplained"] else "explained" if row["explained"] else "equal"
 
 
-def share(report: Mapping[str, Any]) -> str:
-    """The percentage of equal responses, never rounded up to 100."""
+def share(report: Report) -> str:
+    """Return the percentage of equal responses, never rounded up to 100."""
     answers, equal = report["answers"], report["equal"]
     if not answers:
         return "-"
@@ -41,17 +56,17 @@ def printable(text: str) -> str:
     return "".join(char if char == "\n" or char.isprintable() else "\ufffd" for char in text)
 
 
-def names(report: Mapping[str, Any]) -> tuple[str, str]:
+def names(report: Report) -> tuple[str, str]:
     """Return the names of the tested server and of the reference."""
     return report.get("target_name", report["target"]), report.get("reference", report["against"])
 
 
-def table(report: Mapping[str, Any]) -> str:
+def table(report: Report) -> str:
     """Return the whole report."""
     return printable("\n".join(_lines(report))) + "\n"
 
 
-def _lines(report: Mapping[str, Any]) -> Iterator[str]:
+def _lines(report: Report) -> Iterator[str]:
     yield "{} against {}".format(*names(report))
     yield ""
     yield from _baseline_lines(report)
@@ -79,10 +94,12 @@ def _lines(report: Mapping[str, Any]) -> Iterator[str]:
           f"{report['explained']} explained, {report['unexplained']} unexplained"  # fmt: skip
 
 
-def causes_by_id(report: Mapping[str, Any]) -> dict[str, tuple[int, Mapping[str, Any]]]:
+def causes_by_id(report: Report) -> dict[str, tuple[int, Cause]]:
     """Return each cause's number in the report and its row. The id of a merged cause leads to the row that holds it."""
     numbered = enumerate(report.get("causes", ()), 1)
-    return {part["id"]: (number, row) for number, row in numbered for part in (row, *row["also"])}
+    return {
+        name: (number, row) for number, row in numbered for name in (row["id"], *(part["id"] for part in row["also"]))
+    }
 
 
 def version_ranges(versions: Mapping[str, Sequence[int]]) -> str:
@@ -98,7 +115,7 @@ def counted(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def cause_facts(report: Mapping[str, Any], cause: Mapping[str, Any]) -> list[tuple[str, str]]:
+def cause_facts(report: Report, cause: Cause) -> list[tuple[str, str]]:
     """Return the labelled details of a cause, for the text and for the page."""
     example, (target, reference) = cause["example"], names(report)
     facts = []
@@ -120,7 +137,7 @@ def cause_facts(report: Mapping[str, Any], cause: Mapping[str, Any]) -> list[tup
     return facts
 
 
-def cause_lines(report: Mapping[str, Any], cause: Mapping[str, Any]) -> Iterator[str]:
+def cause_lines(report: Report, cause: Cause) -> Iterator[str]:
     yield f"[{cause['grade']}] {cause['summary']}"
     yield f"    {cause['effect']}"
     facts = cause_facts(report, cause)
@@ -131,7 +148,7 @@ def cause_lines(report: Mapping[str, Any], cause: Mapping[str, Any]) -> Iterator
     yield f"    {'repeat it:':{width}} {cause['command']}"
 
 
-def _cause_sections(report: Mapping[str, Any]) -> Iterator[str]:
+def _cause_sections(report: Report) -> Iterator[str]:
     causes = report.get("causes")
     if not causes:
         return
@@ -147,7 +164,7 @@ def _cause_sections(report: Mapping[str, Any]) -> Iterator[str]:
         yield ""
 
 
-def _baseline_lines(report: Mapping[str, Any]) -> Iterator[str]:
+def _baseline_lines(report: Report) -> Iterator[str]:
     if "baseline" not in report:
         return
     worse, causes = report["baseline"]["worse"], causes_by_id(report)
@@ -161,19 +178,20 @@ def _baseline_lines(report: Mapping[str, Any]) -> Iterator[str]:
     yield ""
 
 
-def new_in_baseline(report: Mapping[str, Any]) -> list[str]:
+def new_in_baseline(report: Report) -> list[str]:
     """Describe the checks that the baseline does not know."""
     return [f"{row['case']} ({row['why']})" for row in report["baseline"].get("new", ())]
 
 
-def check_result(report: Mapping[str, Any], row: Mapping[str, Any]) -> str:
+def check_result(report: Report, row: CheckRow) -> str:
     """Describe the result of one check of the workload."""
-    counts = [counted(row[f"{noun}s"], noun) for noun in ("record", "transaction", "commit") if row[f"{noun}s"]]
+    numbers = {"record": row["records"], "transaction": row["transactions"], "commit": row["commits"]}
+    counts = [counted(number, noun) for noun, number in numbers.items() if number]
     details = [f"#{number}" for number in cause_numbers(report, row)] or ([row["reason"]] if row["reason"] else counts)
-    return f"{row['result']} ({', '.join(details)})" if details else str(row["result"])
+    return f"{row['result']} ({', '.join(details)})" if details else row["result"]
 
 
-def durability(report: Mapping[str, Any]) -> str:
+def durability(report: Report) -> str:
     """Say whether the workload has included a restart."""
     if count := report["workload"]["restarted_brokers"]:
         return f"The command of --restart restarted {counted(count, 'broker')} during this load."
@@ -181,7 +199,7 @@ def durability(report: Mapping[str, Any]) -> str:
     return f"Durability and leader changes were not tested: {why}."
 
 
-def _workload_lines(report: Mapping[str, Any]) -> Iterator[str]:
+def _workload_lines(report: Report) -> Iterator[str]:
     if "workload" not in report:
         return
     yield f"{'under load':22} {'guarantee':50} result"
@@ -191,36 +209,36 @@ def _workload_lines(report: Mapping[str, Any]) -> Iterator[str]:
     yield from (durability(report), "")
 
 
-def worse_by_cause(report: Mapping[str, Any]) -> dict[str, list[Mapping[str, str]]]:
+def worse_by_cause(report: Report) -> dict[str, list[Change]]:
     """Group what is worse than in the baseline by cause, worst first. Changes without a cause come first, under ""."""
     causes = causes_by_id(report)
-    grouped: dict[str, list[Mapping[str, str]]] = {}
+    grouped: dict[str, list[Change]] = {}
     for change in sorted(report["baseline"]["worse"], key=lambda change: causes.get(change["cause"], (0,))[0]):
         grouped.setdefault(causes[change["cause"]][1]["id"] if change["cause"] else "", []).append(change)
     return grouped
 
 
-def cause_numbers(report: Mapping[str, Any], cell: Mapping[str, Any]) -> list[int]:
+def cause_numbers(report: Report, cell: HasCauses) -> list[int]:
     """Return the numbers of the causes that break a feature or a client."""
     causes = causes_by_id(report)
     return sorted({causes[cause][0] for cause in cell["causes"]})
 
 
-def _matrix_cell(report: Mapping[str, Any], cell: Mapping[str, Any], *, is_brief: bool = False) -> str:
+def _matrix_cell(report: Report, cell: Cell, *, is_brief: bool = False) -> str:
     numbers = cause_numbers(report, cell)
     details = cell["missing"] or [f"#{number}" for number in numbers]
     if is_brief:
         details = details[:1] if cell["missing"] else details[:2]
         return f"no {details[0]}" if cell["missing"] else f"{cell['verdict']} {' '.join(details)}".strip()
-    return str(cell["verdict"]) + (f" ({', '.join(details)})" if details else "")
+    return cell["verdict"] + (f" ({', '.join(details)})" if details else "")
 
 
-def has_matrix(report: Mapping[str, Any]) -> bool:
+def has_matrix(report: Report) -> bool:
     """Return whether to show the verdicts for features and clients. A run with `--only` has seen too little."""
     return "features" in report and not report.get("is_part")
 
 
-def worst_grades(report: Mapping[str, Any]) -> dict[tuple[str, int], str]:
+def worst_grades(report: Report) -> dict[tuple[str, int], str]:
     """Return the worst grade of each API version that has a finding."""
     grades: dict[tuple[str, int], str] = {}
     for cause in (cause for row in report["by_case"] for cause in row.get("causes", {}).values()):
@@ -229,7 +247,7 @@ def worst_grades(report: Mapping[str, Any]) -> dict[tuple[str, int], str]:
     return grades
 
 
-def _matrix_lines(report: Mapping[str, Any]) -> Iterator[str]:
+def _matrix_lines(report: Report) -> Iterator[str]:
     if not has_matrix(report):
         return
     yield f"{'feature':38} {'KIPs':10} verdict"
@@ -237,22 +255,22 @@ def _matrix_lines(report: Mapping[str, Any]) -> Iterator[str]:
         yield f"{row['feature']:38} {', '.join(map(str, row['kips'])):10} {_matrix_cell(report, row)}"
     yield ""
     yield f"{'client':18}" + "".join(f" {use:29}" for use in USES).rstrip()
-    for row in report["clients"]:
-        cells = (_client_cell(report, row["uses"].get(use)) for use in USES)
-        yield f"{row['client'] + ' ' + row['version']:18}" + "".join(f" {cell:29}" for cell in cells).rstrip()
+    for client in report["clients"]:
+        cells = (_client_cell(report, client["uses"].get(use)) for use in USES)
+        yield f"{client['client'] + ' ' + client['version']:18}" + "".join(f" {cell:29}" for cell in cells).rstrip()
     for line in client_notes(report):
         yield from wrap(line, WIDTH, initial_indent="  ", subsequent_indent="    ")
     yield ""
 
 
-def _client_cell(report: Mapping[str, Any], cell: Mapping[str, Any] | None) -> str:
+def _client_cell(report: Report, cell: UseCell | None) -> str:
     if cell is None:
         return "-"
     brief = _matrix_cell(report, cell, is_brief=True)
     return brief if cell["missing"] and "run" not in cell else f"{brief} ({evidence(cell)})"
 
 
-def evidence(cell: Mapping[str, Any]) -> str:
+def evidence(cell: UseCell) -> str:
     """Return whether a client's verdict is only predicted, or how the run of the real library ended."""
     outcome = cell.get("run", {}).get("outcome", NOT_RUN)
     if outcome == PASSED and cell["verdict"] == WORKS:
@@ -260,7 +278,7 @@ def evidence(cell: Mapping[str, Any]) -> str:
     return "predicted" if outcome == NOT_RUN else f"run {outcome}"
 
 
-def client_notes(report: Mapping[str, Any]) -> Iterator[str]:
+def client_notes(report: Report) -> Iterator[str]:
     """Yield the sentences below the client table, which explain each run that did not pass."""
     by_detail: dict[str, list[str]] = {}
     cells = [(row["client"], use, cell) for row in report["clients"] for use, cell in row["uses"].items()]
@@ -278,7 +296,7 @@ def client_notes(report: Mapping[str, Any]) -> Iterator[str]:
         yield "A client can be broken although its run passed: the run has no retries, failures or load."
 
 
-def _text_lines(texts: Mapping[str, Any] | None, *, is_detailed: bool) -> Iterator[str]:
+def _text_lines(texts: Texts | None, *, is_detailed: bool) -> Iterator[str]:
     if not texts or not texts["messages"]:
         return
     for case, lines in texts["differences"].items() if is_detailed else ():
@@ -290,15 +308,15 @@ def _text_lines(texts: Mapping[str, Any] | None, *, is_detailed: bool) -> Iterat
           f"{texts['unexplained']} worded differently"  # fmt: skip
 
 
-def by_api(report: Mapping[str, Any]) -> dict[str, dict[int, Mapping[str, Any]]]:
-    """API -> version -> row, APIs in the order of the report."""
-    rows: dict[str, dict[int, Mapping[str, Any]]] = {}
+def by_api(report: Report) -> dict[str, dict[int, VersionRow]]:
+    """Return the rows of `api_versions` by API and version."""
+    rows: dict[str, dict[int, VersionRow]] = {}
     for row in report["api_versions"]:
         rows.setdefault(row["api"], {})[row["version"]] = row
     return rows
 
 
-def _api_lines(report: Mapping[str, Any]) -> Iterator[str]:
+def _api_lines(report: Report) -> Iterator[str]:
     rows, grades = by_api(report), worst_grades(report)
     not_asked = {row["api"]: row["versions"] for row in report.get("not_asked", ())}
     absent = {row["api"]: row["versions"] for row in report.get("absent", ())}
@@ -313,25 +331,21 @@ def _api_lines(report: Mapping[str, Any]) -> Iterator[str]:
         }
         marks |= dict.fromkeys(not_asked.get(api, ()), ".") | dict.fromkeys(absent.get(api, ()), "-")
         equal = sum(row["equal"] for row in versions.values())
-        answers = sum(row[name] for row in versions.values() for name in _MARKS)
+        answers = sum(map(response_count, versions.values()))
         shown = " ".join(f"{version}{mark}" for version, mark in sorted(marks.items()))
         yield f"{api:32} {answers:9} {equal:8}  {shown}"
 
 
-def _answers(row: Mapping[str, Any]) -> int:
-    return sum(row[name] for name in _MARKS)
-
-
-def _suite_line(row: Mapping[str, Any]) -> str:
+def _suite_line(row: SuiteRow) -> str:
     name = f"{row['suite']} {row['version']}"
     if "target" not in row:
         return f"{name:32} did not run: {row.get('not_run', 'no reason given')}"
-    ours, other = row["target"], row.get("against", {"passed": 0, "failed": {}})
+    ours, other = row["target"], row.get("against", _NO_TESTS)
     counts = f"{ours['passed']:8} {len(ours['failed']):8} {len(ours['skipped']):8} {len(row['lost']):6}"
     return f"{name:32} {counts}   {other['passed']}, {len(other['failed'])}"
 
 
-def _random_lines(report: Mapping[str, Any]) -> Iterator[str]:
+def _random_lines(report: Report) -> Iterator[str]:
     search = report.get("random")
     if not search:
         return
@@ -343,35 +357,37 @@ def _random_lines(report: Mapping[str, Any]) -> Iterator[str]:
     yield ""
 
 
-def not_passed(row: Mapping[str, Any]) -> dict[str, list[str]]:
-    """Reason -> tests of a suite that pass only with the reference, if a list has the reason.
+def not_passed(row: SuiteRow) -> dict[str, list[str]]:
+    """Return the tests that pass only on the reference and are expected to fail here, grouped by reason.
 
-    Such tests count as skipped, with `reason [observed outcome]` (compat/clients/allow_list.py).
+    compat/clients/allow_list.py reports such a test as skipped, with the text `reason [observed outcome]`.
     """
     by_reason: dict[str, list[str]] = {}
-    others = row.get("against", {"skipped": {}})["skipped"]
-    for test, why in sorted(row.get("target", {"skipped": {}})["skipped"].items()):
+    others = row.get("against", _NO_TESTS)["skipped"]
+    for test, why in sorted(row.get("target", _NO_TESTS)["skipped"].items()):
         reason, bracket, _ = why.partition(" [")
         if bracket and test not in others:
             by_reason.setdefault(reason, []).append(test)
     return by_reason
 
 
-def skips(report: Mapping[str, Any]) -> dict[str, list[str]]:
-    """Reason -> what did not run for it: steps of a case, the rest of a case, or tests of a suite."""
+def skips(report: Report) -> dict[str, list[str]]:
+    """Return the steps, cases and suite tests that did not run, grouped by reason."""
     by_reason: dict[str, list[str]] = {}
     for row in report["by_case"]:
         for reason, count in row.get("skipped", {}).items():
             by_reason.setdefault(reason, []).append(f"{row['case']} ({count})")
         if row.get("cut"):
-            by_reason.setdefault(row["cut"], []).append(f"{row['case']} ({'the rest' if _answers(row) else 'all'})")
-    for row in report["suites"]:
-        if row.get("left_out"):
-            by_reason.setdefault(row["left_out"], []).append(f"suite {row['suite']} (some tests)")
+            by_reason.setdefault(row["cut"], []).append(
+                f"{row['case']} ({'the rest' if response_count(row) else 'all'})"
+            )
+    for suite in report["suites"]:
+        if suite.get("left_out"):
+            by_reason.setdefault(suite["left_out"], []).append(f"suite {suite['suite']} (some tests)")
     return dict(sorted(by_reason.items()))
 
 
-def not_counted(report: Mapping[str, Any]) -> dict[str, list[str]]:
+def not_counted(report: Report) -> dict[str, list[str]]:
     """Return, for each reason, the cases with responses that do not count."""
     by_reason: dict[str, list[str]] = {}
     for row in report["by_case"]:
@@ -380,7 +396,7 @@ def not_counted(report: Mapping[str, Any]) -> dict[str, list[str]]:
     return dict(sorted(by_reason.items()))
 
 
-def _skip_lines(report: Mapping[str, Any]) -> Iterator[str]:
+def _skip_lines(report: Report) -> Iterator[str]:
     sections = (
         (f"skipped: {counted(report['skipped'], 'request')}, and the rest of some cases", skips(report)),
         (f"not counted: {counted(report.get('not_counted', 0), 'response')}", not_counted(report)),
@@ -408,7 +424,7 @@ def _skip_lines(report: Mapping[str, Any]) -> Iterator[str]:
         yield ""
 
 
-def _failure_lines(report: Mapping[str, Any]) -> Iterator[str]:
+def _failure_lines(report: Report) -> Iterator[str]:
     for row in report["by_case"]:
         if row.get("differences") and not row.get("causes"):
             yield f"{row['case']}: {row['unexplained']} responses differ (tested server | reference)"

@@ -1,6 +1,4 @@
-"""Implements `scenario.Client` with aiokafka, whose objects run on an event loop in a separate thread, as
-in a service.
-"""
+"""Implements `scenario.Client` with aiokafka, whose objects run on an event loop in a separate thread."""
 
 from __future__ import annotations
 
@@ -144,8 +142,8 @@ class _Consumer:
             offsets = {tp.partition: await self._consumer.committed(tp) for tp in _partitions(topic)}
             return {partition: offset for partition, offset in offsets.items() if offset is not None}
 
-        # aiokafka 0.14 overlooks the error code of the whole OffsetFetch response (version 2 and later), so a broker
-        # that still loads its groups looks as if nothing was committed: nothing is believed only after a while.
+        # aiokafka 0.14 ignores the top-level error code of OffsetFetch v2 and later. While a broker is loading its
+        # groups, it therefore seems to have no offsets. So retry an empty result for a few seconds.
         deadline = time.monotonic() + 5
         while not (offsets := self._loop.run(committed())) and time.monotonic() < deadline:
             time.sleep(0.1)

@@ -22,7 +22,7 @@ def _partitions(topic: str, offset: int = confluent_kafka.OFFSET_INVALID) -> lis
 
 
 def _settings(bootstrap: str) -> dict[str, Any]:
-    # librdkafka logs each lost connection to standard error; a restart is no news here.
+    # librdkafka would log each lost connection, but these tests restart the broker on purpose.
     return {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500, "log_level": 3}
 
 
@@ -73,7 +73,7 @@ class _Producer:
 class _Consumer:
     def __init__(self, bootstrap: str, group: str | None, protocol: str) -> None:
         settings = {
-            # librdkafka refuses to work without a group name; without subscribe or commit it stays unused.
+            # librdkafka requires a group id, but uses it only to subscribe or commit.
             "group.id": group or "no-group",
             "auto.offset.reset": "earliest",
             "enable.auto.commit": False,
@@ -99,7 +99,7 @@ class _Consumer:
         message = self._consumer.poll(timeout_ms / 1000)
         while message is not None:
             error = message.error()
-            # Transport errors are events here, not failures: librdkafka goes on by itself.
+            # Transport errors are not failures, because librdkafka reconnects by itself.
             assert error is None or not error.fatal(), str(error)
             if error is None:
                 fetched.append(_fetched(message))
@@ -123,7 +123,7 @@ class _Consumer:
                 offsets = self._consumer.committed(_partitions(topic), timeout=30)
                 break
             except confluent_kafka.KafkaException as error:
-                # A restarted broker answers so until it has loaded its groups; librdkafka leaves the retry to us.
+                # A restarted broker returns these errors while it loads its groups. librdkafka does not retry.
                 if error.args[0].code() not in GROUPS_LOADING or time.monotonic() > deadline:
                     raise
                 time.sleep(0.1)

@@ -27,14 +27,14 @@ def go_program_path(source: Path, uses: Sequence[Path]) -> Path:
 
 
 def go_program(source: Path, *, uses: Sequence[Path] = (), has_cgo: bool = False) -> Path:
-    """The executable of the Go module in the folder `source`, which replaces modules with the folders `uses`."""
+    """Build the Go module in `source`, and return its executable. `uses` are the local modules that it imports."""
     place = go_program_path(source, uses)
     with cache_lock(f"go-{source.name}"):
         if not place.exists():
             place.parent.mkdir(exist_ok=True)
             with tempfile.TemporaryDirectory(dir=place.parent) as beside:
                 built = Path(beside) / source.name
-                # Exactly the modules of go.sum.
+                # Use exactly the modules in go.sum.
                 command = [program("go"), "build", "-mod=readonly", "-trimpath", "-o", str(built), "."]
                 _run(command, source, {**os.environ, "CGO_ENABLED": str(int(has_cgo))})
                 built.rename(place)
@@ -42,7 +42,7 @@ def go_program(source: Path, *, uses: Sequence[Path] = (), has_cgo: bool = False
 
 
 def go_test_binary(source: Path, module: str, tags: str) -> Path:
-    """The test program of `module`, in the version that the go.mod of the folder `source` names, built with `tags`."""
+    """Build `module`'s test binary with `tags`, and return its path. The go.mod in `source` selects the version."""
     place = cache_dir() / "go" / f"{module.rpartition('/')[2]}.test-{_digest(_files(source, 'go.mod', 'go.sum'))}"
     with cache_lock(f"go-test-{source.name}"):
         if not place.exists():
@@ -52,7 +52,7 @@ def go_test_binary(source: Path, module: str, tags: str) -> Path:
             folder = _run([program("go"), "list", "-m", "-f", "{{.Dir}}", module], source, environment).strip()
             with tempfile.TemporaryDirectory(dir=place.parent) as beside:
                 built = Path(beside) / "tests"
-                # From the module's own folder: what only its tests need stands in its go.sum, not in ours.
+                # Build in the module's own folder, because its test dependencies are only in its own go.sum.
                 command = [program("go"), "test", "-c", "-mod=readonly", "-tags", tags, "-o", str(built), "."]
                 _run(command, Path(folder), environment)
                 built.rename(place)
@@ -60,7 +60,7 @@ def go_test_binary(source: Path, module: str, tags: str) -> Path:
 
 
 def go_tool(package: str) -> Path:
-    """The program that `go install package` makes, `package` being "path@version"."""
+    """Run `go install` for `package` ("path@version"), and return the executable."""
     place = cache_dir() / "go" / package.replace("/", "_")
     with cache_lock("go-tool"):
         if not place.exists():
@@ -81,7 +81,7 @@ def node_package_path(source: Path) -> Path:
 
 
 def node_package(source: Path) -> Path:
-    """A folder with the `.js` files of `source` and its `node_modules`, exactly those of package-lock.json."""
+    """Return a folder with the `.js` files of `source`, and the `node_modules` that its package-lock.json lists."""
     place = node_package_path(source)
     with cache_lock(f"node-{source.name}"):
         if not place.exists():
@@ -109,7 +109,7 @@ def _digest(files: Sequence[Path]) -> str:
 
 
 def _run(command: Sequence[str], directory: Path, environment: dict[str, str]) -> str:
-    """What the command printed; RuntimeError with all it said when it failed."""
+    """Run a command, and return its output. Raises RuntimeError with that output if it fails."""
     done = subprocess.run(
         command, cwd=directory, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,
         timeout=BUILD_TIMEOUT_S, check=False,

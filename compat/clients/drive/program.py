@@ -26,11 +26,11 @@ END_TIMEOUT_S = 10.0
 
 
 class ProgramError(RuntimeError):
-    """An operation failed in the program, or the program ended."""
+    """An operation failed in the program, or the program exited."""
 
 
 class Program:
-    """A running client program. Its standard error is kept for the report of a failure."""
+    """A running client program. Its standard error is kept for error messages."""
 
     def __init__(self, command: Sequence[str], directory: Path | None = None) -> None:
         self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 - closed with the program
@@ -45,7 +45,7 @@ class Program:
         self._reader.start()
 
     def begin(self, op: str, **args: object) -> Future[Any]:
-        """Ask for an operation; the future gets its result. Operations begin in the order of these calls."""
+        """Start an operation, and return a future for its result. Operations start in the order of these calls."""
         future: Future[Any] = Future()
         with self._lock:
             if self._ended:
@@ -58,11 +58,11 @@ class Program:
         return future
 
     def call(self, op: str, **args: object) -> Any:
-        """The result of an operation; ProgramError when it failed."""
+        """Run an operation, and return its result. Raises ProgramError if it fails."""
         return self.begin(op, **args).result(ANSWER_TIMEOUT_S)
 
     def close(self) -> None:
-        """End the program; ProgramError when it does not end well by itself."""
+        """Ask the program to exit. Raises ProgramError if it does not exit cleanly."""
         try:
             assert self._process.stdin is not None
             self._process.stdin.close()
@@ -125,7 +125,7 @@ def _to_bytes(text: str | None) -> bytes | None:
 
 
 def to_json(record: Record) -> dict[str, object]:
-    """A record as programs take it; bytes are base64."""
+    """Convert a record to JSON for a program, with bytes as base64."""
     return {
         "partition": record.partition,
         "key": _to_text(record.key),
@@ -136,7 +136,7 @@ def to_json(record: Record) -> dict[str, object]:
 
 
 def from_json(item: dict[str, Any]) -> Fetched:
-    """A record as programs give it."""
+    """Convert a program's JSON to a record."""
     headers = tuple((header["name"], _to_bytes(header["value"])) for header in item["headers"] or ())
     key, value = _to_bytes(item["key"]), _to_bytes(item["value"])
     return Fetched(item["offset"], Record(item["partition"], key, value, headers, item["timestamp_ms"]))
@@ -199,7 +199,7 @@ class _Consumer:
 
 
 class DrivenClient:
-    """A client program as the scenario's `Client`. `options` go to every operation that opens something."""
+    """Adapts a program to the scenario's `Client`. `options` are passed to every operation that creates a client."""
 
     null_headers = True
 

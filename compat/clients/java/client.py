@@ -38,7 +38,7 @@ class JavaError(RuntimeError):
 
 
 class Driver:
-    """The JVM: calls of any thread go out as lines, a reader hands the answers back."""
+    """Sends calls from any thread to the JVM, one per line. A reader thread delivers the responses."""
 
     def __init__(self, jar_set: str, directory: Path) -> None:
         self._jvm = Jvm("ScenarioClient", jar_set, directory)
@@ -50,7 +50,7 @@ class Driver:
         self._reader.start()
 
     def call(self, name: str, verb: str, *arguments: object) -> Any:
-        """One call of the object `name`; its result, or JavaError."""
+        """Call a method of the object `name`, and return its result. Raises JavaError."""
         answer: Future[Any] = Future()
         number = next(self._ids)
         with self._lock:
@@ -64,11 +64,11 @@ class Driver:
             raise TimeoutError(f"no answer of {name} to {verb}:\n{self._jvm.log_tail()}") from None
 
     def tell(self, name: str, verb: str, *arguments: object) -> None:
-        """A call without an answer."""
+        """Send a call that has no response."""
         self._jvm.write("\t".join(["", name, verb, *map(str, arguments)]))
 
     def object(self, kind: str, settings: dict[str, str]) -> JavaObject:
-        """A new producer, consumer or admin client with the given configuration."""
+        """Create a producer, consumer or admin client with the given configuration."""
         return JavaObject(self, kind, settings)
 
     def close(self) -> None:
@@ -137,8 +137,8 @@ class Producer(JavaObject):
         sent, self._sent = self._sent, []
         acks = self.call("flush")
         assert len(acks) == len(sent), f"{len(acks)} acknowledgements of {len(sent)} records"
-        # The acknowledged timestamp is not compared: Kafka answers the retry of a batch that it has already with the
-        # batch's last timestamp as log append time, and the client hands that on for each record.
+        # Ignore the acknowledged timestamp. For a duplicate batch, Kafka returns the batch's last timestamp as the
+        # log append time, and the client reports that for each record.
         for record, (partition, _, _) in zip(sent, acks, strict=True):
             assert partition == record.partition, f"sent to {record.partition}, acknowledged by {partition}"
         return [Fetched(offset, record) for record, (_, offset, _) in zip(sent, acks, strict=True)]
@@ -220,7 +220,7 @@ class Client:
         read_committed: bool = False,
         **settings: str,
     ) -> Consumer:
-        """`settings` are further configuration names, with "_" for "."."""
+        """Create a consumer. `settings` are additional configs, with "_" in place of "." in their names."""
         chosen = {
             "bootstrap.servers": bootstrap,
             "auto.offset.reset": "earliest",
@@ -248,7 +248,7 @@ def is_built(version: str) -> bool:
 
 @contextmanager
 def opened(version: str) -> Iterator[Client]:
-    """The Java clients of a version in a JVM of their own."""
+    """Start a JVM with one version of the Java clients."""
     with tempfile.TemporaryDirectory(prefix="compat-java-") as directory:
         driver = Driver(JARS[version], Path(directory))
         try:

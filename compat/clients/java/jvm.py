@@ -23,7 +23,7 @@ _STOP_TIMEOUT_S = 20
 
 
 class JvmGone(RuntimeError):
-    """The process ended, or closed its output, while a call waited."""
+    """The JVM exited or closed its output during a call."""
 
 
 def classes_path(program: str, jar_set: str, sources: Path = SOURCES) -> Path:
@@ -33,7 +33,7 @@ def classes_path(program: str, jar_set: str, sources: Path = SOURCES) -> Path:
 
 
 def compiled(program: str, jar_set: str, sources: Path = SOURCES) -> Path:
-    """The folder with the classes of `<program>.java`, compiled against a set of jars."""
+    """Compile `<program>.java` against a set of jars, and return the folder with its classes."""
     source = sources / f"{program}.java"
     place = classes_path(program, jar_set, sources)
     classpath = kafka_jars.classpath(jar_set)
@@ -49,7 +49,7 @@ def compiled(program: str, jar_set: str, sources: Path = SOURCES) -> Path:
 
 
 class Jvm:
-    """A running program of `src/`; its standard error goes to `log_file`."""
+    """A running program from `src/`. Its standard error goes to `log_file`."""
 
     def __init__(self, program: str, jar_set: str, directory: Path, sources: Path = SOURCES) -> None:
         self.log_file = directory / f"{program}-{jar_set}.log"
@@ -74,7 +74,7 @@ class Jvm:
             raise JvmGone(self.log_tail()) from error
 
     def read(self) -> str:
-        """The next line of the program's output."""
+        """Return the next line of the program's output."""
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
         if not line.endswith("\n"):
@@ -85,11 +85,11 @@ class Jvm:
         return self.log_file.read_bytes()[-size_bytes:].decode(errors="replace")
 
     def kill(self) -> None:
-        """End the process now; a reader that waits gets JvmGone."""
+        """Kill the process. A pending `read` raises JvmGone."""
         self._process.kill()
 
     def close(self) -> None:
-        """End the program by the end of its input, and wait for it."""
+        """Close the program's input, and wait for it to exit."""
         assert self._process.stdin is not None and self._process.stdout is not None
         try:
             self._process.stdin.close()

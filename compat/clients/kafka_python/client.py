@@ -79,7 +79,7 @@ class _Consumer:
         self._consumer.seek_to_beginning(*partitions)
 
     def subscribe(self, topic: str) -> None:
-        self._consumer.partitions_for_topic(topic)  # else it may never get a partition: README.md
+        self._consumer.partitions_for_topic(topic)  # avoids a hang in the first rebalance; see README.md
         self._consumer.subscribe([topic])
 
     def poll(self, timeout_ms: int) -> list[Fetched]:

@@ -11,7 +11,7 @@ from compat.clients.drive.program import DrivenClient, Program
 
 
 class KafkaJs(DrivenClient):
-    null_headers = False  # kafkajs takes the length of a header as if it were text
+    null_headers = False  # kafkajs computes a header's length as if its value were a string
 
 
 def is_built() -> bool:

@@ -17,6 +17,6 @@ def is_built(release: str = KAFKA_VERSION) -> bool:
 
 @contextmanager
 def opened(release: str = KAFKA_VERSION) -> Iterator[DrivenClient]:
-    """sarama uses the request versions of the given Kafka release, whatever the broker supports."""
+    """Start sarama. It uses the given Kafka release's API versions, whatever the broker supports."""
     with Program([str(go_program(Path(__file__).resolve().parent, uses=[DRIVE]))]) as program:
         yield DrivenClient(program, version=release)

@@ -8,16 +8,25 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import cast
 
 from compat.kit.differential.comparing import Difference, describe, what
 from compat.kit.differential.known import KNOWN, Known, Place, explanation
 from compat.kit.differential.step import Step
 from compat.kit.differential.texts import TextCard
+from compat.kit.report import CaseFindings, CaseRow, Counts, Score, VersionRow
 
 VERDICTS = ("equal", "explained", "unexplained")
 _LINES_A_CASE = 12
 _KINDS_AN_API = 20
+
+
+def _counts(by_verdict: Mapping[str, int]) -> Counts:
+    return {
+        "equal": by_verdict["equal"],
+        "explained": by_verdict["explained"],
+        "unexplained": by_verdict["unexplained"],
+    }
 
 
 class Card:
@@ -29,12 +38,12 @@ class Card:
         self._known = known
         self._used: set[Place] = set()
         self._cells: dict[tuple[str, int], dict[str, int]] = defaultdict(lambda: dict.fromkeys(VERDICTS, 0))
-        self._by_case: list[dict[str, Any]] = []
+        self._by_case: list[CaseRow] = []
         self._kinds: dict[str, Counter[str]] = defaultdict(Counter)
 
     def add(self, name: str, steps: Sequence[Step], differences: Sequence[Difference],
             cut: str = "", skipped: Mapping[str, int] | None = None,
-            more: Mapping[str, Any] | None = None) -> list[Difference]:  # fmt: skip
+            more: CaseFindings | None = None) -> list[Difference]:  # fmt: skip
         """Count one case, and return its unexplained differences.
 
         `cut` is the reason if the case ended early, and `skipped` has the number of steps that were not taken for each
@@ -57,15 +66,20 @@ class Card:
                 verdicts[found.step] = max(verdicts[found.step], worst, key=VERDICTS.index)
         for step, verdict in zip(steps, verdicts, strict=True):
             self._cells[step.api, step.version][verdict] += 1
-        counts = {verdict: verdicts.count(verdict) for verdict in VERDICTS}
-        row: dict[str, Any] = {"case": name, **counts, "known": sorted(numbers)}
+        row: CaseRow = {
+            "case": name,
+            "equal": verdicts.count("equal"),
+            "explained": verdicts.count("explained"),
+            "unexplained": verdicts.count("unexplained"),
+            "known": sorted(numbers),
+        }
         if cut:
             row["cut"] = cut
         if skipped:
             row["skipped"] = dict(skipped)
         if unexplained:
             row["differences"] = describe(unexplained)[:_LINES_A_CASE]
-        self._by_case.append(row | {key: value for key, value in (more or {}).items() if value})
+        self._by_case.append(cast(CaseRow, {**row, **{key: value for key, value in (more or {}).items() if value}}))
         return unexplained
 
     def total(self, verdict: str) -> int:
@@ -87,13 +101,15 @@ class Card:
         """Return the API versions that the cases requested."""
         return set(self._cells)
 
-    def as_json(self) -> Mapping[str, Any]:
+    def as_json(self) -> Score:
         """Return the totals, a row per API version and per case, and each API's most common unexplained differences."""
-        rows = [{"api": api, "version": version, **cell} for (api, version), cell in sorted(self._cells.items())]
+        rows: list[VersionRow] = [
+            {"api": api, "version": version, **_counts(cell)} for (api, version), cell in sorted(self._cells.items())
+        ]
         return {
             "cases": self.cases,
             "answers": sum(map(self.total, VERDICTS)),
-            **{verdict: self.total(verdict) for verdict in VERDICTS},
+            **_counts({verdict: self.total(verdict) for verdict in VERDICTS}),
             "skipped": sum(sum(row.get("skipped", {}).values()) for row in self._by_case),
             "not_counted": sum(sum(row.get("not_counted", {}).values()) for row in self._by_case),
             "api_versions": rows,

@@ -8,11 +8,12 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 from compat.kit.differential.comparing import Difference, describe
 from compat.kit.differential.known import KNOWN, Known, Place, explanation
 from compat.kit.differential.step import Step
+from compat.kit.report import Texts
 
 _SET: Final = re.compile(r"(?<=[\[{])[^\[\]{}]*[A-Za-z][^\[\]{}]*(?=[\]}])")
 """The entries of a Java set or map of names. Lists of numbers, such as replicas, have a defined order."""
@@ -67,7 +68,7 @@ class TextCard:
             self._differences[case] = describe(unexplained)[:_LINES_A_CASE]
         return unexplained
 
-    def as_json(self) -> dict[str, Any]:
+    def as_json(self) -> Texts:
         """Return the counts. A distinct message counts as equal only if it is equal in every response."""
         differing = {words for verdict, seen in self._seen.items() if verdict != "equal" for words in seen}
         explained = {verdict: seen for verdict, seen in self._seen.items() if isinstance(verdict, int)}

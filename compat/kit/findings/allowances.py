@@ -48,7 +48,7 @@ _IN_ANY_ORDER: Final[Mapping[str, tuple[str, ...]]] = {
     "DescribeProducers": ("topics", "partitions"),
     "DescribeTransactions": ("transactionStates",),
 }
-"""Lists whose entries clients find by name or index, by API. Kafka's order is stable, so normalization keeps it."""
+"""For each API, the lists whose order clients ignore. Normalization does not sort them, as Kafka's order is stable."""
 
 _AFTER_A_TIED_VOTE: Final[Mapping[str, str]] = {
     "groups.pending_member": "first: (joins again|assigns to both)|second: (joins|gets its assignment)",
@@ -118,7 +118,7 @@ class Allowances:
         self._has_share_groups = "ShareFetch" in served
         picks = {name: negotiated(client["versions"], served) for name, client in clients().items()}
         self._picked = {pair for each in picks.values() for pair in each.items()}
-        # A client with hard-coded old versions says nothing about the versions between its own and those of the others.
+        # Leave out clients with hard-coded old versions, or all versions above theirs would count as in use.
         current = [each for name, each in picks.items() if not clients()[name].get("has_fixed_versions")]
         self._oldest_in_use = {api: min(each.get(api, 99) for each in current) for each in current for api in each}
 
@@ -295,5 +295,5 @@ def _broker_ids(request: Any) -> Iterator[int]:
 
 
 def _is_beyond(request: Any, field: str, usual: range) -> bool:
-    """Return whether a request has a positive timeout that a server's owner may reasonably rule out or allow."""
+    """Return whether a request has a positive timeout outside `usual`, which a server's settings may forbid."""
     return any(value > 0 and value not in usual for value in _values(request, field))

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import shlex
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 
 from compat.harness.external import ExternalTarget
 from compat.kit.differential.comparing import Difference
@@ -15,6 +15,7 @@ from compat.kit.findings.judge import Finding
 from compat.kit.findings.mismatches import Kind
 from compat.kit.findings.sentences import one_line, sentence, shown, values_of
 from compat.kit.guard.client import Server
+from compat.kit.report import Cause, Example, UnconfirmedCause
 from klamm.kproto import errors
 from klamm.system.addresses import address_text
 
@@ -44,14 +45,14 @@ class Causes:
     def __init__(self, rerun: str = "klamm compat run", is_against_kafka: bool = True) -> None:
         self._rerun, self._reference = rerun, "Kafka" if is_against_kafka else "the reference"
         self._findings: dict[str, list[Finding]] = defaultdict(list)
-        self._of_the_server: list[dict[str, Any]] = []
+        self._of_the_server: list[Cause] = []
 
     def has(self, cause: str, grade: Grade = Grade.COSMETIC) -> bool:
         """Return whether a cause has been found with this grade or a worse one."""
         return cause in self._findings and rank(_example(self._findings[cause]).grade) <= rank(grade)
 
-    def describe(self, finding: Finding) -> dict[str, str]:
-        """Return a finding that belongs to no cause, for the report."""
+    def describe(self, finding: Finding) -> UnconfirmedCause:
+        """Describe a finding that a second run has not confirmed."""
         return {
             "id": finding.cause,
             "case": finding.case,
@@ -60,7 +61,7 @@ class Causes:
         }
 
     def add_about_topics(self, target: object) -> None:
-        """Add a cause if CreateTopics is missing or does not work. No response counts as different for that."""
+        """Add a cause if CreateTopics is missing or does not work. This does not change the response counts."""
         if isinstance(target, ExternalTarget) and target.topics.failure:
             failed, working = target.topics.failed_version, target.topics.version
             effect = "Applications and tools cannot create their topics."
@@ -68,7 +69,7 @@ class Causes:
                 effect = (
                     f"Clients that pick this version cannot create topics. The kit has used v{working}, which works."
                 )
-            example = {
+            example: Example = {
                 "api": "CreateTopics",
                 "version": failed,
                 "target": one_line(target.topics.failure),
@@ -96,7 +97,7 @@ class Causes:
                 known.add(row["id"])
                 self._of_the_server.append(row)
 
-    def _advertised_rows(self, server: Server) -> Iterator[dict[str, Any]]:
+    def _advertised_rows(self, server: Server) -> Iterator[Cause]:
         addresses = {node: address_text(*address) for node, address in sorted(server.brokers.items())}
         command = f"{self._rerun} --no-suites --only metadata.describe_cluster"
         if server.unreachable:
@@ -108,7 +109,11 @@ class Causes:
                 f"The kit has gone on through {server.address(server.home)}."
             )
             target = one_line(f"{addresses[lost[0]]}: {server.unreachable[lost[0]]}")
-            example = {"api": "Metadata", "target": target, "reference": "an address at which the broker responds"}
+            example: Example = {
+                "api": "Metadata",
+                "target": target,
+                "reference": "an address at which the broker responds",
+            }
             yield cause_row(UNREACHABLE, Grade.SERIOUS, summary, effect, example, command)
         elif addresses and not any(map(server.is_bootstrap, server.brokers.values())):
             listed = one_line(", ".join(addresses.values()))
@@ -120,21 +125,26 @@ class Causes:
             example = {"api": "Metadata", "target": listed, "reference": "the address that the client has used"}
             yield cause_row("address/not-the-given-one", Grade.COSMETIC, summary, effect, example, command)
 
-    def _differing_rows(self, server: Server) -> Iterator[dict[str, Any]]:
+    def _differing_rows(self, server: Server) -> Iterator[Cause]:
         for api, version, node_id, address, in_metadata in sorted(server.differing_addresses):
             summary = one_line(f"{api} gives {address} for broker {node_id}, but Metadata gives {in_metadata}.")
             # Only admin tools show DescribeCluster's addresses. Clients connect to those in the other responses.
             grade = Grade.UNUSUAL if api == "DescribeCluster" else Grade.SERIOUS
             effect = f"If {one_line(in_metadata)} is a proxy, a client that uses the other address bypasses it."
-            example = {"api": api, "version": version, "target": one_line(address), "reference": "Metadata's address"}
+            example: Example = {
+                "api": api,
+                "version": version,
+                "target": one_line(address),
+                "reference": "Metadata's address",
+            }
             only = f" --no-suites --only {_CASES_WITH_ADDRESSES[api]}" if api in _CASES_WITH_ADDRESSES else ""
             yield cause_row(f"address/{api}", grade, summary, effect, example, self._rerun + only)
 
     def add_wording(self, difference: Difference) -> None:
-        """Add one cause for all error messages that are worded differently. No response counts as different for it."""
+        """Add one cause for all error messages that are worded differently. The response counts stay the same."""
         if all(row["id"] != WORDING for row in self._of_the_server):
             case, number, api, version, note, path, ours, theirs = difference
-            example = {"case": case, "step": number, "api": api, "version": version, "request": note}
+            example: Example = {"case": case, "step": number, "api": api, "version": version, "request": note}
             example |= {"path": path.lstrip("."), "target": shown(ours), "reference": shown(theirs)}
             summary = f"Some error messages are worded differently than on {self._reference}."
             command = f"{self._rerun} --exchange {shlex.quote(f'{case}:{number}')}"
@@ -144,7 +154,7 @@ class Causes:
     def add_outage(self, case: str, others: Sequence[str] = ()) -> None:
         """Add the cause for a server that has gone down. `others` are the cases that were running beside `case`."""
         summary = f"The server stopped responding during the case {case}."
-        example = {"case": case, "api": "ApiVersions", "target": "no response", "reference": "responds"}
+        example: Example = {"case": case, "api": "ApiVersions", "target": "no response", "reference": "responds"}
         command = f"{self._rerun} --no-suites --only {shlex.quote(case)}"
         effect = f"A client can bring the server down. To run the remaining cases, add --skip {shlex.quote(case)}."
         if others:
@@ -166,7 +176,7 @@ class Causes:
                 finding._replace(target=target, reference=reference, mismatch=mismatch)
             )
 
-    def as_json(self) -> list[dict[str, Any]]:
+    def as_json(self) -> list[Cause]:
         """Return the causes, worst first. A field that differs only along with another cause is merged into it."""
         merged: list[tuple[list[Finding], list[Finding]]] = []
         for findings in sorted(self._findings.values(), key=_order):
@@ -178,7 +188,7 @@ class Causes:
         rows = [*self._of_the_server, *(self._merged_row(findings, parts) for findings, parts in merged)]
         return sorted(rows, key=lambda row: rank(row["grade"]))
 
-    def _merged_row(self, findings: list[Finding], parts: list[Finding]) -> dict[str, Any]:
+    def _merged_row(self, findings: list[Finding], parts: list[Finding]) -> Cause:
         example = _example(findings)
         step, versions = example.target, defaultdict(set)
         for finding in findings:
@@ -188,7 +198,7 @@ class Causes:
             f"{one.case}: {one.target.request[:100]}" for one in worst if one.target.request != step.request
         )
         target, reference = values_of(example)
-        exchange = {"case": example.case, "step": step.number, "api": step.api, "version": step.version}
+        exchange: Example = {"case": example.case, "step": step.number, "api": step.api, "version": step.version}
         exchange |= {
             "request": step.request,
             "path": example.mismatch.path.lstrip("."),
@@ -205,10 +215,8 @@ class Causes:
         }
 
 
-def cause_row(
-    cause: str, grade: Grade, summary: str, effect: str, example: Mapping[str, Any], command: str
-) -> dict[str, Any]:
-    blank = {"case": "", "step": 0, "api": "", "version": 0, "request": "", "path": ""}
+def cause_row(cause: str, grade: Grade, summary: str, effect: str, example: Example, command: str) -> Cause:
+    blank: Example = {"case": "", "step": 0, "api": "", "version": 0, "request": "", "path": ""}
     return {
         "id": cause,
         "grade": str(grade),
@@ -234,7 +242,7 @@ def _steps(findings: list[Finding]) -> set[tuple[str, int]]:
 
 
 def _order(findings: list[Finding]) -> tuple[int, bool, int, int, str]:
-    """Within a grade, wrong data comes first, and then the causes that affect the most cases."""
+    """Return a cause's sort key. Within a grade, wrong data comes first, then the causes that affect the most cases."""
     example = _example(findings)
     is_about_data = example.mismatch.kind == Kind.RECORDS or example.mismatch.field in _ABOUT_DATA
     cases = len({finding.case for finding in findings if finding.grade == example.grade})

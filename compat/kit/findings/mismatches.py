@@ -54,15 +54,15 @@ class Mismatch(NamedTuple):
 
     @property
     def is_in_assignment(self) -> bool:
-        """Whether the mismatch is in an assignment that the server has computed, not a classic group's leader."""
+        """Return whether the mismatch is in a server-side assignment. Classic groups assign on the client."""
         return self.path.startswith(_ASSIGNMENTS) and not isinstance(self.reference, str)
 
 
 class Variables:
     """Pairs the variables of the two servers within one case, such as `<producer 3>` and `<producer 4>`.
 
-    Variables are numbered by first appearance, so one skipped step shifts all later numbers. Two variables are the same
-    as long as neither has been paired with a third one.
+    Variables are numbered by first appearance, so one skipped step shifts all later numbers. Two variables match
+    unless one of them has already been paired with another.
     """
 
     def __init__(self) -> None:

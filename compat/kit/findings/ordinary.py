@@ -1,4 +1,4 @@
-"""Classifies the steps of the cases by how real clients come to send their requests.
+"""Classifies the cases' steps by whether and when real clients send their requests.
 
 A step is *ordinary* if a real client sends such a request. Only ordinary steps can yield a serious finding. Most cases
 probe the edges of an API, so a step counts as unusual unless it is listed here.
@@ -15,7 +15,7 @@ from typing import Final
 from compat.kit.client_versions import clients
 
 SETUP: Final = "while preparing the case"
-"""The note of a step that stands for a failed unrecorded request."""
+"""The note of the step that is recorded when a setup request fails."""
 
 _ALL: Final = ".*"
 NOTES: Final[Mapping[str, str]] = {
@@ -80,7 +80,7 @@ def is_ordinary(case: str, note: str) -> bool:
 
 
 def is_sent_by_default(client: str, case: str, note: str) -> bool:
-    """Return whether `client` sends an ordinary request without the application having asked for a special feature."""
+    """Return whether `client` sends this ordinary request with its default settings."""
     is_of_another_client = case.startswith("client_batches.") and not note.startswith(f"{client}-")
     needs_pipelining = clients()[client].get("has_one_batch_in_flight") and _is_listed(_PIPELINED, case, note)
     return not (is_of_another_client or needs_pipelining or _is_listed(_OPTIONAL, case, note))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from typing import Any, Final
+from typing import Final
 
 from compat.harness.external import ExternalTarget
 from compat.history.anomalies import Kind
@@ -14,6 +14,7 @@ from compat.kit.findings.causes import OUTAGE, cause_row
 from compat.kit.findings.grades import Grade
 from compat.kit.findings.sentences import one_line
 from compat.kit.pairs import PairSpec
+from compat.kit.report import Cause, CheckRow, Example, Report
 from compat.kit.workload import load
 from compat.kit.workload.checks import CHECKS
 from compat.kit.workload.dead_producer import SWEEP_SETTING
@@ -27,7 +28,7 @@ _SETTINGS: Final = {SWEEP_SETTING: "1000"}
 
 
 def add_checks(
-    report: dict[str, Any],
+    report: Report,
     wanted: PairSpec,
     names: Sequence[str],
     restart: str,
@@ -49,15 +50,13 @@ def add_checks(
     causes = [row for kind in Kind if (row := _cause(kind, outcome, rerun))]
     if outcome.is_server_gone:
         summary, effect = "The server stopped responding under load.", "Ordinary clients can bring the server down."
-        example = {"api": "ApiVersions", "target": "no response", "reference": "responds"}
+        example: Example = {"api": "ApiVersions", "target": "no response", "reference": "responds"}
         causes.append(cause_row(OUTAGE, Grade.SERIOUS, summary, effect, example, f"{rerun} --only 'load.*'"))
     report["causes"][:0] = causes
     report["grades"][Grade.SERIOUS] += len(causes)
 
 
-def _run(
-    report: dict[str, Any], wanted: PairSpec, names: Sequence[str], restart: str, note: Callable[[str], None]
-) -> Outcome:
+def _run(report: Report, wanted: PairSpec, names: Sequence[str], restart: str, note: Callable[[str], None]) -> Outcome:
     serious = (cause for cause in report["causes"] if cause["grade"] == Grade.SERIOUS)
     faulty = {
         (api, version) for cause in serious for api, versions in cause["versions"].items() for version in versions
@@ -87,21 +86,25 @@ def _cause_id(kind: Kind) -> str:
     return f"load/{kind.name.lower().replace('_', '-')}"
 
 
-def _check_row(name: str, run: CheckRun) -> dict[str, Any]:
+def _check_row(name: str, run: CheckRun) -> CheckRow:
     ledger = run.ledger
     causes = [_cause_id(kind) for kind in Kind if ledger and ledger.anomaly_counts[kind]]
-    row = {
+    records, transactions, commits = (
+        (ledger.acknowledged, len(ledger.transactions), ledger.commits()) if ledger else (0, 0, 0)
+    )
+    return {
         "check": name,
         "guarantee": CHECKS[name].guarantee,
         "result": FAILED if causes else NOT_TESTED if run.gap else PASSED,
         "reason": "" if causes else one_line(run.gap),
         "causes": causes,
+        "records": records,
+        "transactions": transactions,
+        "commits": commits,
     }
-    counts = (ledger.acknowledged, len(ledger.transactions), ledger.commits()) if ledger else (0, 0, 0)
-    return row | dict(zip(("records", "transactions", "commits"), counts, strict=True))
 
 
-def _cause(kind: Kind, outcome: Outcome, rerun: str) -> dict[str, Any] | None:
+def _cause(kind: Kind, outcome: Outcome, rerun: str) -> Cause | None:
     ledgers = {
         name: run.ledger for name, run in outcome.checks.items() if run.ledger and run.ledger.anomaly_counts[kind]
     }
@@ -110,14 +113,14 @@ def _cause(kind: Kind, outcome: Outcome, rerun: str) -> dict[str, Any] | None:
     name, ledger = next(iter(ledgers.items()))
     example = min((each for each in ledger.anomalies if each.kind == kind), key=lambda each: len(each.history))
     history = [one_line(line) for line in example.lines(ledger.start_s)]
-    facts = {"case": name, "target": history[-1].partition(": ")[2], "reference": CHECKS[name].guarantee}
+    facts: Example = {"case": name, "target": history[-1].partition(": ")[2], "reference": CHECKS[name].guarantee}
     row = cause_row(_cause_id(kind), Grade.SERIOUS, kind.summary, kind.effect, facts, f"{rerun} --only {name}")
     count = sum(each.anomaly_counts[kind] for each in ledgers.values())
     return row | {"cases": [*ledgers], "anomalies": count, "history": history}
 
 
-def correct_verdicts(report: dict[str, Any]) -> None:
-    """Let a feature or a client "work" only if the checks of its guarantees have passed."""
+def correct_verdicts(report: Report) -> None:
+    """Take the verdict "works" from each feature and client whose checks under load have not passed."""
     for row in report.get("workload", {}).get("checks", ()) if "features" in report else ():
         check = CHECKS[row["check"]]
         if row["result"] == FAILED or (row["result"] == NOT_TESTED and not check.needs_restart):

@@ -27,7 +27,7 @@ _PRODUCER_ID_AT, _EPOCH_AT, _SEQUENCE_AT = 43, 51, 53
 
 @cache
 def client_batches() -> list[dict[str, Any]]:
-    """Rows with `client`, `codec`, `version` (of its Produce request), `records` (how many) and `hex`."""
+    """Return rows with `client`, `codec`, `version` (of its Produce request), `records` (how many) and `hex`."""
     found: list[dict[str, Any]] = json.loads(FILE.read_text(encoding="utf-8"))
     return found
 
@@ -50,7 +50,7 @@ def stored_as_kafka_stores_them(run: Run) -> None:
 
 @case
 def refused_on_a_compacted_topic(run: Run) -> None:
-    """The second record has no key."""
+    """A compacted topic must reject each batch, because its second record has no key."""
     topic = run.topic(1, cleanup_policy="compact")
     for row in client_batches():
         note = f"{row['client']}, codec {row['codec']}"

@@ -50,7 +50,7 @@ def produce_and_consume(app: App) -> None:
 
 @everyday()
 def long_poll(app: App) -> None:
-    """A fetch that finds no records waits for them. Load can only lengthen a wait, so it causes no finding."""
+    """A fetch that finds no records waits for them. A busy machine only waits longer, which is no finding."""
     topic = app.run.topic()
     wanted = [
         {"topic": topic.name, "topic_id": topic.topic_id, "partitions": [{"partition": 0, "partition_max_bytes": 1000}]}

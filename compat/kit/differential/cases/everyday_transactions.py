@@ -54,7 +54,7 @@ class _Transactional:
         self._sequence += len(values)
 
     def _shown(self, answer: Any) -> dict[str, Any]:
-        """Leave out the offset, except for whether a retry gets the same one as the first attempt."""
+        """Return the error code. For a retry, also return whether it got the same offset as the first attempt."""
         offset = answer.responses[0].partition_responses[0].base_offset
         before, self._offset = self._offset, offset
         if not self._is_retry:

@@ -20,7 +20,7 @@ from klamm.kproto.messages.sync_group import SyncGroupRequest
 from klamm.kproto.messages.txn_offset_commit import TxnOffsetCommitRequest
 
 ADDS = 5
-"""Since this version of TxnOffsetCommit, and 12 of Produce, the broker adds to the transaction."""
+"""From this version on, TxnOffsetCommit adds the group to the transaction, so AddOffsetsToTxn is not needed."""
 UNKNOWN = Topic("no.such.topic", b"\x11" * 16)
 
 
@@ -36,12 +36,12 @@ def offsets(run: Run, version: int, note: str, producer: Producer, group: str, *
 
 
 def join_transaction(run: Run, producer: Producer, group: str) -> None:
-    """AddOffsetsToTxn, as old clients do it."""
+    """Add the group to the transaction with AddOffsetsToTxn, as clients did before KIP-890."""
     run.ask(AddOffsetsToTxnRequest, 3, "", group_id=group, **producer.fields)
 
 
 def fetch(run: Run, note: str, group: str, topic: Topic, partitions: int = 2) -> None:
-    """What consumers see that accept offsets of open transactions, and what those that do not."""
+    """Fetch the group's offsets, with and without `require_stable`."""
     rows = [{"name": topic.name, "partition_indexes": list(range(partitions))}]
     for stable in (False, True):
         for topics in (rows, None):
@@ -98,7 +98,7 @@ def wrong_commits(run: Run) -> None:
 
 @case
 def members(run: Run) -> None:
-    """Only present members commit, but clients that name none may always do so."""
+    """A commit with a member id must come from a current member. One without a member id is always allowed."""
     topic = run.topic()
     for version in run.versions(TxnOffsetCommitRequest, low=3):
         group, producer = coordinator(run, run.new_name("group")), begin(run)
@@ -115,7 +115,7 @@ def members(run: Run) -> None:
 
 @case
 def beside_others(run: Run) -> None:
-    """Pending offsets beside commits without a transaction, and deletions."""
+    """Mix pending transactional offsets with ordinary commits and with deletions."""
     topic = run.topic(2)
     group, one, two = coordinator(run, run.new_name("group")), begin(run), begin(run)
     row = {"partition_index": 0, "committed_offset": 9, "committed_metadata": "plain"}
@@ -144,7 +144,7 @@ def beside_others(run: Run) -> None:
 
 @case
 def produced(run: Run) -> None:
-    """The leader asks the coordinator before the first batch, or adds the partition itself."""
+    """At the first batch, the leader verifies that the partition is in the transaction. From v12 on, it adds it."""
     topic = run.topic()
     for version in run.versions(ProduceRequest):
         producer, sequence = begin(run), 0
@@ -175,7 +175,7 @@ def produced(run: Run) -> None:
 
 @case
 def two_producers_in_a_request(run: Run) -> None:
-    """A request belongs to one transaction."""
+    """All batches in a request must belong to the same transaction."""
     topic = run.topic(2)
     one, two = begin(run), begin(run)
     for version in run.versions(ProduceRequest):
