@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 
 class Kind(Enum):
-    """A kind of anomaly, with a sentence about the server and one about the effect on applications. Worst first."""
+    """A kind of anomaly, listed worst first. `summary` says what went wrong, and `effect` how applications suffer."""
 
     LOST_WRITE = "A record that was acknowledged, or was read before, is missing.", "Applications lose data."
     UNREADABLE = "Acknowledged records can no longer be read.", "Applications lose data."
@@ -67,7 +67,7 @@ class Kind(Enum):
 
 
 class Event(NamedTuple):
-    """A line of the history. `time_s` is a value of `time.monotonic()`."""
+    """One timestamped line in the history of an anomaly. `time_s` is a value of `time.monotonic()`."""
 
     time_s: float
     text: str
@@ -78,5 +78,5 @@ class Anomaly(NamedTuple):
     history: Sequence[Event]
 
     def lines(self, start_s: float) -> list[str]:
-        """Return the history, with times that count from `start_s`."""
+        """Format the history as one line per event, with times relative to `start_s`."""
         return [f"{each.time_s - start_s:.3f} s: {each.text}" for each in self.history]
