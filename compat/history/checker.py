@@ -1,4 +1,4 @@
-"""Compares what a server returns with the ledger: records, and committed offsets."""
+"""Checks the records and committed offsets that a server returns against the `Ledger` of what clients have sent."""
 
 from __future__ import annotations
 
@@ -24,10 +24,7 @@ class Checker:
         self._promises_seen = 0
 
     def read(self, records: Iterable[tuple[int, int, bytes | None]]) -> int:
-        """Check records in the order in which they have arrived, and return their number.
-
-        Each is a tuple of partition, offset and value.
-        """
+        """Check records, given as (partition, offset, value) in order of arrival, and return how many there were."""
         count = 0
         with self._ledger.lock:
             for partition, offset, value in records:
@@ -71,7 +68,7 @@ class Checker:
         write.first_read = write.first_read or place
 
     def unread(self) -> list[Write]:
-        """Return the promised writes that this reader has not found so far."""
+        """Return the writes that the log must contain (`Ledger.promised`), but that this reader has not found yet."""
         with self._ledger.lock:
             new = self._ledger.promised[self._promises_seen :]
             self._promises_seen += len(new)
@@ -79,12 +76,12 @@ class Checker:
             return self._unread
 
     def ahead(self, writes: Iterable[Write]) -> list[Write]:
-        """Return those of the writes whose offsets the reader has not reached yet."""
+        """Return the given writes that are still unread and whose offsets the reader has not reached yet."""
         places = ((each, each.place) for each in writes if each not in self._found)
         return [each for each, at in places if at and (at.offset or 0) >= self.positions.get(at.partition, 0)]
 
     def check_found(self, writes: Sequence[Write]) -> None:
-        """Report each of the writes that the reader has not found. Call this when it has read all that it can."""
+        """Report an anomaly for each given write that the reader has not found. Call this after the last fetch."""
         with self._ledger.lock:
             for write in (each for each in writes if each not in self._found):
                 siblings = write.transaction.writes if write.transaction else ()
@@ -102,7 +99,11 @@ class Checker:
 
 
 def check_committed(ledger: Ledger, group: str, promised: Mapping[int, int], stored: Mapping[int, int]) -> None:
-    """Check a group's offsets. `promised` is what `Ledger.committed` has returned before `stored` was requested."""
+    """Report an anomaly for each group offset that the server has lost, invented or taken from an aborted transaction.
+
+    `stored` is what OffsetFetch returned. `promised` is the result of `Ledger.committed`, which must be called before
+    that OffsetFetch is sent. Both map partitions to offsets.
+    """
     with ledger.lock:
         for partition in sorted({*promised, *stored}):
             _check_offset(ledger, group, partition, promised.get(partition), stored.get(partition))

@@ -1,7 +1,8 @@
-"""The ledger records what clients have sent, and what the server has promised in return.
+"""The ledger records what clients have sent, and which of it the server is obliged to keep.
 
-A write is *promised* once the server has acknowledged it, or once a reader has seen it. A write in a transaction is
-promised when that holds for the commit. Any other write has an unknown outcome: it may be in the log or not.
+A write is called *promised* once the server has acknowledged it or a reader has seen it: from then on, it must stay in
+the log. A transactional write is promised once its transaction is known to be committed. Any other write has an unknown
+outcome, and may or may not be in the log.
 """
 
 from __future__ import annotations
@@ -22,13 +23,13 @@ _EXAMPLES_MAX: Final = 3
 
 
 def make_value(producer: str, number: int) -> bytes:
-    """Return the value of a producer's record: its name and the number, repeated up to the size."""
+    """Build a value that identifies its record: the producer's name and `number`, repeated to fill 200 bytes."""
     head = f"{producer} {number} "
     return (head * (VALUE_SIZE_BYTES // len(head) + 1))[:VALUE_SIZE_BYTES].encode()
 
 
 def parse_value(value: bytes | None) -> tuple[str, int] | None:
-    """Return the producer and the number in a value, or None if `make_value` cannot have made it."""
+    """Return the producer name and record number from a value built by `make_value`, or None for any other value."""
     words = (value or b"").split(b" ", 2)
     if len(words) != 3 or not words[1].isdigit() or len(words[1]) > 18:
         return None
@@ -51,7 +52,10 @@ class Place(NamedTuple):
 
 @dataclass(eq=False)
 class Transaction:
-    """A transaction. `may_be_visible` turns true when its producer asks to commit it, unless it is fenced by then."""
+    """A transaction, with its records and offset commits.
+
+    `may_be_visible` becomes true when the producer sends the commit, unless the producer has already been fenced.
+    """
 
     name: str
     events: list[Event] = field(default_factory=list)
@@ -60,7 +64,7 @@ class Transaction:
     may_be_visible: bool = False
     is_committed: bool = False
     is_ended: bool = False
-    """Whether the server has confirmed its end, so that it must no longer block readers."""
+    """Whether the transaction is known to be committed or aborted, so that it must no longer block readers."""
 
 
 @dataclass(slots=True, eq=False)
@@ -81,7 +85,7 @@ class Write:
 
     @property
     def place(self) -> Place | None:
-        """The place at which readers must find the record, if its offset is known."""
+        """The partition and offset at which readers must find the record, or None if its offset is not known yet."""
         return self.acknowledged if self.acknowledged and self.acknowledged.offset is not None else self.first_read
 
     def history(self) -> list[Event]:
@@ -108,17 +112,20 @@ class Commit:
     events: list[Event]
     transaction: Transaction | None = None
     may_be_late: bool = False
-    """Whether its request got no response, so that the server may still store it after a later commit."""
+    """Whether the request's outcome is unknown, so that the server may still apply it after a newer commit."""
 
     def history(self) -> list[Event]:
         return self.events + (self.transaction.events if self.transaction else [])
 
 
 class Ledger:
-    """The history of one topic. All methods are thread-safe; hold `lock` to read the attributes.
+    """Records the writes, transactions and offset commits of one topic, and the anomalies found in them.
 
-    `anomalies` has a few examples of each kind. `violations` has them as text, and any other failures of the workload.
-    `outages` has the events, such as a restart, that belong into every history whose time span they are in.
+    All methods are thread-safe. Hold `lock` to read the attributes.
+
+    `anomalies` keeps a few examples of each kind. `violations` has these examples as text, plus any other workload
+    failures. `outages` lists events such as a server restart. An anomaly's history includes the outages that happened
+    between its first and last event.
     """
 
     def __init__(self, partitions: int) -> None:
@@ -145,7 +152,10 @@ class Ledger:
                 self.violations.append(text)
 
     def report(self, kind: Kind, history: Callable[[], Iterable[Event]]) -> None:
-        """Count an anomaly. `history` is called only for the examples."""
+        """Count an anomaly, and keep the first few of each kind as examples.
+
+        `history` returns the events that led to the anomaly. It is called only if the anomaly is kept.
+        """
         with self.lock:
             self.anomaly_counts[kind] += 1
             if self.anomaly_counts[kind] <= _EXAMPLES_MAX:
@@ -162,7 +172,7 @@ class Ledger:
             return sum(map(len, self.writes.values()))
 
     def send(self, producer: str, partition: int | None = None, transaction: Transaction | None = None) -> int:
-        """Enter a record that `producer` is about to send, and return its number."""
+        """Register a record that `producer` is about to send, and return its index among that producer's records."""
         with self.lock:
             writes = self.writes.setdefault(producer, [])
             writes.append(Write(producer, len(writes), time.monotonic(), partition, transaction))
@@ -175,7 +185,7 @@ class Ledger:
             self.writes[producer][number].retry = now(f"{producer} sent its record {number} again: {reason}")
 
     def acknowledge(self, producer: str, number: int, partition: int, offset: int | None) -> None:
-        """Enter a successful delivery. The response to a retry may lack the offset."""
+        """Mark a record as acknowledged. `offset` may be None, because the response to a retry can lack it."""
         with self.lock:
             write, place = self.writes[producer][number], Place(partition, offset, time.monotonic())
             if (earlier := write.acknowledged) is None:
@@ -197,7 +207,11 @@ class Ledger:
             return self.transactions[-1]
 
     def promise(self, transaction: Transaction, evidence: Event) -> None:
-        """Enter that a transaction is committed, because the server has said so or because a part of it is visible."""
+        """Mark a transaction as committed, so that the server must keep its records and offsets from now on.
+
+        `evidence` is the event that proves the commit: the server acknowledged it, or a client read part of the
+        transaction.
+        """
         with self.lock:
             if not transaction.is_committed:
                 transaction.is_committed = True
@@ -209,7 +223,7 @@ class Ledger:
     # -- committed offsets --
 
     def attempt_commit(self, group: str, offsets: Mapping[int, int], transaction: Transaction | None = None) -> None:
-        """Enter a commit that is about to be sent. From now on, the server may return these offsets."""
+        """Register an offset commit that is about to be sent. From now on, the server may return these offsets."""
         with self.lock:
             for partition, offset in offsets.items():
                 inside = f" in {transaction.name}" if transaction else ""
@@ -220,7 +234,7 @@ class Ledger:
                     transaction.commits.append(commit)
 
     def commit(self, group: str, offsets: Mapping[int, int]) -> None:
-        """Enter that the server has acknowledged a commit outside a transaction."""
+        """Mark a non-transactional offset commit as acknowledged by the server."""
         with self.lock:
             self._commit_counts[group] += 1
             for partition, offset in offsets.items():
@@ -229,7 +243,7 @@ class Ledger:
                 self._promise_offset(commit)
 
     def doubt_commit(self, group: str, offsets: Mapping[int, int]) -> None:
-        """Enter that a commit has got no response."""
+        """Mark an offset commit's outcome as unknown, for example after a timeout. The server may apply it later."""
         with self.lock:
             for partition, offset in offsets.items():
                 self._attempts[group, partition][offset].may_be_late = True
@@ -243,7 +257,7 @@ class Ledger:
         return self._attempts.get((group, partition), {})
 
     def committed(self, group: str) -> dict[int, int]:
-        """Return the highest promised offset of each partition."""
+        """Return, for each partition, the highest offset that the group is known to have committed successfully."""
         with self.lock:
             return {partition: offset for (name, partition), offset in self._committed.items() if name == group}
 

@@ -1,5 +1,6 @@
-"""Checks Kafka's guarantees under load: many clients work on one server at once, and their history is checked.
+"""Checks Kafka's guarantees under load, by running many clients against one server and checking what they observe.
 
-Begin with `checks.py`, which lists the checks and the clients of each. `load.py` runs them, `restart.py` restarts the
-server meanwhile, and `results.py` enters the outcome in the report. `compat/history/` judges what the clients read.
+Start reading at `checks.py`, which lists the checks and their clients. `load.py` runs the clients, `restart.py`
+restarts the server while they run, and `results.py` adds the outcome to the report. `compat/history/` compares what the
+clients read with what was written.
 """

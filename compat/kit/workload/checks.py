@@ -1,4 +1,4 @@
-"""The checks of the workload. Each has its own topic, and a function that creates its clients."""
+"""Lists the guarantees that are checked under load. Each check has its own topic and its own set of clients."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ from compat.kit.workload.worker import Scene, Worker
 
 
 class Check(NamedTuple):
-    """`apis` has what the clients need. `Produce:3` means version 3 or later."""
+    """One guarantee to check under load, and a function that creates the clients that check it.
+
+    `apis` lists the APIs that the server must support, separated by spaces. `Produce:3` means version 3 or later.
+    """
 
     feature: matrix.Feature
     guarantee: str

@@ -1,4 +1,4 @@
-"""Members of classic groups. They join, commit and leave, and some of them die."""
+"""Workload clients that act as members of classic groups. They join, commit and leave, or simulate a crash."""
 
 from __future__ import annotations
 
@@ -21,14 +21,17 @@ from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, C
 _SESSIONS_S: Final = (6, 10, 30)
 """The session timeouts that a member tries in turn. The first is the shortest that Kafka allows by default."""
 _REBALANCE_S: Final = 120
-"""Longer than any wait for a dead member, so that only the session timeout can remove it."""
+"""The rebalance timeout. It outlasts the check, so that only the session timeout can remove a dead member."""
 _MUST_REJOIN: Final = (errors.REBALANCE_IN_PROGRESS, errors.ILLEGAL_GENERATION, errors.UNKNOWN_MEMBER_ID)
 _VERSION_0: Final = bytes(2)
-"""Subscriptions and assignments begin with their version."""
+"""The two-byte version prefix of an encoded subscription or assignment."""
 
 
 class _ClassicMember(Worker):
-    """The requests of a member. As the leader, it deals out the partitions, and tells everyone the group's size."""
+    """Base class that implements JoinGroup, SyncGroup, Heartbeat and LeaveGroup for one member.
+
+    As group leader, it assigns the partitions round-robin, and puts the member count into each assignment's user data.
+    """
 
     def __init__(self, scene: Scene, name: str, group: str, *, is_old: bool = False, is_static: bool = False) -> None:
         super().__init__(scene, name, is_old=is_old, wait_s=2 * _SESSIONS_S[0])
@@ -37,10 +40,10 @@ class _ClassicMember(Worker):
         self._partitions: Sequence[int] = ()
         self._size, self._joined_s = 0, 0.0
         self._last_heartbeat: Event | None = None
-        """The last successful heartbeat since the member has joined. Other requests need not extend its session."""
+        """The last successful heartbeat since joining. Only heartbeats are certain to extend the session."""
 
     def _call(self, api: str, **fields: Any) -> Any:
-        """Send a request once."""
+        """Send a request to the group coordinator with this member's ids, without retrying."""
         fields |= {"group_id": self.group, "member_id": self._id, "group_instance_id": self._instance_id}
         try:
             return self._connections.call(self._connections.coordinator(GROUP, self.group), api, **fields)
@@ -131,7 +134,7 @@ class _ClassicMember(Worker):
 
 
 class Member(_ClassicMember):
-    """Gets an assignment in each round, commits its partitions a few times, and sometimes leaves."""
+    """A member that, in each round, joins the group, commits offsets a few times, and sometimes leaves."""
 
     def __init__(self, scene: Scene, name: str, group: str, ownership: Ownership, *, is_old: bool = False) -> None:
         super().__init__(scene, name, group, is_old=is_old)
@@ -202,7 +205,7 @@ class Death(Enum):
 
 
 class DyingMember(_ClassicMember, SingleTask):
-    """Joins first, and dies without a word once the group has reached the right state."""
+    """A member that joins first, and disconnects without LeaveGroup at the moment that `death` specifies."""
 
     def __init__(self, scene: Scene, death: Death) -> None:
         name = f"dying-{death.name.lower().replace('_', '-')}"
@@ -229,7 +232,7 @@ class DyingMember(_ClassicMember, SingleTask):
 
 
 class Survivor(_ClassicMember, SingleTask):
-    """Shares a group with a dying member, and must end up as its only member."""
+    """A member that shares a group with a `DyingMember`, and checks that the coordinator removes the dead one."""
 
     rounds_needed = 0
 
@@ -285,7 +288,11 @@ class Survivor(_ClassicMember, SingleTask):
         return at_s > self._schedule.load_ended_s + self._patience_s
 
     def _has_waited_in_vain(self, until_s: float) -> bool:
-        """Return whether the coordinator has had all the time that it needs, without a move or a rebalance."""
+        """Return whether the coordinator should have removed the dead member by `until_s`.
+
+        That requires a responsive server, and a session timeout plus `--timeout` without a rebalance or a coordinator
+        change.
+        """
         is_steady = max(self._connections.disturbed_s, self._joined_s) < until_s - self._patience_s
         return self._is_overdue(until_s) and is_steady and self._is_server_quick()
 

@@ -1,4 +1,4 @@
-"""The connections of one client of the workload. They find leaders and coordinators, and retry as libraries do."""
+"""Manages one workload client's connections: finds leaders and coordinators, and retries as client libraries do."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 R = TypeVar("R")
 
 GROUP, TRANSACTION = 0, 1
-"""The kinds of coordinators."""
+"""The values of FindCoordinator's `key_type`."""
 _NEWEST: Final = {
     "Metadata": 12, "FindCoordinator": 3, "OffsetFetch": 7, "OffsetCommit": 9, "AddPartitionsToTxn": 3,
     "InitProducerId": 5, "EndTxn": 4, "TxnOffsetCommit": 4,
 }  # fmt: skip
-"""Limits on the versions. Later ones have another structure, or belong to the second transaction protocol."""
+"""The highest versions to send by default. Later ones have a different layout, or use KIP-890 transactions."""
 _OLD_CLIENT: Final = {"Produce": 7, "Fetch": 11, "JoinGroup": 5, "SyncGroup": 3, "Heartbeat": 3, "OffsetCommit": 7}
-"""The versions of a library that predates flexible versions and topic ids."""
+"""The highest versions that a client with `is_old` sends. It imitates a library without flexible versions."""
 _WITHOUT_TOPIC_IDS: Final = {"Produce": 12, "Fetch": 12}
 _BRIEF_WAITS: Final = (errors.CONCURRENT_TRANSACTIONS, errors.UNSTABLE_OFFSET_COMMIT)
 """Retriable errors that occur in normal operation. Any other suggests that a leader or coordinator has changed."""
@@ -33,9 +33,10 @@ _BACKOFF_MIN_S, _BACKOFF_MAX_S = 0.01, 0.5
 
 
 class Failure(Exception):
-    """A request has failed. Without a `code`, `detail` continues the sentence that begins with the API's name.
+    """A request has failed. `code` is Kafka's error code, or None for other failures such as a timeout.
 
-    `has_lasted` is true if the retries have got this same error for most of the timeout.
+    If `code` is None, the message is the API name followed by `detail`, as in "SyncGroup returned no assignment".
+    `has_lasted` is true if retries kept getting this same error for most of the timeout.
     """
 
     def __init__(self, api: str, code: int | None, detail: str = "") -> None:
@@ -49,7 +50,10 @@ class Failure(Exception):
 
 @dataclass(frozen=True)
 class Context:
-    """What all clients know. `versions` has the range that both the server and the kit support, by API name."""
+    """The server details and the schedule that all workload clients share.
+
+    `versions` maps each API name to the version range that both the server and the kit support.
+    """
 
     server: Server
     versions: Mapping[str, tuple[int, int]]
@@ -72,7 +76,7 @@ class Topic(NamedTuple):
 
 
 class Pending(NamedTuple):
-    """A request that has been sent."""
+    """A request that has been sent and awaits its response. Pass it to `Connections.receive`."""
 
     client: Client
     api: str
@@ -87,7 +91,7 @@ class Connections:
     """
 
     def __init__(self, context: Context, name: str, topic: Topic, *, is_old: bool = False, wait_s: float = 0) -> None:
-        """`wait_s` is the time for which the server may hold back a response on purpose."""
+        """Set up without connecting. `wait_s` extends the timeout for requests that block, such as JoinGroup."""
         self._context, self._name, self._topic = context, name, topic
         self.timeout_s = context.schedule.timeout_s + wait_s
         self._newest = _NEWEST | ({} if any(topic.topic_id) else _WITHOUT_TOPIC_IDS) | (_OLD_CLIENT if is_old else {})
@@ -127,7 +131,11 @@ class Connections:
             raise self.failure(pending.api, None, f"got no valid response ({error})") from None
 
     def failure(self, api: str, code: int | None, detail: str = "") -> Failure:
-        """Return a Failure, and forget the connections, leaders and coordinators that it puts in doubt."""
+        """Build a Failure for the caller to raise, and drop the cached state that it may have made stale.
+
+        A failure without an error code closes all connections. Most retriable failures clear the cached leaders and
+        coordinators.
+        """
         failure = Failure(api, code, detail)
         if code is None:
             self.cut()
@@ -139,7 +147,7 @@ class Connections:
     def call(
         self, broker: int, api: str, newest: int | None = None, /, *, expected: Collection[int] = (), **fields: Any
     ) -> Any:
-        """Send a request once, and return the response. Any error code in it is a Failure, unless it is `expected`."""
+        """Send a request without retrying, and return the response. Raises Failure for errors not in `expected`."""
         response = self.receive(self.send(broker, api, newest, **fields))
         if codes := error_codes(response) - {errors.NONE, *expected}:
             # OPERATION_NOT_ATTEMPTED only follows from another partition's error.
@@ -148,7 +156,10 @@ class Connections:
         return response
 
     def retrying(self, attempt: Callable[[], R], also: Collection[int] = ()) -> R:
-        """Repeat `attempt` up to the timeout while it raises a Failure that is retriable, or has a code in `also`."""
+        """Call `attempt` until it succeeds or the timeout expires, and return its result.
+
+        A Failure is retried if it is retriable or its code is in `also`. Any other Failure is raised at once.
+        """
         schedule = self._context.schedule
         began_s = changed_s = time.monotonic()
         code, backoff_s = None, _BACKOFF_MIN_S

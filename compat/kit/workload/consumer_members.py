@@ -21,9 +21,9 @@ _REVOKE_HEARTBEATS: Final = 3
 
 
 class ConsumerMember(Worker):
-    """Commits its partitions after each heartbeat, is slow to give them up, and sometimes leaves.
+    """A KIP-848 member that commits after each heartbeat, releases revoked partitions late, and sometimes leaves.
 
-    Only a heartbeat that is followed by a commit counts as a round.
+    One round lasts until the member owns a partition and has committed an offset for it.
     """
 
     rounds_needed = 2

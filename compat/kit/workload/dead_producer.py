@@ -21,7 +21,11 @@ KAFKA_SWEEP_S: Final = 10.0
 
 
 class DeadProducer(TransactionalProducer):
-    """Leaves a transaction open, writes plain records behind it, and waits until `read_committed` returns them."""
+    """A producer that abandons an open transaction, and checks that the server aborts it.
+
+    It writes non-transactional records after the open transaction, and waits until a `read_committed` fetch returns
+    them.
+    """
 
     rounds_needed = 1
 

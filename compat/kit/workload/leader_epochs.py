@@ -1,4 +1,4 @@
-"""Checks what a second leader epoch changes: the epochs in responses, and the addresses in leader hints."""
+"""Checks the leader epochs and leader addresses (KIP-951) that the server returns after a restart bumps the epoch."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class EpochObserver(Producer):
                 self._ledger.report(Kind.WRONG_LEADER_EPOCH, [*history, listed].copy)
 
     def _check_end(self, partition: int, epoch: int, end: int, history: list[Event]) -> None:
-        """A consumer takes an epoch that ends before its position for a truncated log."""
+        """Check that OffsetForLeaderEpoch returns at least `end`. Consumers take less to mean log truncation."""
         if self._context.supports("OffsetForLeaderEpoch", 2):
             topics = [{"topic": self._topic.name, "partitions": [{"partition": partition, "leader_epoch": epoch}]}]
             row = (

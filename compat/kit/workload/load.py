@@ -1,4 +1,4 @@
-"""Runs the clients of the chosen checks side by side, and restarts the server in the middle if asked to."""
+"""Runs the clients of the selected checks concurrently, and optionally restarts the server halfway through."""
 
 from __future__ import annotations
 
@@ -20,15 +20,18 @@ from compat.kit.workload.worker import Scene, Worker
 from klamm.kproto.errors import KafkaError, ProtocolError
 
 _LOAD_S: Final = 5.0
-"""The shortest duration of the load. A slow server gets more time, until each client has done its rounds."""
+"""The minimum duration of the load. It runs longer if a client has not completed its `rounds_needed` by then."""
 _END_S: Final = 40.0
-"""With three times the timeout, this limits the time after the load. It covers the longest session timeout."""
+"""The time that clients get to finish after the load, chosen to exceed the longest session timeout (30 s).
+
+`run` adds three times `--timeout` to it.
+"""
 NO_RESTART: Final = "pass --restart COMMAND to test this"
 
 
 @dataclass
 class CheckRun:
-    """One check. `ledger` is None if it has not started, and `gap` says why it is incomplete."""
+    """The state of one check. `ledger` is None if it never started. If it could not be completed, `gap` says why."""
 
     ledger: Ledger | None = None
     workers: Sequence[Worker] = ()
@@ -37,7 +40,11 @@ class CheckRun:
 
 @dataclass
 class Outcome:
-    """`restarted` counts the brokers that the command has restarted, and `restart_error` says why it has failed."""
+    """The result of a workload run.
+
+    `restarted` is the number of brokers that the `--restart` command restarted. If the command failed, `restart_error`
+    says why.
+    """
 
     checks: dict[str, CheckRun] = field(default_factory=dict)
     restarted: int = 0
@@ -46,7 +53,11 @@ class Outcome:
 
 
 class Options(NamedTuple):
-    """`restart` is the user's command, or "". `faulty_versions` has the API versions with serious findings."""
+    """The settings of a workload run.
+
+    `restart` is the shell command from `--restart`, or empty. `faulty_versions` lists the (API, version) pairs in which
+    earlier test cases found serious bugs, so that the workload can avoid them.
+    """
 
     timeout_s: float
     restart: str = ""
@@ -54,7 +65,7 @@ class Options(NamedTuple):
 
 
 def run(target: ExternalTarget, names: Sequence[str], options: Options, note: Callable[[str], None]) -> Outcome:
-    """Run the checks on a started target whose topics have been probed."""
+    """Run the named checks and return their outcome. The caller must have called `target.start` and `probe_topics`."""
     schedule = Schedule(options.timeout_s, has_restart=bool(options.restart))
     outcome = Outcome({name: CheckRun() for name in names})
     try:
@@ -113,7 +124,11 @@ def _obstacle(check: Check, context: Context) -> str:
 
 
 def _await_rounds(workers: Sequence[Worker], schedule: Schedule, at_least_s: float) -> None:
-    """Wait until each client has done its further rounds. One that makes no progress, or too little, gets a gap."""
+    """Wait until each client has completed another `rounds_needed` rounds, and `at_least_s` has passed.
+
+    If clients stall or are too slow, stop waiting and put the reason into their `gap`, which marks the check as
+    incomplete.
+    """
     goals = {worker: worker.rounds + worker.rounds_needed for worker in workers}
     began_s = progressed_s = time.monotonic()
     left = 0
@@ -136,7 +151,7 @@ def _await_rounds(workers: Sequence[Worker], schedule: Schedule, at_least_s: flo
 
 
 def _await_holders(workers: Sequence[Worker], timeout_s: float) -> None:
-    """Wait until the clients that keep work open across the restart have reached that point."""
+    """Wait until each client with `holds_across_restart` is ready for the restart, e.g. has a transaction open."""
     deadline_s = time.monotonic() + timeout_s
     for worker in (each for each in workers if each.holds_across_restart):
         while worker.is_alive() and not worker.is_holding:

@@ -15,7 +15,11 @@ from klamm.kproto import errors
 
 
 def check_offsets(scene: Scene, connections: Connections, group: str, ended: Transaction | None = None) -> None:
-    """Fetch a group's offsets and compare them with the ledger. `ended` is its last transaction, if it has any."""
+    """Fetch a group's offsets and compare them with the ledger.
+
+    `ended` is the last transaction that committed offsets for the group, if any. Once it has ended, a persistent
+    UNSTABLE_OFFSET_COMMIT is reported as an anomaly.
+    """
     topic, ledger = scene.topic, scene.ledger
     promised = ledger.committed(group)
     topics = [{"name": topic.name, "partition_indexes": [*range(topic.partitions)]}]
@@ -34,7 +38,10 @@ def check_offsets(scene: Scene, connections: Connections, group: str, ended: Tra
 
 
 def next_offsets(scene: Scene, group: str, partitions: Iterable[int]) -> dict[int, int]:
-    """Return offsets above all that were sent for the group, and enter them in the ledger."""
+    """Choose the next offset to commit for each partition, and register the attempt in the ledger.
+
+    Each offset is higher than any that was sent for the group and partition before.
+    """
     with scene.ledger.lock:
         offsets = {each: len(scene.ledger.attempts(group, each)) + 1 for each in partitions}
         scene.ledger.attempt_commit(group, offsets)
@@ -42,7 +49,10 @@ def next_offsets(scene: Scene, group: str, partitions: Iterable[int]) -> dict[in
 
 
 def commit(scene: Scene, connections: Connections, group: str, offsets: Mapping[int, int], **member: Any) -> None:
-    """Send a commit once. A retry after a restart would hide the loss of the earlier commits. Raises Failure."""
+    """Send OffsetCommit without retrying, and raise Failure if it fails.
+
+    If a server restart lost earlier commits, a retry would overwrite the offsets and hide the loss.
+    """
     rows = [
         {"partition_index": key, "committed_offset": value, "committed_metadata": ""} for key, value in offsets.items()
     ]
@@ -58,7 +68,7 @@ def commit(scene: Scene, connections: Connections, group: str, offsets: Mapping[
 
 
 class Committer(Worker):
-    """A consumer that assigns its partitions itself. It checks the group, and then commits partitions in turn."""
+    """A consumer with manual assignment. Each round verifies the group's stored offsets, and then commits new ones."""
 
     def __init__(self, scene: Scene, name: str, group: str, partitions: Sequence[int], *, is_old: bool = False) -> None:
         super().__init__(scene, name, is_old=is_old)
@@ -77,7 +87,7 @@ class Committer(Worker):
 
 
 class LastOffsetCheck(SingleTask):
-    """Checks the offsets of groups when the `others` have ended."""
+    """A client that waits for the clients in `others` to finish, and then verifies the groups' final offsets."""
 
     rounds_needed = 0
 

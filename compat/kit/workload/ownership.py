@@ -12,7 +12,7 @@ from compat.history.ledger import Ledger
 
 
 class _Proof(NamedTuple):
-    """A successful request, which shows that a member has owned a partition at some moment between the two times."""
+    """A successful request, which proves that a member owned a partition sometime from `sent_s` to `received_s`."""
 
     member: str
     sent_s: float
@@ -21,20 +21,21 @@ class _Proof(NamedTuple):
 
 
 class Ownership:
-    """Collects the proofs of one group.
+    """Detects two members of one group that own a partition at the same time.
 
-    It is an anomaly if one member's proof lies wholly between two proofs of another member that has not given the
-    partition up meanwhile. No delay can cause that.
+    Some requests, such as a commit, prove ownership when they succeed. Suppose that member A makes two of them without
+    releasing the partition in between. If member B sends one and gets its response between A's two, both owned the
+    partition at once. Network delays cannot produce that order.
     """
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger, self._lock = ledger, threading.Lock()
         self._proofs: dict[int, list[_Proof]] = {}
         self._first: dict[tuple[str, int], _Proof] = {}
-        """The first proof since the member has got the partition."""
+        """For each (member, partition), the first request that proved ownership since the partition was assigned."""
 
     def confirm(self, member: str, partitions: Collection[int], sent_s: float, request: str) -> None:
-        """Enter that a request has just succeeded which only the owner of the partitions may send."""
+        """Record that a request just proved `member` to own `partitions`. Report any overlap with another owner."""
         with self._lock:
             received_s = time.monotonic()
             for partition in partitions:
@@ -53,7 +54,7 @@ class Ownership:
                 proofs.append(proof)
 
     def give_up(self, member: str, partitions: Collection[int]) -> None:
-        """Enter that a member is about to tell the server that it no longer owns the partitions."""
+        """Record that a member releases the partitions. Call this before the member tells the server."""
         with self._lock:
             for partition in partitions:
                 self._first.pop((member, partition), None)

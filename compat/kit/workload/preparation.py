@@ -17,7 +17,7 @@ from klamm.kproto.apis import APIS
 from klamm.kproto.errors import KafkaError, ProtocolError
 
 _BROKER: Final = 4
-"""The type of a broker's settings in DescribeConfigs."""
+"""The DescribeConfigs resource type for a broker."""
 _PARTITIONS: Final = 3
 _REPLICAS_MAX: Final = 3
 _LOOKUP_S: Final = 10.0
@@ -26,11 +26,14 @@ _OLDEST: Final = {
     "Produce": 3, "Fetch": 4, "Metadata": 7, "CreateTopics": 2, "JoinGroup": 2, "SyncGroup": 1, "Heartbeat": 1,
     "LeaveGroup": 1,
 }  # fmt: skip
-"""The oldest version to which the workload falls back if the cases have found newer ones faulty."""
+"""For each API, the oldest version that the workload may fall back to if test cases found bugs in newer versions."""
 
 
 def context_of(target: ExternalTarget, schedule: Schedule, faulty: Collection[tuple[str, int]]) -> Context:
-    """Ask the server for its versions, and avoid the `faulty` ones if possible."""
+    """Query the server's API versions and transaction settings, and return them as a `Context`.
+
+    Where possible, each version range is capped so that clients avoid the (API, version) pairs in `faulty`.
+    """
     with Client(target.server, timeout_s=min(schedule.timeout_s, _LOOKUP_S)) as client:
         served = ((APIS[key], low, high) for key, (low, high) in client.versions().items() if key in APIS)
         ranges = {api.name: (max(low, api.low), min(high, api.high)) for api, low, high in served}

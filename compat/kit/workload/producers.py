@@ -1,4 +1,4 @@
-"""Producers with several requests in flight, which cut their connections and retry."""
+"""Workload producers that pipeline requests, and deliberately drop connections and resend batches."""
 
 from __future__ import annotations
 
@@ -14,17 +14,20 @@ from compat.kit.workload.worker import Scene, Worker
 from klamm.kproto import errors, records
 
 IN_FLIGHT_MAX: Final = 5
-"""The most that an idempotent producer may have, because a broker remembers five batches for each."""
+"""The most batches in flight per partition. To detect duplicates, a broker remembers only five per producer."""
 RECORDS_MAX: Final = 20_000
 """The producers of a topic stop at this number of records, which take about 4 MB."""
 _NEW_IDS_MAX: Final = 2_000
-"""More producer ids than the cases take before the workload."""
+"""The most producer ids to request when looking for a reused id.
+
+The test cases that run earlier use fewer than this.
+"""
 _ALL: Final = -1
 _STORED: Final = (errors.NONE, errors.DUPLICATE_SEQUENCE_NUMBER)
 
 
 class Batch(NamedTuple):
-    """An encoded batch, and the ledger's numbers of its records."""
+    """An encoded record batch. `numbers` has the number that `Ledger.send` returned for each of its records."""
 
     partition: int
     numbers: Sequence[int]
@@ -68,7 +71,11 @@ class Producer(Worker):
             raise failure
 
     def _is_full(self) -> bool:
-        """Return whether the topic has enough records. Some are kept in reserve for the restart, and for after it."""
+        """Return whether the topic has reached the record limit for the current phase.
+
+        The limit is 40% of `RECORDS_MAX` before a restart and 70% during it, so that producers can still write
+        afterwards.
+        """
         schedule = self._schedule
         share = 0.7 if schedule.is_restarting else 0.4 if schedule.has_restart and schedule.restart_ended_s < 0 else 1
         return self._ledger.sent >= RECORDS_MAX * share
@@ -156,7 +163,7 @@ class Producer(Worker):
                 self._ledger.retry(self.name, number, reason)
 
     def _deliver(self, batches: Sequence[Batch]) -> None:
-        """Send batches with sequence numbers until all are acknowledged. Raises the first failure that is final."""
+        """Send idempotent batches, retrying until all are acknowledged. Raises Failure on a fatal error or timeout."""
         left = list(batches)
 
         def attempt() -> None:
@@ -172,10 +179,11 @@ class Producer(Worker):
 
 
 class IdempotentProducer(Producer):
-    """Retries whole windows of batches, and is replaced by a new producer from time to time.
+    """An idempotent producer that resends all its in-flight batches, and periodically takes a new producer id.
 
-    `ids` is shared by all producers of the check, and has the ids that the server has given out. With `waits`, the
-    producer retries a stored batch after the restart, as if the response had been lost.
+    All producers of a check share `ids`, which collects the (id, epoch) pairs issued so far to detect reuse. With
+    `waits`, the producer waits for the server restart and then resends batches that were already acknowledged, as if
+    the responses had been lost.
     """
 
     def __init__(
@@ -220,7 +228,11 @@ class IdempotentProducer(Producer):
         self._deliver(batches)
 
     def finish(self) -> None:
-        """Take new ids while they lie just below the earlier ones, in case the restart has reset their counter."""
+        """Check whether the restart reset the server's producer id counter.
+
+        If a new id is slightly lower than the first id issued before the restart, keep requesting ids to see whether
+        the server issues that one again.
+        """
         if self.holds_across_restart and self._schedule.has_restart and self._ids:
             first_id, began_s = next(iter(self._ids.copy()))[0], time.monotonic()
             for _ in range(_NEW_IDS_MAX):

@@ -17,18 +17,18 @@ from klamm.kproto.compression import CompressionError
 
 _WAIT_MS: Final = 100
 _SMALL_BYTES: Final = 16 << 10
-"""A fetch size with which most responses begin and end inside a transaction."""
+"""A fetch size so small that most responses begin and end in the middle of a transaction."""
 _LARGE_BYTES: Final = 1 << 20
 _NO_SESSION: Final = -1
 _DATA_IS_GONE: Final = (
     errors.UNKNOWN_TOPIC_OR_PARTITION, errors.UNKNOWN_TOPIC_ID, errors.INCONSISTENT_TOPIC_ID,
     errors.OFFSET_OUT_OF_RANGE, errors.CORRUPT_MESSAGE, errors.KAFKA_STORAGE_ERROR, errors.UNKNOWN_SERVER_ERROR,
 )  # fmt: skip
-"""Errors that a slow server does not explain if they last."""
+"""Fetch errors that, if they persist, indicate lost or damaged data rather than a slow server."""
 
 
 class _Session:
-    """A fetch session with one broker. `offsets` has the fetch offsets that the broker knows."""
+    """An incremental fetch session with one broker. `offsets` has the fetch offsets last sent to that broker."""
 
     def __init__(self, epoch: int) -> None:
         self.id, self.epoch = 0, epoch
@@ -108,7 +108,7 @@ class LogReader:
             positions[partition] = max(positions[partition], batch.next_offset)
 
     def last_fetch(self, write: Write) -> Event:
-        """Describe where the reader stands in the partition of a write."""
+        """Return a history event that says at which offset the reader is stuck in the partition of `write`."""
         partition = write.partition or 0
         mode = "read_committed" if self._is_committed else "read_uncommitted"
         return now(
@@ -118,9 +118,9 @@ class LogReader:
 
 
 class Reader(Worker):
-    """Follows a topic until its `writers` have ended. It must then find every promised record.
+    """A consumer that reads a topic until its `writers` finish, and then checks that no record has been lost.
 
-    With `is_last`, it begins only when they have ended, and reads in small pieces.
+    With `is_last`, it starts reading only after the writers finish, and uses small fetches.
     """
 
     def __init__(
@@ -167,9 +167,9 @@ class Reader(Worker):
             return any(each.first_read for each in self._ledger.promised)
 
     def _read_to_the_end(self) -> list[Write]:
-        """Fetch until nothing more comes, and return the unread writes that were promised before the last fetch.
+        """Fetch until no more records arrive, and return the writes that must be in the log but were not found.
 
-        A write that may still come is awaited until fetches have succeeded for the whole timeout.
+        If a missing write could still arrive, keep fetching until a full timeout passes with no new data and no errors.
         """
         checker, moved_s = self._log.checker, time.monotonic()
         while True:
@@ -183,7 +183,7 @@ class Reader(Worker):
             self._schedule.pause(0.05)
 
     def _check_blocked(self, write: Write) -> None:
-        """Report a record below the high watermark that the reader cannot get, unless a transaction may be open."""
+        """Report an unreadable record below the high watermark, unless an earlier transaction may still be open."""
         with self._ledger.lock:
             unended = (each for one in self._ledger.transactions if not one.is_ended for each in one.writes)
             if any(each.partition == write.partition and _offset(each) < _offset(write) for each in unended):

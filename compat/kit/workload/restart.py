@@ -17,7 +17,7 @@ from klamm.system.text_files import decode_text
 from klamm.testing.wire import WireClient
 
 _TIMEOUT_FACTOR: Final = 6
-"""The command, and then the server's start, may each take this multiple of `--timeout`."""
+"""The restart command may take this many times `--timeout`. The server then gets as long again to come back."""
 _OUTPUT_BYTES: Final = 300
 _POLL_S: Final = 0.1
 
@@ -27,7 +27,7 @@ class RestartFailed(Exception):
 
 
 def restart(command: str, server: Server, timeout_s: float, note: Callable[[str], None]) -> int:
-    """Run the command, wait until all brokers respond, and return how many it has restarted. Raises RestartFailed."""
+    """Run the restart command, wait until all brokers respond, and return how many restarted. Raises RestartFailed."""
     addresses = [server.address(broker) for broker in server.brokers] or [server.bootstrap]
     with ExitStack() as stack:
         try:
@@ -74,7 +74,7 @@ def _wait(condition: Callable[[], bool], timeout_s: float) -> bool:
 
 
 def _is_closed(wire: WireClient) -> bool:
-    """Send a request, which also keeps the server from closing the connection as idle."""
+    """Return whether the server has closed the connection. The probe request also prevents an idle timeout."""
     try:
         wire.ask(ApiVersionsRequest(), 0, ApiVersionsResponse)
     except (OSError, ProtocolError) as error:

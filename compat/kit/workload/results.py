@@ -1,4 +1,4 @@
-"""Runs the workload for `klamm compat run`, and enters its outcome in the report."""
+"""Runs the workload for `klamm compat run`, and adds its outcome to the report."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from compat.kit.workload.load import CheckRun, Outcome
 
 PASSED, FAILED, NOT_TESTED = "passed", "failed", "not tested"
 SETUP, CLEANUP = "the workload", "the cleanup of the workload"
-"""The workload's keys in the report's `broken`."""
+"""The keys under which `report["broken"]` stores an error in the workload's setup or cleanup."""
 _SETTINGS: Final = {SWEEP_SETTING: "1000"}
-"""For a server that the kit starts. This shortens the wait for a dead producer's transaction."""
+"""Broker settings for a server that the kit starts itself, so that it aborts timed-out transactions sooner."""
 
 
 def add_checks(
@@ -35,7 +35,10 @@ def add_checks(
     rerun: str,
     note: Callable[[str], None],
 ) -> None:
-    """Run the checks, and add `workload` and their causes to the report. `rerun` selects the same server."""
+    """Run the named checks, and add their results to `report["workload"]` and any bugs to `report["causes"]`.
+
+    `rerun` is the command line that tests the same server again. Each bug's reproduction command is built from it.
+    """
     if any(cause["id"] == OUTAGE for cause in report["causes"]):
         outcome = Outcome({name: CheckRun(gap="the server had stopped responding") for name in names})
     else:
@@ -120,7 +123,7 @@ def _cause(kind: Kind, outcome: Outcome, rerun: str) -> Cause | None:
 
 
 def correct_verdicts(report: Report) -> None:
-    """Take the verdict "works" from each feature and client whose checks under load have not passed."""
+    """Downgrade the report's "works" verdict for each feature and client whose checks under load did not pass."""
     for row in report.get("workload", {}).get("checks", ()) if "features" in report else ():
         check = CHECKS[row["check"]]
         if row["result"] == FAILED or (row["result"] == NOT_TESTED and not check.needs_restart):

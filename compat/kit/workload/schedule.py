@@ -24,7 +24,7 @@ class Schedule:
         self.restart_ended_s = -math.inf
 
     def pause(self, duration_s: float) -> None:
-        """Sleep, unless the run is cancelled. Raises Cancelled."""
+        """Sleep for `duration_s`, or raise Cancelled if the run has been cancelled."""
         if self.is_cancelled:
             raise Cancelled
         time.sleep(duration_s)
@@ -34,7 +34,7 @@ class Schedule:
         self.load_is_over.set()
 
     def is_overdue(self, since_s: float) -> bool:
-        """Return whether the timeout has passed. It begins anew after the restart."""
+        """Return whether the timeout has elapsed since `since_s`. A server restart suspends it and then resets it."""
         return not self.is_restarting and time.monotonic() > max(since_s, self.restart_ended_s) + self.timeout_s
 
     def has_restarted_since(self, since_s: float) -> bool:

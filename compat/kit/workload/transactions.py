@@ -22,12 +22,15 @@ _SECOND_PROTOCOL: Final = {"Produce": 12, "EndTxn": 5, "TxnOffsetCommit": 5}
 
 
 class TransactionalProducer(Producer):
-    """Writes to several partitions and commits an offset in each transaction. It takes the possible ends in turn."""
+    """A producer whose transactions each write to several partitions and commit a group offset.
+
+    It cycles through four endings: commit, abort, commit twice, and being fenced by a new producer.
+    """
 
     def __init__(
         self, scene: Scene, name: str, *, is_old: bool = False, is_new: bool = False, timeout_s: float = LONG_TIMEOUT_S
     ) -> None:
-        """With `is_new`, it uses the second protocol if the server has that."""
+        """Set up the producer. With `is_new`, it uses KIP-890 transactions if the server supports them."""
         super().__init__(scene, name, is_old=is_old)
         self.group = f"{scene.topic.name}-{name}"
         self._transactional_id, self._timeout_s = self.group, timeout_s
@@ -36,7 +39,7 @@ class TransactionalProducer(Producer):
         self._produce_version = self._versions.get("Produce")
         self._has_offsets = all(map(scene.context.supports, ("AddOffsetsToTxn", "TxnOffsetCommit", "OffsetFetch")))
         self._identity: Identity | None = None
-        """None if the producer needs a new epoch, which also ends any open transaction."""
+        """The producer id and epoch. None if InitProducerId must be sent first, which ends any open transaction."""
         self._transactions: list[Transaction] = []
 
     def round(self) -> None:
@@ -76,7 +79,11 @@ class TransactionalProducer(Producer):
         self.check_offsets()
 
     def check_offsets(self) -> None:
-        """Check the offsets of the ended transactions. Only OffsetFetch 7 can wait until they have taken effect."""
+        """Verify the group offsets that earlier transactions committed.
+
+        This is skipped without OffsetFetch v7, because older versions cannot wait for pending transactional offsets
+        (`require_stable`).
+        """
         if self._has_offsets and self._transactions and self._context.supports("OffsetFetch", 7):
             check_offsets(self.scene, self._connections, self.group, self._transactions[-1])
 
@@ -114,9 +121,9 @@ class TransactionalProducer(Producer):
             self._ask("TxnOffsetCommit", group_id=self.group, topics=topics, **fields)
 
     def _end(self, identity: Identity, transaction: Transaction, *, is_commit: bool, is_late: bool = False) -> Identity:
-        """Commit or abort, and return the identity for the next transaction.
+        """Send EndTxn, and return the producer id and epoch for the next transaction.
 
-        `is_late` means that the server must already have aborted the transaction.
+        With `is_late`, the server should already have aborted the transaction, so success is reported as an anomaly.
         """
         end = "commit" if is_commit else "abort"
         with self._ledger.lock:
@@ -134,7 +141,7 @@ class TransactionalProducer(Producer):
         return Identity(response.producer_id, response.producer_epoch) if self._is_second_protocol else identity
 
     def _be_replaced(self, zombie: Identity, transaction: Transaction, partitions: Sequence[int]) -> None:
-        """Let a successor take over. Then write and commit as the old producer, which the server must prevent."""
+        """Fence this producer with a new epoch, then write and commit with the old one. The commit must fail."""
         self._connections.cut()
         successor = self._initialize()
         self._send(self._window(partitions[:1], 1, zombie, transaction))
@@ -162,7 +169,10 @@ class WaitingProducer(TransactionalProducer):
 
 
 class LiveProducer(TransactionalProducer):
-    """Commits each transaction within its timeout, until the client `beside` has ended. None of them may expire."""
+    """A healthy producer that checks that the server does not abort transactions before their timeout.
+
+    It commits each transaction in time, and keeps running until the client `beside` finishes.
+    """
 
     rounds_needed = 0
 

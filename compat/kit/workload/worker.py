@@ -21,11 +21,14 @@ _FAILURES_MAX: Final = 4
 _PAUSE_S: Final = 0.05
 """The longest pause between two rounds."""
 _NOT_A_BUG: Final = ("AUTHORIZATION", "AUTHENTICATION", "POLICY", "QUOTA", "UNSUPPORTED", "GROUP_MAX_SIZE")
-"""Parts of the names of errors that the server's settings can explain."""
+"""An error whose name contains one of these can result from the server's configuration, so it is not reported."""
 
 
 class Scene(NamedTuple):
-    """What the clients of one check share. Their groups and transactional ids begin with the topic's name."""
+    """The context, topic and ledger that all clients of one check share.
+
+    Their group ids and transactional ids begin with the topic's name.
+    """
 
     context: Context
     topic: Topic
@@ -33,15 +36,18 @@ class Scene(NamedTuple):
 
 
 class Worker(threading.Thread, ABC):
-    """Repeats `round` until the load is over, and then calls `finish`.
+    """A workload client: a thread that calls `round` repeatedly until the load is over, and then calls `finish`.
 
-    `rounds` counts the rounds that have succeeded. `gap` says why the client could not do its part, if so.
+    `rounds` counts the successful rounds. If the client could not complete its work, `gap` says why.
     """
 
     rounds_needed = 4
     """How many rounds must succeed before the restart, and again after it."""
     holds_across_restart = False
-    """Whether the restart must wait until this client has some work half done, and `is_holding` is true."""
+    """Whether this client keeps work open across the restart, such as a transaction.
+
+    If so, the restart is delayed until the client sets `is_holding`.
+    """
     is_holding = False
 
     def __init__(self, scene: Scene, name: str, *, is_old: bool = False, wait_s: float = 0) -> None:
@@ -97,9 +103,10 @@ class Worker(threading.Thread, ABC):
         return self._connections.disturbed_s < since_s and not self._schedule.has_restarted_since(since_s)
 
     def _blame(self, failure: Failure, history: Sequence[Event]) -> None:
-        """Report the failure of a valid request. The caller has ruled out a timeout and a change of leader.
+        """Report an anomaly if the server rejected a valid request with a non-retriable error.
 
-        If the API has never worked, the server may just lack a feature, and the cases tell more.
+        The caller must have ruled out a timeout and a leader change. Nothing is reported if the API has never succeeded
+        for this client: the server may simply lack the feature, which the kit's test cases diagnose better.
         """
         if failure.code is None or failure.is_retriable or failure.api not in self._connections.working_apis:
             return
@@ -108,7 +115,7 @@ class Worker(threading.Thread, ABC):
 
 
 class SingleTask(Worker):
-    """A client whose first successful round is its last."""
+    """A client that stops after one successful round."""
 
     rounds_needed = 1
 
