@@ -1,5 +1,5 @@
-"""The compatibility kit: `klamm compat run` runs protocol cases and client suites on two brokers, and prints a score
-card.
+"""The compatibility kit: `klamm compat run` runs protocol test cases and client test suites on two brokers.
 
-Begin with `command.py`. `differential/` has the cases and their comparison.
+It reports how the tested broker differs from the reference, which is usually Apache Kafka. Start reading at
+`command.py`. `differential/` has the test cases and compares their responses.
 """

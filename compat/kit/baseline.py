@@ -28,11 +28,11 @@ _CHANGED_SINCE_0_2: Final = (
     "everyday.rebalance",
     "pending_offsets.committed_or_aborted",
 )
-"""The cases that send other requests than in klamm 0.2, including the unrecorded requests that prepare them."""
+"""The cases whose requests, including setup requests, have changed since klamm 0.2."""
 
 
 def read(path: Path, now: Options) -> Report:
-    """Read a baseline for a run whose options are in `now`. Raises ValueError if the file cannot serve as one."""
+    """Load the baseline report. Raises ValueError if it is unusable, or its options differ from this run's (`now`)."""
     try:
         before: Report = json.loads(decode_text(path.read_bytes()))
     except OSError as error:
@@ -56,7 +56,7 @@ def read(path: Path, now: Options) -> Report:
 
 
 def compared(before: Report, now: Report) -> Changes:
-    """Return what is worse than in the baseline, the checks that are new, and the ids of the causes that are gone."""
+    """Compare this run with the baseline, and return what got worse, what was fixed, and which checks are new."""
     is_from_0_2 = "restart" not in before and "restart" in now
     earlier = {row["case"]: row for row in before["by_case"]}
     shared = [(earlier[row["case"]], row) for row in now["by_case"] if row["case"] in earlier]
@@ -91,7 +91,7 @@ def compared(before: Report, now: Report) -> Changes:
 
 
 def _is_due_to_the_kit(old: CaseRow, new: CaseRow, cause: str) -> bool:
-    """Return whether a case can look worse than in a baseline of klamm 0.2 although the server is the same."""
+    """Return whether an apparent regression may come from changes to the kit since klamm 0.2, not from the server."""
     if new["case"] in _CHANGED_SINCE_0_2:
         return True
     if not cause:  # everyday.transactions_v2 now runs only if the server has finalized this feature
@@ -102,7 +102,10 @@ def _is_due_to_the_kit(old: CaseRow, new: CaseRow, cause: str) -> bool:
 
 
 def _compared_suites(before: Report, now: Report) -> Changes:
-    """Compare the client suites and the library runs. A library's use is worse only if it passed in the baseline."""
+    """Compare the results of the client test suites and the library scenarios with the baseline.
+
+    A failed library scenario is a regression only if it passed in the baseline.
+    """
     lost = {(suite["suite"], test) for suite in before["suites"] for test in suite["lost"]}
     ran = {suite["suite"] for suite in before["suites"] if "target" in suite}
     passed = {
@@ -190,9 +193,9 @@ def _why_worse(before: CauseInCase | None, now: CauseInCase) -> str:
 def _was_out_of_sight(
     old: CaseRow, before: CauseInCase | None, now: CauseInCase, advertised: Mapping[str, Sequence[int]]
 ) -> bool:
-    """Return whether a cause has spread only to steps or versions that the baseline could not compare.
+    """Return whether a difference newly appears only in steps or API versions that the baseline could not compare.
 
-    For example, a fix uncovers the steps that the fixed difference has hidden.
+    That is no regression. For example, fixing one bug lets a case reach later steps, which may show other bugs.
     """
     before = before or {"grade": "", "responses": 0, "steps": [], "versions": []}
     added = {(api, version) for api, version, _ in now["versions"]} - {(row[0], row[1]) for row in before["versions"]}
@@ -205,7 +208,7 @@ def _was_out_of_sight(
 
 
 def _is_newly_advertised(api: str, version: int, advertised: Mapping[str, Sequence[int]]) -> bool:
-    """Return whether the baseline did not advertise this version. It is False if `api` is no API, as for "frame"."""
+    """Return whether the server did not advertise this version in the baseline. False for non-APIs like "frame"."""
     low, high = advertised.get(api, (0, -1))
     return any(known.name == api.removesuffix(ON_CONTROLLER) for known in APIS.values()) and not low <= version <= high
 

@@ -1,8 +1,8 @@
-"""The bugs that `injected_bugs.py` can inject into klamm. Each patches a handler, or a function behind one.
+"""The bugs that `injected_bugs.py` can inject into klamm to test the kit. Each patches a handler or its helpers.
 
-`FAULTS` test the comparison with a live Kafka. `BUGS` measure how well the kit finds, groups and grades mistakes that
-are typical of Kafka-compatible servers. They were chosen, and their grades were fixed, without a look at the kit's
-cases or grading rules. If the kit gets one wrong, fix the kit and leave the bug as it is.
+`FAULTS` check that the comparison with a live Kafka notices a wrong response. `BUGS` measure how well the kit finds,
+groups and grades mistakes that are typical of Kafka-compatible servers. They were chosen and graded without looking at
+the kit's cases or grading rules. If the kit gets one wrong, fix the kit and leave the bug as it is.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _HANDLERS: Final = "klamm.server.handlers"
 
 
 class Fault(NamedTuple):
-    """A corrupted response, and the case that shows it."""
+    """A patch that corrupts a response, and the name of the test case that must detect it."""
 
     patch: Patch
     case: str
@@ -59,7 +59,7 @@ def _on_request(handler: str, change: Callable[[Any], None]) -> Patch:
 
 
 def _on_response(handler: str, change: Callable[[Any], None], *, since: int = 0) -> Patch:
-    """Return a patch that changes each response in place, also a delayed one, from API version `since` on."""
+    """Return a patch that applies `change` to each immediate or delayed response of version `since` or later."""
 
     def changed(response: Any) -> Any:
         if response is not None:  # Produce with acks=0 has no response
@@ -105,7 +105,10 @@ def _wrong_order(response: Any) -> None:
 
 
 def _counts_topics(response: Any) -> None:
-    """Corrupt only responses with several topics, so that the request cannot be shrunk below two."""
+    """Set a wrong error code on the last topic, but only if the response has two or more topics.
+
+    This tests that the kit, when it minimizes a failing random request, stops at two topics.
+    """
     if len(response.topics) > 1:
         response.topics[-1].error_code = errors.TOPIC_AUTHORIZATION_FAILED
 
@@ -233,7 +236,7 @@ def _null_metadata_for_no_offset(response: Any) -> None:
 def _zero_operations(
     describe: Callable[..., Work[Any]], topic: Any, cluster: Any, version: int, listener: str, operations: bool
 ) -> Work[Any]:
-    """Change a topic's entry before Metadata encodes and caches it."""
+    """Set a topic's authorized operations to 0 if they were not requested, before Metadata caches the entry."""
     described = yield from describe(topic, cluster, version, listener, operations)
     if version >= 8 and not operations:
         described.topic_authorized_operations = 0

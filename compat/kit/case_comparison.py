@@ -25,21 +25,27 @@ from compat.kit.pairs import Pair
 from klamm.proxy.normalize import NormalizedNames
 
 Steps = tuple[list[Step], str]
-"""The steps of a case on one server, and the reason if it ended early."""
+"""A case's recorded steps on one server, and why the case ended early ("" if it did not)."""
 _WITH_WAITING_ROUNDS: Final = ("everyday.rebalance",)
-"""The cases whose rounds run side by side. With Kafka's defaults, each round waits three seconds for its new group."""
+"""The cases whose rounds (repetitions with other API versions) run concurrently to save time.
+
+With Kafka's defaults, each round waits three seconds for its new group to form.
+"""
 _VARIABLE: Final = re.compile(r"<[^<>]+ [0-9]+>")
 
 
 class CaseResult(NamedTuple):
-    """One case on both servers. `left` and `right` have the steps that neither server has skipped."""
+    """The result of running one case on both servers.
+
+    `left` has the tested server's steps, and `right` the reference's. Both omit steps that either server skipped.
+    """
 
     name: str
     left: list[Step]
     right: list[Step]
     differences: list[Difference]
     cut: str
-    """Why the case ended early, for example because it needs an API that is not advertised. Otherwise it is ""."""
+    """Why the case ended early, for example because it needs an API that is not advertised. Empty if it finished."""
     skipped: Counter[str]
     """The number of skipped steps for each reason."""
     all_steps: tuple[list[Step], list[Step]] = ([], [])
@@ -47,7 +53,7 @@ class CaseResult(NamedTuple):
 
     @property
     def broken(self) -> str:
-        """The exception that stopped the case on the reference, for whose responses the case is written."""
+        """The exception that stopped the case on the reference, or "". Cases are written to succeed there."""
         return next((step.note for step in self.right if step.api == STOPPED), "")
 
 
@@ -61,9 +67,9 @@ def load_coordinators(run: Run) -> None:
 
 
 def warm_up(pair: Pair) -> None:
-    """Prepare the servers that the kit has started, so that a case's responses do not depend on earlier cases.
+    """Create the internal topics on the servers that the kit started, so that results do not depend on case order.
 
-    Someone else's server is left alone, because it would keep the internal topics even if no case needs them.
+    An external server is left alone, because the internal topics would remain on it even if no case needs them.
     """
     for target in (pair.left, pair.right):
         if not isinstance(target, RecordedKafka | ExternalTarget):
@@ -103,7 +109,10 @@ def _on_both(
 
 
 def as_reference(steps: list[Step], cut: str, *, has_all_versions: bool = True) -> Steps:
-    """Count an exception on the reference as an early end, if the case could not send what it was written for."""
+    """Return the reference's steps, treating an exception as an early end if the case lacked a prerequisite.
+
+    That applies if an earlier step was skipped, or if the tested server lacks some of the reference's API versions.
+    """
     before = list(takewhile(lambda step: step.api != STOPPED, steps))
     if len(before) < len(steps):
         if reasons := [step.outcome.reason for step in before if isinstance(step.outcome, Skipped)]:
@@ -114,7 +123,7 @@ def as_reference(steps: list[Step], cut: str, *, has_all_versions: bool = True) 
 
 
 def without_skipped(left: list[Step], right: list[Step]) -> tuple[list[Step], list[Step], Counter[str]]:
-    """Return the steps that neither server has skipped, and the number of the others for each reason."""
+    """Drop the steps that either server skipped. Return both remaining lists, and the skip count for each reason."""
     reasons = {
         at: step.outcome.reason
         for steps in (right, left)
@@ -148,7 +157,7 @@ def _steps_of_overlapping_rounds(target: OwnedTarget, name: str, function: CaseF
 
 
 def _renumbered(steps: list[Step], earlier_steps: int, own: NormalizedNames, shared: NormalizedNames) -> list[Step]:
-    """Continue the numbering of steps, and of variables such as <member 1>, from the earlier rounds."""
+    """Renumber a round's steps and id placeholders, such as `<member 1>`, to continue from the earlier rounds."""
     new_names = shared.adopt(own)
     renumbered = []
     for step in steps:

@@ -1,4 +1,4 @@
-"""Runs the chosen cases on both servers, judges each one, and builds their part of the report."""
+"""Runs the selected test cases on both servers, grades the differences, and builds that part of the report."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from compat.kit.report import CaseFindings, CaseResults, CauseInCase, ClientRow,
 from klamm.kproto.release import KAFKA_VERSION
 
 _SLOW_S: Final = 3.0
-"""A case that takes longer than this spends most of its time waiting."""
+"""A case that takes longer than this is assumed to be mostly waiting, so its rerun can overlap with others."""
 
 
 class RandomRequests(NamedTuple):
@@ -58,13 +58,19 @@ def reference_name(name: str) -> str:
 
 
 def allowances_for(wanted: pairs.PairSpec, pair: pairs.Pair) -> Allowances | None:
-    """Return what the tested server may do differently, or None if both have the same settings and versions."""
+    """Return the rules for which differences are allowed, or None if the responses must match exactly.
+
+    They must with `--strict`, and if the kit configures both servers alike.
+    """
     is_identical = {wanted.left, wanted.right} <= {*KLAMM_PROFILES, "kafka", RECORDED}
     return None if is_identical or wanted.is_strict else Allowances(pair)
 
 
 class CaseLoop:
-    """One pass over the cases. `rerun` is the command line that selects the same servers."""
+    """Runs the test cases on the tested server and the reference, and collects the results for the report.
+
+    `rerun` is the command line that repeats this run's setup. Each difference's reproduction command is built from it.
+    """
 
     def __init__(self, wanted: pairs.PairSpec, is_short: bool, rerun: str, note: Callable[[str], None]) -> None:
         self._wanted, self._is_short, self._note = wanted, is_short, note
@@ -131,7 +137,7 @@ class CaseLoop:
         }
 
     def _add_addresses(self, pair: pairs.Pair) -> None:
-        """Add the causes about addresses, and print the causes that the server has shown outside of any case."""
+        """Check the server's advertised addresses, and print the problems found so far outside any test case."""
         if isinstance(pair.left, ExternalTarget):
             self._causes.add_about_addresses(pair.left.server)
         for row in self._causes.as_json():
@@ -172,7 +178,10 @@ class CaseLoop:
         allowances: Allowances | None,
         show: Callable[[CaseResult], None],
     ) -> None:
-        """Run the independent cases side by side. Then go through all cases in order, and run what is missing alone."""
+        """Run a group of cases and record their results in order.
+
+        Cases that may overlap run concurrently first. The others then run one at a time.
+        """
         firsts = runner.run([name for name in names if case_order.may_overlap(name)], show)
         confirmed = self._confirm_slow_ones(runner, [firsts[name] for name in names if name in firsts], allowances)
         for name in names:
@@ -199,9 +208,9 @@ class CaseLoop:
     def _confirm_slow_ones(
         self, runner: CaseRunner, firsts: Sequence[Attempt], allowances: Allowances | None
     ) -> dict[str, set[str]]:
-        """Repeat the slow cases that are the first to show a cause. Return the causes that each one has shown again.
+        """Rerun the slow cases that found a new problem, to confirm it. Return the cause ids of each rerun, by case.
 
-        These cases mostly wait, so they run side by side, and only until each of their causes has appeared once.
+        These cases mostly wait, so they run concurrently. Each stops after the last step that showed a new problem.
         """
         last_steps: dict[str, int] = {}
         causes: set[tuple[str, Grade]] = set()
@@ -232,7 +241,10 @@ class CaseLoop:
         return bool(differences) and all(explanation(one, self._known) for one in differences)
 
     def _confirmed(self, runs: Sequence[CaseResult], allowances: Allowances | None) -> tuple[CaseResult, Verdict]:
-        """Judge two runs of a case. A new cause that timing could explain counts only if both runs show it."""
+        """Pick one of a case's two runs, and return it with its verdict.
+
+        A new difference that timing could explain counts only if both runs show it.
+        """
         first, second = ({one.cause: one for one in self._judge(ran, allowances).findings} for ran in runs)
 
         def is_repeated(one: Finding) -> bool:
@@ -269,7 +281,10 @@ class CaseLoop:
 
 
 def _has_uncompared_substitute(ran: CaseResult) -> bool:
-    """Return whether some request was sent only as a substitute, although its API was compared in other steps."""
+    """Return whether some request was never compared because the kit sent it in a substitute API version.
+
+    Only APIs that were compared in other steps count.
+    """
     steps = ran.all_steps[0]
     substitutes = {(step.api, step.request) for step in steps if getattr(step.outcome, "substitute", None) is not None}
     compared = {(step.api, step.request) for step in steps if not isinstance(step.outcome, Skipped)}
@@ -278,7 +293,7 @@ def _has_uncompared_substitute(ran: CaseResult) -> bool:
 
 
 def _break_all_clients(clients: Iterable[ClientRow], cause: str) -> None:
-    """Add a cause to every cell of the client table."""
+    """Mark every client as broken by `cause` in the report's client table, except where it lacks an API anyway."""
     for cell in (cell for client in clients for cell in client["uses"].values()):
         cell["causes"] = [cause, *cell["causes"]]
         if not cell["missing"]:
@@ -286,7 +301,7 @@ def _break_all_clients(clients: Iterable[ClientRow], cause: str) -> None:
 
 
 def _ranges(numbers: Iterable[int]) -> list[list[int]]:
-    """Return numbers as a sorted list of [first, last] pairs."""
+    """Compress numbers into sorted [first, last] ranges. For example, 1, 2, 3, 7 becomes [[1, 3], [7, 7]]."""
     runs = (list(run) for _, run in groupby(enumerate(sorted(set(numbers))), lambda pair: pair[1] - pair[0]))
     return [[run[0][1], run[-1][1]] for run in runs]
 
@@ -300,7 +315,7 @@ def _differences(verdict: Verdict) -> list[Difference]:
 
 
 def _by_cause(findings: Sequence[Finding]) -> dict[str, CauseInCase]:
-    """Return the worst grade, the response count, the reference's steps and the API versions of each cause."""
+    """Group findings by cause, and summarize each group: worst grade, response count, steps and API versions."""
     grouped: dict[str, list[Finding]] = {}
     for finding in findings:
         grouped.setdefault(finding.cause, []).append(finding)

@@ -18,7 +18,7 @@ def clients() -> dict[str, Any]:
 
 
 def negotiated(client: Ranges, server: Ranges) -> dict[str, int]:
-    """Return the highest common version of each API for which the two have one."""
+    """Return the highest version of each API that both client and server support. APIs without one are left out."""
     picked = {}
     for api, (low, high) in client.items():
         server_low, server_high = server.get(api, (0, -1))

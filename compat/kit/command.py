@@ -1,8 +1,10 @@
-"""`klamm compat run` compares two servers' responses to the same requests, and checks one's guarantees under load.
+"""`klamm compat run` compares a server's responses with a reference's, and checks its guarantees under load.
 
-The exit status is 1 if a difference is unknown, a guarantee is broken, or a client library or an allow-listed client
-test fails. With `--baseline`, it is 1 only if something has got worse. It is 2 if the run could not take place.
-Error message texts are counted separately, and affect the status only for klamm.
+The exit status is 1 for an undocumented difference, a broken guarantee, or a failure of a client library or of a client
+test that is expected to pass. With `--baseline`, it is 1 only if something has got worse. It is 2 if the run could not
+take place.
+
+Differently worded error messages are counted separately, and affect the status only when klamm is tested.
 """
 
 from __future__ import annotations
@@ -57,7 +59,7 @@ QUICK = (
 )  # fmt: skip
 """The cases of `--quick`."""
 _TIMEOUT_MIN_S = 3.0
-"""Some cases wait two seconds to confirm that no response comes."""
+"""The lowest allowed `--timeout`. Some cases wait two seconds to confirm that no response comes."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -214,7 +216,7 @@ def _chosen(options: argparse.Namespace) -> tuple[dict[str, CaseFunction], list[
 
 
 def _chosen_checks(patterns: Sequence[str]) -> list[str]:
-    """Return the checks that `--only` selects. A bare word such as `groups` selects only cases and suites."""
+    """Return the workload checks that `--only` selects. Unlike cases, they do not match a substring like `groups`."""
     return _named(CHECKS, [f"{pattern}*" if pattern.startswith("load") else pattern for pattern in patterns])
 
 
@@ -264,7 +266,7 @@ def _wanted(options: argparse.Namespace) -> pairs.PairSpec:
 
 
 def _rerun(options: argparse.Namespace, wanted: pairs.PairSpec) -> str:
-    """Return the command line that selects the same servers and the same API versions."""
+    """Return a `klamm compat run` command line with this run's servers, credentials and API version options."""
     words = ["--bootstrap" if ":" in wanted.left else "--target", wanted.left, "--against", wanted.right]
     credentials = ("tls", "tls_ca", "tls_cert", "sasl", "user", "password_file")
     for name in ("disposable", "short", "quick", "strict", *credentials):

@@ -16,7 +16,7 @@ from klamm.proxy.normalize import Json
 
 
 class Errors:
-    """The error codes in one broker's responses, by API."""
+    """Collects the error codes that one broker has returned, by API."""
 
     def __init__(self) -> None:
         self._codes: dict[str, set[int]] = defaultdict(set)
@@ -47,8 +47,8 @@ def error_codes_in(outcome: Json) -> Iterator[int]:
 def coverage(pair: Pair, card: Card) -> Coverage:
     """Return the report's entries on API coverage.
 
-    `advertised` maps each API of the left broker to its lowest and highest version. `not_asked` lists the versions that
-    no case requested, and `absent` lists those that only the right broker serves.
+    `advertised` maps each API of the tested server to its lowest and highest version. `not_asked` lists the versions
+    that no case requested, and `absent` lists those that only the reference serves.
     """
     advertised: dict[str, list[int]] = {}
     not_asked: list[ApiVersions] = []

@@ -1,4 +1,4 @@
-"""`--exchange CASE:STEP`: repeats one exchange, and prints its request and both servers' responses in full."""
+"""`--exchange CASE:STEP`: repeats one request of a test case, and prints it with both servers' full responses."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _EARLIER_MAX: Final = 12
 
 
 def parse(text: str) -> tuple[str, int]:
-    """Return the case and the step's number. Raises ValueError."""
+    """Split `CASE:STEP` into the case name and the step number. Raises ValueError if it is invalid."""
     match = re.fullmatch(r"(.+):([1-9][0-9]{0,5})", text)
     if match is None:
         raise ValueError(f"--exchange {text} must have the form CASE:STEP, for example fetch.offsets:3")
@@ -73,7 +73,7 @@ def repeat(wanted: pairs.PairSpec, case: str, number: int, is_short: bool) -> tu
 
 
 def _create_topic(wanted: pairs.PairSpec, version: int) -> tuple[str, bool]:
-    """Create a topic in one CreateTopics version, as the kit does before the first case."""
+    """Try to create a topic with this CreateTopics version. Return the text to print, and whether it failed."""
     with pairs.running(wanted._replace(right=RECORDED)) as pair:
         target = pair.left
         if not isinstance(target, ExternalTarget) or version not in pair.plan().sendable(CreateTopicsRequest):

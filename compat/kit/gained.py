@@ -1,6 +1,7 @@
-"""`python -m compat.kit.gained CARD.json` adds newly passing tests to their suite's allow-list.
+"""`python -m compat.kit.gained CARD.json` adds newly passing client tests to the lists of tests that must pass.
 
-It never removes an entry, and keeps each list in alphabetical order.
+CARD.json is a report from `klamm compat run --json`. Each suite has its own list, its allow-list. This command never
+removes an entry, and keeps each list in alphabetical order.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from compat.clients.suites import all_suites, read_list
 
 
 def add(path: Path, tests: Iterable[str]) -> None:
-    """Add tests to a list, creating its file if necessary. Full-line comments stay at the top."""
+    """Add tests to the allow-list at `path`, creating the file if necessary. Full-line comments stay at the top."""
     lines = path.read_text().splitlines() if path.exists() else []
     head = [line for line in lines if line.startswith("#")]
     known = read_list(path) if path.exists() else {}
@@ -24,7 +25,7 @@ def add(path: Path, tests: Iterable[str]) -> None:
 
 
 def main() -> None:
-    """Add the card's newly passing tests to the allow-lists, and remove them from the card's `gained` entries."""
+    """Move the newly passing tests from the report's `gained` entries to the suites' allow-lists."""
     card = Path(sys.argv[1])
     report = json.loads(card.read_text())
     lists = {suite.name: suite.allow_list for suite in all_suites()}

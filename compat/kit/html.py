@@ -1,4 +1,4 @@
-"""The results of a run as one self-contained HTML page."""
+"""Renders the report of a run as one self-contained HTML page."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ _MARKS = {
     "none": (".", "not tested"),
     "absent": ("-", "not advertised"),
 }
-"""The sign and the name of each result, so that the page does not rely on colours."""
+"""The symbol and label for each kind of result, so that the page is readable without colours."""
 
 
 def page(report: Report) -> str:

@@ -15,11 +15,11 @@ from klamm import native
 from klamm.cli.main import main as klamm_main
 
 NO_BUG: Final = "none"
-"""The name for a control run, which only disables the fast paths."""
+"""The bug name for a control run. It injects nothing, but disables the fast paths as every other run does."""
 
 
 class BuggyKlamm(PlainKlamm):
-    """klamm with one of `FAULTS` or `BUGS`."""
+    """A klamm process with one injected bug. `bug` is a key of `FAULTS` or `BUGS`."""
 
     def __init__(self, bug: str, overrides: Mapping[str, str]) -> None:
         super().__init__(overrides)

@@ -1,4 +1,4 @@
-"""The results of a run as JUnit XML, with one test for each case, check of the workload and client suite."""
+"""Renders the report of a run as JUnit XML. Each protocol case, workload check and client suite becomes one test."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from compat.kit.text import cause_lines, causes_by_id
 _NOT_IN_XML: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 Test = tuple[str, str, list[str], str]
-"""A test's class and name, its failures, and the reason if it did not run."""
+"""One JUnit test: (class name, test name, failure messages, reason for skipping it or "")."""
 
 
 def document(report: Report) -> str:
@@ -53,7 +53,7 @@ def _tests(report: Report) -> Iterator[Test]:
 
 
 def _failures(report: Report) -> dict[str, list[str]]:
-    """Return the failure texts by the name of the case, or of whatever else has failed."""
+    """Return the failure messages, keyed by what failed: a case, a workload check, a suite or "the server"."""
     causes = causes_by_id(report)
 
     def described(cause: str) -> str:

@@ -1,7 +1,9 @@
-"""Runs the installed client libraries against the tested server, to check the predictions in the client table.
+"""Runs the installed client libraries against the tested server, to verify the verdicts predicted for them.
 
-Each library runs the scenarios of `compat/clients/uses.py` in its own process, and connects through the guard's proxy.
-The results go into the table's cells. They also become one row of `suites` for each library, so that the exit status,
+A *use* is a scenario from `compat/clients/uses.py`, such as producing or consuming in a group. Each library runs its
+uses in its own process. It connects through the guard, a proxy that protects the server's existing data.
+
+The results go into the report's client table. Each library also gets a row in `suites`, so that the exit status,
 baselines and JUnit treat a failed use like a failed test of a client suite.
 """
 
@@ -53,19 +55,22 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.record_encoding import Record
 
 TIMEOUT_S: Final = 13.0
-"""The time for all libraries together. With Kafka's default delays, a new group takes up to six seconds to form."""
+"""The time limit for the libraries, which run concurrently. On Kafka, a new group can take six seconds to form."""
 _EXTENSION_S: Final = 4.0
-"""On a busy machine, each new step of a library extends the deadline to this much later, up to twice `TIMEOUT_S`."""
+"""Whenever a library reports progress, it gets at least this much more time, in case the machine is busy.
+
+The total never exceeds twice `TIMEOUT_S`.
+"""
 SUITE_SUFFIX: Final = " uses"
 """A library's row in `suites` has the client's name with this suffix."""
 AFTER_LIBRARIES: Final = ", after the client libraries"
-"""The suffix of a failed cleanup's key in the report's `broken`."""
+"""Appended to the key in `report["broken"]` if the cleanup after the library runs fails."""
 _SETUP_TIMEOUT_S: Final = 3.0
 _DETAIL_CHARACTERS_MAX: Final = 300
 _SERVER_FAILURES: Final = (RuntimeError, OSError, ProtocolError, KafkaError, NotServed, Refused, IndexError)
 
 Results = dict[str, dict[str, LibraryRun]]
-"""The results by client and use."""
+"""The results of the library runs, by client name and then by scenario."""
 
 
 class _Running(NamedTuple):
@@ -80,9 +85,10 @@ def add_to(
     note: Callable[[str], None],
     is_skipped: Callable[[str], bool] = lambda suite: False,
 ) -> None:
-    """Run the libraries, and add their results to the report's `clients` and `suites`. Also try an old SCRAM login.
+    """Run the libraries, and add their results to the report's `clients` and `suites`.
 
-    A library is left out if `is_skipped` is true for the name of its client suite.
+    A library is left out if `is_skipped` is true for the name of its client suite. For an external server, this also
+    checks whether it accepts the SCRAM login of librdkafka before 2.6.1.
     """
     if "clients" not in report or any(cause["id"] == OUTAGE for cause in report["causes"]):
         return
@@ -113,7 +119,7 @@ def add_to(
 
 
 def _can_run(use: str, cell: UseCell, wanted: pairs.PairSpec) -> bool:
-    """Return whether running a use can tell more than its prediction."""
+    """Return whether a scenario is worth running with the real library, rather than only predicting its result."""
     is_proxied = ":" in wanted.left and not (wanted.is_disposable and wanted.access == OPEN)
     if is_proxied and any(cause.endswith("/malformed-response") for cause in cell.get("tolerated", ())):
         return False  # the guard's proxy closes the connection at a malformed response that this client would accept
@@ -122,7 +128,7 @@ def _can_run(use: str, cell: UseCell, wanted: pairs.PairSpec) -> bool:
 
 
 def _suite_counts(cells: Mapping[str, UseCell]) -> SuiteCounts:
-    """Return the counts for a row of `suites`. A use that needs a missing API, or timed out, counts as skipped."""
+    """Count one library's passed, failed and skipped scenarios. A timeout or a missing API counts as skipped."""
     runs = {use: cell["run"] for use, cell in cells.items() if "run" in cell}
     failed = {use: run["detail"] for use, run in runs.items() if run["outcome"] == FAILED and not cells[use]["missing"]}
     skipped = {use: run["detail"] for use, run in runs.items() if run["outcome"] != PASSED and use not in failed}
@@ -133,7 +139,7 @@ def _suite_counts(cells: Mapping[str, UseCell]) -> SuiteCounts:
 def _run(
     wanted: pairs.PairSpec, chosen: Mapping[str, Sequence[str]], broken: dict[str, str], note: Callable[[str], None]
 ) -> Results:
-    """Run the `chosen` uses of each client. A failed cleanup is added to `broken`."""
+    """Run the scenarios in `chosen` for each client, and return the results. A failed cleanup is added to `broken`."""
     results: Results = {}
     ends: dict[str, str] = {}
     why_not = ""
@@ -180,7 +186,10 @@ def _run_on(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]]) -> Results:
 
 @contextmanager
 def _nested_gate(target: Target) -> Iterator[tuple[Target, list[str]]]:
-    """Open a gate for one library. Closing it unsets the prefix variable, so restore that for the gates around it."""
+    """Route one library's traffic through `gated`, and restore the `PREFIX_VARIABLE` environment variable afterwards.
+
+    `gated` unsets it on exit, but the other libraries' gates, which are still open, need it.
+    """
     prefix = os.environ.get(PREFIX_VARIABLE)
     try:
         with gated(target) as gate:
@@ -191,7 +200,7 @@ def _nested_gate(target: Target) -> Iterator[tuple[Target, list[str]]]:
 
 
 def _wait(processes: Sequence[_Running]) -> None:
-    """Wait until the processes have exited or the time is up. Each step that a use begins extends the time a little."""
+    """Wait until the processes exit or the deadline passes. New output from any of them extends the deadline."""
     deadline, printed = time.monotonic() + TIMEOUT_S, 0
     limit = deadline + TIMEOUT_S
     while time.monotonic() < min(deadline, limit) and any(one.process.poll() is None for one in processes):
@@ -201,7 +210,10 @@ def _wait(processes: Sequence[_Running]) -> None:
 
 
 def _create_topics(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]], now_ms: int) -> dict[str, dict[str, str]]:
-    """Return the topic of each client and use. All groups read the same topic, and each producer has its own."""
+    """Create the topics for the scenarios, and return their names by client and scenario.
+
+    All consumer groups read one shared, prefilled topic. Each producer gets its own.
+    """
     run = Run(pair.left, "libraries", pair.plan())
     run.client.retries = True
     try:
@@ -251,7 +263,7 @@ def _text(file: IO[bytes]) -> str:
 
 
 def outcomes(uses: Sequence[str], output: str, log: str, status: int | None) -> dict[str, LibraryRun]:
-    """Return the result of each use from a process's output. `status` is None if the process is still running."""
+    """Parse a library process's output into a result per scenario. `status` is its exit status, or None if running."""
     events: dict[str, dict[str, str]] = {use: {} for use in uses}
     for line in output.splitlines():
         with suppress(ValueError, KeyError, TypeError):  # a library may print too

@@ -1,4 +1,7 @@
-"""Gives a verdict for each feature of Kafka, and for each use of each client library."""
+"""Builds the report's feature table and client table, with verdicts such as "works" or "broken".
+
+The client table has a verdict for each library and *use*. A use is a scenario such as producing or transactions.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ class Feature(NamedTuple):
     apis: str
     """The APIs that the feature needs. `JoinGroup:5` means version 5 or later."""
     cases: str
-    """Patterns for the names of its cases. A case belongs to the first feature that matches it."""
+    """Glob patterns for the test cases that cover this feature. A case belongs to the first matching feature."""
 
 
 RECORDS: Final = Feature(
@@ -80,14 +83,14 @@ FEATURES: Final = (RECORDS, *_SPECIFIC)
 _INCIDENTAL: Final = ("ApiVersions", "Metadata", "FindCoordinator")
 """APIs whose responses alone do not show that a feature works."""
 _KEY_API: Final = {PRODUCE: "Produce", GROUP: "JoinGroup", IN_TRANSACTIONS: "EndTxn", KIP_848: "ConsumerGroupHeartbeat"}
-"""A client supports a use if it can send this API."""
+"""The API that each scenario depends on. A client that cannot send it has no verdict for that scenario."""
 _UNUSED_APIS: Final = {
     PRODUCE: ("Fetch", "ListOffsets"),
     GROUP: ("Produce",),
     IN_TRANSACTIONS: (),
     KIP_848: ("Produce",),
 }
-"""The APIs of a use's features that the use itself does not send."""
+"""For each scenario, the APIs that it never sends although its features list them. A producer does not fetch."""
 _UNKNOWN_TAG: Final = re.compile("tag [0-9]+ is not valid for version")
 _FLEXIBLE_SINCE: Final = {api.name: api.flexible for api in APIS.values()}
 
@@ -105,7 +108,10 @@ def _features_of_uses(client: Mapping[str, Any], advertised: Ranges) -> dict[str
 
 
 def add_failed_check(report: Report, feature: Feature, causes: Sequence[str], *, concerns_clients: bool) -> None:
-    """Correct the verdicts that depend on a feature, after its check under load has failed or has not finished."""
+    """Downgrade the verdicts that depend on `feature`, because its workload check did not pass.
+
+    They become "broken" if the check found `causes`, and "not tested" if it did not finish.
+    """
     cells: list[Cell] = [row for row in report["features"] if row["feature"] == feature.name]
     for row in report["clients"] if concerns_clients else ():
         needs = _features_of_uses(clients()[row["client"]], report["advertised"])
@@ -122,7 +128,7 @@ def _needs(feature: Feature) -> dict[str, int]:
 
 
 class _Seen(NamedTuple):
-    """A finding without its values. `request` is the case and the step's note."""
+    """The parts of a finding that the verdicts depend on. `request` is (case name, step description)."""
 
     cause: str
     grade: Grade
@@ -135,15 +141,15 @@ class _Seen(NamedTuple):
 
 
 class Matrix:
-    """Collects the verdicts of all cases by feature."""
+    """Collects the findings of all test cases, and derives a verdict for each Kafka feature and client library."""
 
     def __init__(self) -> None:
         self._ordinary_steps: Counter[Feature | None] = Counter()
         self._findings: dict[Feature | None, set[_Seen]] = defaultdict(set)
         self._compared: dict[str, dict[tuple[str, str], set[int]]] = defaultdict(lambda: defaultdict(set))
-        """The versions in which each ordinary request was compared, by API and request."""
+        """The versions in which each request was compared, by API and request. Only what real clients send counts."""
         self._succeeded: set[tuple[str, int, tuple[str, str]]] = set()
-        """The API, version and request of each ordinary step without a serious finding."""
+        """The (API, version, request) of each step that real clients send and that had no serious finding."""
 
     def add(self, case: str, verdict: Verdict) -> None:
         feature = feature_of(case)
@@ -162,7 +168,7 @@ class Matrix:
             )
 
     def as_json(self, advertised: Mapping[str, Sequence[int]]) -> Verdicts:
-        """Return both tables. `advertised` has the lowest and highest version of each API on the tested server."""
+        """Return the feature and client tables. `advertised` has the tested server's version range for each API."""
         return {
             "features": [self._feature(feature, advertised) for feature in FEATURES],
             "clients": [self._client(name, client, advertised) for name, client in clients().items()],
@@ -194,7 +200,7 @@ class Matrix:
         return {"client": name, "version": client["version"], "uses": cells}
 
     def _use(self, name: str, features: Sequence[Feature], unused_apis: Sequence[str], advertised: Ranges) -> UseCell:
-        """Predict one use of a client from the serious findings in the API versions that the client would pick."""
+        """Predict whether a scenario works with a client, from the serious findings in the versions it would pick."""
         client = clients()[name]
         picked = negotiated(client["versions"], advertised)
         if client["versions"]["ApiVersions"][1] <= advertised.get("ApiVersions", (0, 0))[1]:
@@ -225,7 +231,7 @@ class Matrix:
         }
 
     def _applies(self, finding: _Seen, version: int) -> bool:
-        """Return whether a client that sends the finding's API in `version` would meet the finding."""
+        """Return whether a finding would affect a client that uses `version` of the finding's API."""
         if finding.would_fail_a_run and (finding.api, finding.version, finding.request) in self._succeeded:
             return False  # it failed only in a round with other versions of the other APIs, such as JoinGroup v0
         return finding.version in (version, self._stand_in(finding, version))
@@ -234,7 +240,7 @@ class Matrix:
         """Return the tested version that best predicts how the server handles a finding's request in `version`.
 
         This is the nearest version with the same encoding, because many bugs affect only flexible versions. A setup
-        request is sent in only one version, so the versions of the API's other requests count for it too.
+        request is tested in only one version, so for it the versions of the API's other requests are candidates too.
         """
         is_setup = finding.request[1] == SETUP
         compared = {finding.version} | {
@@ -250,10 +256,10 @@ class Matrix:
 
 
 def add_run(cell: UseCell, run: LibraryRun) -> None:
-    """Add the result of running a real library to its cell, and correct the predicted verdict.
+    """Store the result of running a real library in its client table cell, and correct the predicted verdict.
 
-    A run that passes refutes only the causes that would have failed it. A bug in retries, for example, still stands. A
-    run that times out blames nothing, because the server or this machine may only be slow.
+    A passing run clears only the causes that would have made it fail. A bug in retries, for example, still counts. A
+    timeout never marks the cell as broken, because the server or this machine may just be slow.
     """
     cell["run"] = run.copy()
     cell.setdefault("predicted", cell["verdict"])  # a resumed report of klamm 0.2 lacks it

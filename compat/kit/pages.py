@@ -26,7 +26,7 @@ KLAMM: Final = RESULTS / "klamm.json"
 DEFAULT: Final = RESULTS / "klamm-default.json"
 ITSELF: Final = RESULTS / "kafka-itself.json"
 SCENARIOS = ("groups", "producers", "upkeep", "live_configs", "offsets", "scenarios")
-"""The case modules in which steps depend on earlier steps."""
+"""The case modules whose requests build on each other. The compatibility page lists them under "Scenarios"."""
 DOCS: Final = Path(__file__).resolve().parents[2] / "docs"
 COMPATIBILITY: Final = DOCS / "internals/compatibility.md"
 AS_HTML: Final = DOCS / "internals/compatibility-cases.html"

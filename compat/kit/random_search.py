@@ -1,4 +1,4 @@
-"""Sends additional seeded random requests, and shrinks each request to which the two brokers respond differently."""
+"""Sends seeded random requests to both brokers. If the responses differ, it minimizes (shrinks) the request."""
 
 from __future__ import annotations
 
@@ -49,9 +49,10 @@ class _Search:
         self._sides = list(pool.map(lambda target: _side(target, self.case, api, plan), (pair.left, pair.right)))
 
     def ask(self, version: int, draws: Draws) -> tuple[Step, Step] | None:
-        """Send one request to both brokers and return their responses, or None if the request is ambiguous.
+        """Build a random request, send it to both brokers, and return their responses.
 
-        Afterwards, `draws.taken` holds all choices that built the request.
+        Return None without sending it if the responses could not be compared, e.g. because Kafka never responds to it.
+        Afterwards, `draws.taken` holds the random choices that built the request.
         """
         left, right = self._sides
         values = left.pools.message(self._request, version, draws)
@@ -79,7 +80,7 @@ class _Search:
         return [] if answers is None else unexplained(self.case, *answers)
 
     def shrink(self, version: int, taken: Sequence[int], found: Sequence[Difference]) -> list[Difference]:
-        """Look for the smallest request that still differs in one of the same fields, and return its differences."""
+        """Find the smallest request whose responses still differ in a field of `found`, and return its differences."""
         best, smallest = list(found), list(taken)
         places = set(map(place, found))
         tries = 0
@@ -123,7 +124,7 @@ def unexplained(case: str, left: Step, right: Step) -> list[Difference]:
 def search(
     pair: Pair, card: Card, count: int, seed: int, note: Callable[[str], None], apis: Sequence[str] = NAMES
 ) -> RandomSearch:
-    """Send `count` requests for each version of each API. The result has shrunk examples of those that differed."""
+    """Send `count` random requests per API version, and return minimized examples of those whose responses differ."""
     smallest: list[ShrunkRequest] = []
     asked = 0
     plan = pair.plan()

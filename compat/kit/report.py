@@ -28,7 +28,7 @@ class VersionRow(Counts):
 
 
 class CauseInCase(TypedDict):
-    """Where one cause shows in one case."""
+    """How one cause appears in one test case: its worst grade, and the affected responses, steps and versions."""
 
     grade: str
     responses: int
@@ -38,10 +38,10 @@ class CauseInCase(TypedDict):
 
 
 class CaseFindings(TypedDict, total=False):
-    """What judging a case adds to its row. Empty values are left out."""
+    """The keys of a case's row that describe its graded differences. Empty values are left out."""
 
     not_counted: dict[str, int]
-    """The number of responses that do not count, by reason."""
+    """The number of responses excluded from the score, by reason, e.g. because an earlier step had diverged."""
     causes: dict[str, CauseInCase]
     compared_steps: NumberRanges
 
@@ -51,16 +51,16 @@ class CaseRow(Counts, CaseFindings):
 
     case: str
     known: list[int]
-    """The numbers of the documented differences that it has shown."""
+    """The documented differences that the case showed, by their numbers in docs/reference/differences.md."""
     cut: NotRequired[str]
-    """Why it ended early."""
+    """Why the case ended early."""
     skipped: NotRequired[dict[str, int]]
     """The number of skipped steps, by reason."""
     differences: NotRequired[list[str]]
 
 
 class ExplainedTexts(TypedDict):
-    """The error messages that one documented difference explains."""
+    """How many differently worded error messages are covered by the documented difference numbered `known`."""
 
     known: int
     messages: int
@@ -68,7 +68,7 @@ class ExplainedTexts(TypedDict):
 
 
 class Texts(TypedDict):
-    """The wording of error messages, in the responses in which both servers have sent one."""
+    """Counts how many error messages have the same wording, in responses where both servers sent a message."""
 
     responses: int
     messages: int
@@ -78,7 +78,7 @@ class Texts(TypedDict):
     distinct_equal: int
     explained: list[ExplainedTexts]
     differences: dict[str, list[str]]
-    """Examples, by case."""
+    """Examples of differently worded messages, by case."""
 
 
 class Score(Counts):
@@ -86,7 +86,7 @@ class Score(Counts):
 
     cases: int
     answers: int
-    """The number of responses that count."""
+    """The number of responses that were compared and count towards the score."""
     skipped: int
     not_counted: NotRequired[int]
     api_versions: list[VersionRow]
@@ -104,7 +104,7 @@ class ApiVersions(TypedDict):
 
 
 class Coverage(TypedDict, total=False):
-    """The API versions that the tested server advertises, that no case has requested, and that the server lacks."""
+    """Which API versions the tested server advertises, which of them went untested, and which it lacks."""
 
     advertised: dict[str, list[int]]
     """The lowest and the highest version, by API."""
@@ -113,7 +113,10 @@ class Coverage(TypedDict, total=False):
 
 
 class Example(TypedDict, total=False):
-    """An exchange that shows a cause. In a report it has all keys, with "" or 0 for those that do not apply."""
+    """A request and both servers' results, to illustrate a cause.
+
+    In a report it has all keys, with "" or 0 for those that do not apply.
+    """
 
     case: str
     step: int
@@ -126,14 +129,17 @@ class Example(TypedDict, total=False):
 
 
 class MergedCause(TypedDict):
-    """A difference that occurs only together with another cause."""
+    """A difference that is listed under another cause's `also`, because it never occurs without that cause."""
 
     id: str
     field: str
 
 
 class Cause(TypedDict):
-    """One kind of difference or anomaly. Only the causes of the workload have `anomalies` and `history`."""
+    """One problem of the tested server, which may show in many responses.
+
+    Only problems found under load have `anomalies` (how often it occurred) and `history` (the events that led to it).
+    """
 
     id: str
     grade: str
@@ -161,13 +167,13 @@ class UnconfirmedCause(TypedDict):
 
 
 class HasCauses(TypedDict):
-    """A row that names its serious causes by their ids."""
+    """A report row with a `causes` list: the ids of the serious problems that affect it."""
 
     causes: list[str]
 
 
 class Cell(HasCauses):
-    """The verdict on a feature, or on one use of a client."""
+    """A verdict such as "works" or "broken", for a Kafka feature or for one scenario of a client library."""
 
     verdict: str
     missing: list[str]
@@ -182,18 +188,18 @@ class FeatureRow(Cell):
 
 
 class LibraryRun(TypedDict):
-    """The result of running a real library for one use."""
+    """The result of running one scenario, such as producing, with a real client library."""
 
     outcome: str
     detail: str
 
 
 class UseCell(Cell, total=False):
-    """The verdict on one use of a client, such as producing."""
+    """The verdict on one scenario, such as producing, for one client library."""
 
     predicted: str
     refutable: list[str]
-    """The causes that a passing run rules out."""
+    """The causes that would make the real library's run fail. If the run passes, they are removed."""
     tolerated: list[str]
     """The serious causes that do not break this client."""
     run: LibraryRun
@@ -215,7 +221,7 @@ class Verdicts(TypedDict, total=False):
 
 
 class ShrunkRequest(TypedDict):
-    """The smallest random request that shows a difference."""
+    """A random request that got different responses, reduced to the smallest form that still does."""
 
     api: str
     version: int
@@ -232,7 +238,7 @@ class RandomSearch(TypedDict):
 
 
 class PairFacts(Coverage, total=False):
-    """What the kit learns while the two servers run."""
+    """The report's details about the two servers, collected while they are running."""
 
     reference: str
     target_name: str
@@ -268,14 +274,14 @@ class SuiteCounts(TypedDict):
 
 
 class SuiteRow(TypedDict):
-    """A client suite, or the uses of one library."""
+    """The results of one client test suite, or of one library's scenarios."""
 
     suite: str
     version: str
     lost: dict[str, str]
     """The tests that should have passed, each with its failure."""
     gained: list[str]
-    """The tests that pass, but are not on the suite's allow-list."""
+    """The tests that passed, but are not yet on the suite's list of tests that must pass."""
     against: NotRequired[SuiteCounts]
     target: NotRequired[SuiteCounts]
     not_run: NotRequired[str]
@@ -284,27 +290,27 @@ class SuiteRow(TypedDict):
 
 
 class CheckRow(HasCauses):
-    """One check of the workload."""
+    """The result of checking one guarantee under load."""
 
     check: str
     guarantee: str
     result: str
     reason: str
-    """Why it was not tested."""
+    """Why the check could not be completed, or ""."""
     records: int
     transactions: int
     commits: int
 
 
 class Workload(TypedDict):
-    """The checks under load."""
+    """The results of the checks that run under load."""
 
     restarted_brokers: int
     checks: list[CheckRow]
 
 
 class Change(TypedDict):
-    """One change since the baseline. `cause` is an id, or ""."""
+    """One change since the baseline. `cause` is the id of the related `Cause`, or "" if there is none."""
 
     case: str
     cause: str
@@ -312,7 +318,7 @@ class Change(TypedDict):
 
 
 class Changes(TypedDict):
-    """The comparison with a baseline. Only `worse` fails the run. `fixed` has the ids of causes."""
+    """The comparison with a baseline. Only `worse` fails the run. `fixed` has the ids of the causes that are gone."""
 
     worse: list[Change]
     fixed: list[str]

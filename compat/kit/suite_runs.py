@@ -1,7 +1,7 @@
-"""Runs the client suites on the reference and on the tested server, which must pass each suite's allow-list.
+"""Runs client libraries' test suites on the reference and on the tested server.
 
-A suite with failures is retried once, because clients' own tests have timeouts of a second or two, which a busy machine
-can exceed. To resume an unfinished run, pass its rows as `known`; those suites are not run again.
+The tested server must pass every test on a suite's allow-list. A suite with failures is retried once, because clients'
+own tests have timeouts of a second or two, which a busy machine can exceed.
 """
 
 from __future__ import annotations
@@ -22,9 +22,12 @@ from compat.kit.report import SuiteRow
 
 _SETTINGS: dict[str, str] = {}
 BADLY = "the suite itself"
-"""The test name under which a suite fails if it crashes before reporting its tests."""
+"""The placeholder test name under which a failure is reported if a suite crashes before reporting its tests."""
 HAS_UNREACHABLE_ADDRESS = "clients would follow an advertised address that does not lead to this server"
-"""Why no client library runs. Another cluster may be at that address, and the library would write to it."""
+"""The reason for running no client library if an advertised address is wrong.
+
+Another cluster may be at that address, and the library would write to it.
+"""
 
 _Side = Literal["against", "target"]
 
@@ -36,9 +39,9 @@ def run(
     known: Sequence[SuiteRow] = (),
     save: Callable[[list[SuiteRow]], None] = lambda rows: None,
 ) -> list[SuiteRow]:
-    """Return a row for each suite, with its counts on both brokers and its changed tests, or why it did not run.
+    """Run the suites on both brokers, and return one row per suite. After each suite, `save` is called with all rows.
 
-    `save` is called with all rows after each suite.
+    To resume an unfinished run, pass its rows as `known`. Suites that have a result there are not run again.
     """
     before = {(row["suite"], row["version"]): row for row in known}
     rows = [before.get((suite.name, suite.version), _empty(suite)) for suite in suites]
@@ -104,7 +107,7 @@ def _why_not_run(suite: Suite, broker: OwnedTarget, is_guarded: bool) -> str:
 
 
 def either(first: Result, second: Result) -> Result:
-    """Merge two runs. A test passes if it passed in either, because some can pass only once on a broker."""
+    """Merge two runs of a suite. A test passes if it passed in either, because some pass only once per broker."""
     if BADLY in first.failed:
         return second
     passed_later = set(second.passed) & first.failed.keys()

@@ -1,4 +1,4 @@
-"""The results of a run as text for a terminal."""
+"""Renders the report of a run as text for a terminal."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def names(report: Report) -> tuple[str, str]:
 
 
 def table(report: Report) -> str:
-    """Return the whole report."""
+    """Render the whole report as text."""
     return printable("\n".join(_lines(report))) + "\n"
 
 
@@ -95,7 +95,7 @@ def _lines(report: Report) -> Iterator[str]:
 
 
 def causes_by_id(report: Report) -> dict[str, tuple[int, Cause]]:
-    """Return each cause's number in the report and its row. The id of a merged cause leads to the row that holds it."""
+    """Map each cause id to (its number in the report, its row). A merged cause maps to the row it was merged into."""
     numbered = enumerate(report.get("causes", ()), 1)
     return {
         name: (number, row) for number, row in numbered for name in (row["id"], *(part["id"] for part in row["also"]))
@@ -103,7 +103,7 @@ def causes_by_id(report: Report) -> dict[str, tuple[int, Cause]]:
 
 
 def version_ranges(versions: Mapping[str, Sequence[int]]) -> str:
-    """Return, for example, "Fetch v4-12, v15; Produce v3"."""
+    """Format API versions as ranges, for example "Fetch v4-12, v15; Produce v3"."""
     parts = []
     for api, numbers in versions.items():
         runs = [[number for _, number in run] for _, run in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0])]
@@ -116,7 +116,7 @@ def counted(count: int, noun: str) -> str:
 
 
 def cause_facts(report: Report, cause: Cause) -> list[tuple[str, str]]:
-    """Return the labelled details of a cause, for the text and for the page."""
+    """Return a cause's details as (label, value) pairs, for both the text report and the HTML report."""
     example, (target, reference) = cause["example"], names(report)
     facts = []
     if "history" in cause:
@@ -179,7 +179,7 @@ def _baseline_lines(report: Report) -> Iterator[str]:
 
 
 def new_in_baseline(report: Report) -> list[str]:
-    """Describe the checks that the baseline does not know."""
+    """Return a line for each check that is new since the baseline."""
     return [f"{row['case']} ({row['why']})" for row in report["baseline"].get("new", ())]
 
 
@@ -192,7 +192,7 @@ def check_result(report: Report, row: CheckRow) -> str:
 
 
 def durability(report: Report) -> str:
-    """Say whether the workload has included a restart."""
+    """Return a sentence that says whether durability was tested by restarting the server under load."""
     if count := report["workload"]["restarted_brokers"]:
         return f"The command of --restart restarted {counted(count, 'broker')} during this load."
     why = "the restart did not take place as it should" if report.get("restart") else "that needs --restart COMMAND"
@@ -210,7 +210,7 @@ def _workload_lines(report: Report) -> Iterator[str]:
 
 
 def worse_by_cause(report: Report) -> dict[str, list[Change]]:
-    """Group what is worse than in the baseline by cause, worst first. Changes without a cause come first, under ""."""
+    """Group the regressions since the baseline by cause, worst first. Those without a cause come first, under ""."""
     causes = causes_by_id(report)
     grouped: dict[str, list[Change]] = {}
     for change in sorted(report["baseline"]["worse"], key=lambda change: causes.get(change["cause"], (0,))[0]):
@@ -234,7 +234,7 @@ def _matrix_cell(report: Report, cell: Cell, *, is_brief: bool = False) -> str:
 
 
 def has_matrix(report: Report) -> bool:
-    """Return whether to show the verdicts for features and clients. A run with `--only` has seen too little."""
+    """Return whether to show the feature and client tables. A run with `--only` tests too little for them."""
     return "features" in report and not report.get("is_part")
 
 
@@ -271,7 +271,7 @@ def _client_cell(report: Report, cell: UseCell | None) -> str:
 
 
 def evidence(cell: UseCell) -> str:
-    """Return whether a client's verdict is only predicted, or how the run of the real library ended."""
+    """Return the label that says what a client's verdict rests on: "predicted", "ran", or e.g. "run failed"."""
     outcome = cell.get("run", {}).get("outcome", NOT_RUN)
     if outcome == PASSED and cell["verdict"] == WORKS:
         return "ran"
@@ -388,7 +388,7 @@ def skips(report: Report) -> dict[str, list[str]]:
 
 
 def not_counted(report: Report) -> dict[str, list[str]]:
-    """Return, for each reason, the cases with responses that do not count."""
+    """Return the cases that have responses excluded from the score, grouped by the reason for the exclusion."""
     by_reason: dict[str, list[str]] = {}
     for row in report["by_case"]:
         for reason, count in row.get("not_counted", {}).items():

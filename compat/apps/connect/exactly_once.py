@@ -20,7 +20,7 @@ from compat.clients.scripted import Outcomes
 _CONVERTER = "org.apache.kafka.connect.storage.StringConverter"
 BOUNDARIES = ("poll", "interval")
 LINES = 20_000
-"""The number of lines in a large transaction: enough to kill the worker before it commits."""
+"""The number of lines in a large transaction. It takes long enough that the worker can be killed before it commits."""
 
 
 def _settings(bootstrap: str, name: str) -> dict[str, str]:
@@ -45,7 +45,7 @@ def _settings(bootstrap: str, name: str) -> dict[str, str]:
 
 
 class Source:
-    """A connector that reads a file, and a consumer of its topic."""
+    """A file source connector, together with a consumer that verifies what the connector writes to its topic."""
 
     def __init__(self, folder: Path, bootstrap: str, topic: str, boundary: str) -> None:
         self.name = topic
@@ -82,7 +82,7 @@ class Source:
         self._written += count
 
     def read(self, worker: Worker) -> str:
-        """Wait until all lines are committed."""
+        """Wait until all lines written so far have been committed to the topic, and return their count and order."""
 
         def are_there() -> bool:
             self.lines += [
@@ -100,12 +100,12 @@ class Source:
         worker.await_("a worker", lambda: worker.ask("PUT", f"/connectors/{self.name}/config", self.config))
 
     def open(self, worker: Worker) -> None:
-        """Wait for the topic, which Connect creates."""
+        """Wait until Connect has created the topic, and assign it to the consumer."""
         worker.await_(f"the topic {self.name}", lambda: self.name in self._reader.list_topics(timeout=30).topics)
         self._reader.assign([confluent_kafka.TopicPartition(self.name, 0, 0)])
 
     def await_transaction(self, worker: Worker) -> None:
-        """Wait for a record that is not among the committed ones that were read."""
+        """Wait until a new transaction has begun, by polling for a further record with `read_uncommitted`."""
         partition = confluent_kafka.TopicPartition(self.name, 0)
         partition.offset = self._reader.position([partition])[0].offset
         reader = confluent_kafka.Consumer({**self._reader_config, "isolation.level": "read_uncommitted"})

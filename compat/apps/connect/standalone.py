@@ -1,4 +1,4 @@
-"""A standalone worker copies a file through a topic into another file, and is restarted."""
+"""Tests that a standalone Connect worker copies a file through a topic into another file, across restarts."""
 
 from __future__ import annotations
 

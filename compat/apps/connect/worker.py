@@ -1,4 +1,4 @@
-"""Runs a Kafka Connect worker as a child process and calls its REST API. MirrorMaker shares the process handling."""
+"""Runs a Kafka Connect worker as a child process and calls its REST API. The MirrorMaker suite uses this too."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ _STAMP = ".installed"
 
 
 def python_of(framework: str, folder: Path = HERE) -> Path:
-    """Return the Python of the environment for `requirements-<framework>.txt`, which is created on first use."""
+    """Return the interpreter of the virtual environment for `requirements-<framework>.txt`, creating it if needed."""
     requirements = folder / f"requirements-{framework}.txt"
     digest = hashlib.sha256(requirements.read_bytes() + sys.version.encode()).hexdigest()[:16]
     place = cache_dir() / f"venv-{framework}-{digest}"

@@ -38,7 +38,7 @@ def total(value: dict[str, Any], state: Any) -> dict[str, int]:
 
 
 def life(bootstrap: str, name: str, folder: Path, guarantee: str, first: int) -> None:
-    """Produce COUNT numbers under three keys and run until they are processed."""
+    """Produce `COUNT` numbers under three keys, and run the application until it has processed them."""
     app = application(bootstrap, name, folder, guarantee)
     numbers = app.topic(f"{name}-in", value_deserializer="json", key_serializer="str", value_serializer="json")
     totals = app.topic(f"{name}-out", value_serializer="json")

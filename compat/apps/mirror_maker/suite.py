@@ -88,8 +88,10 @@ def _produce(producer: confluent_kafka.Producer, first: int, last: int) -> None:
 
 
 class Reader:
-    """A consumer that keeps the records it reads. It starts at the beginning, or with `continues` at its group's
-    offsets."""
+    """A consumer that keeps the records it reads.
+
+    It starts at the beginning of the topic, or, if `continues` is true, at its group's committed offsets.
+    """
 
     def __init__(
         self, bootstrap: str, topic: str, group: str = "", *, continues: bool = False, isolation: str = "read_committed"

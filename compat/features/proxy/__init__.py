@@ -1,4 +1,4 @@
-"""Replays client sessions against klamm and Kafka. `klamm proxy` recorded them between real clients and real Kafka.
+"""Replays client sessions against klamm and Kafka. The sessions were recorded on real Kafka with `klamm proxy`.
 
 Begin with `test_sessions.py`. `record.py` updates the recordings.
 """

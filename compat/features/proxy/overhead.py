@@ -27,7 +27,7 @@ LOADS: dict[str, tuple[Any, ...]] = {
 
 
 class ProxiedSide(Side):
-    """The same broker by way of the proxy."""
+    """A benchmark target that sends its load to the broker through the proxy."""
 
     def use(self, proxy: RunningProxy) -> ProxiedSide:
         self.bootstrap = proxy.address

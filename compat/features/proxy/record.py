@@ -57,7 +57,7 @@ def _warm(cli: Cli, topic: str) -> None:
 
 
 RECORDINGS: dict[str, Callable[..., None]] = {"console-group": console_group, "two-members": two_members}
-"""The function for each session. It gets a separate `Cli` for each of its parameters."""
+"""The function that performs each session. It is called with a separate `Cli` for each of its parameters."""
 
 
 def record(name: str) -> Path:

@@ -18,7 +18,10 @@ _STOP_TIMEOUT_S = 20.0
 
 
 class RunningProxy:
-    """A proxy in front of the broker at `to`. `arguments` are extra command line options. It logs to `log_file`."""
+    """A context manager that runs `klamm proxy` in front of the broker at the address `to`.
+
+    `arguments` are extra command line options. The proxy's output goes to `log_file`.
+    """
 
     def __init__(self, to: str, directory: Path, *arguments: str) -> None:
         self._ready, self.log_file = directory / "proxy.json", directory / "proxy.log"

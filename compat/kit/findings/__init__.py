@@ -1,6 +1,6 @@
-"""Turns the raw differences of a case into findings that a server's maker can act on.
+"""Turns the raw differences between two servers' responses into graded findings that a developer can act on.
 
-Begin with `judge.py`, which takes one case through the other modules:
+Begin with `judge.py`, which processes one test case in these stages:
 
 1. `mismatches.py` lists what differs between two responses.
 2. `allowances.py` drops what a correct server may do differently, for example because of its settings.

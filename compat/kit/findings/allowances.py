@@ -1,6 +1,7 @@
-"""What a correct server may do differently from the reference, because of its settings, its size or its speed.
+"""Decides which differences from the reference are allowed, because a correct server could show them too.
 
-Each rule looks at one mismatch, and returns the reason if it is allowed.
+A server's settings, broker count or speed can change a response. Each rule looks at one mismatch, and returns the
+reason if it is allowed, or "" if it is not.
 """
 
 from __future__ import annotations
@@ -53,7 +54,10 @@ _IN_ANY_ORDER: Final[Mapping[str, tuple[str, ...]]] = {
 _AFTER_A_TIED_VOTE: Final[Mapping[str, str]] = {
     "groups.pending_member": "first: (joins again|assigns to both)|second: (joins|gets its assignment)",
 }
-"""The notes of steps that show which protocol has won a tied vote, by case. Kafka picks one by hash order."""
+"""The steps whose response depends on which assignment protocol wins a tied vote.
+
+Kafka picks one by hash order. Each entry maps a case to a regex for the descriptions of those steps.
+"""
 _TIED_VALUES: Final[Mapping[str, Sequence[object]]] = {
     "protocolName": [protocol["name"] for protocol in PROTOCOLS],
     "metadata": [b64encode(cast(bytes, protocol["metadata"])).decode() for protocol in PROTOCOLS],
@@ -69,17 +73,17 @@ _STEPS: Final[Mapping[str, tuple[str, str]]] = {
     "configs.broker_loggers": (".*", SETTINGS),
     "metadata.describe_topic_partitions": ("more than the server's limit.*|unknown between", SETTINGS),
 }
-"""The notes of steps in which any valid response is allowed, with the reason, by case."""
+"""The steps in which any valid response is allowed: case name -> (regex for the step's description, reason)."""
 
 _STEPS_ON_CLUSTERS: Final[Mapping[str, tuple[str, str]]] = {
     "fetch_kinds.sessions_whose_topic_is_replaced": ("made anew.*|closed", BROKERS),  # it may get another leader
     "streams_groups.refused_topics": (".*", BROKERS),  # it asks for more replicas than one broker can hold
 }
-"""Like `_STEPS`, for a server with several brokers."""
+"""The steps in which a multi-broker server may send any valid response: case name -> (description regex, reason)."""
 _WITH_DEFAULT_PARTITIONS: Final = ("metadata.auto_creation", "random_requests.Metadata", "topics.create")
-"""Cases that list topics for which they have not chosen a partition count."""
+"""Cases that create topics with the server's default partition count, so the number of partitions may differ."""
 _WITH_SHARE_ASSIGNMENTS: Final = ("share_groups.share_consumers_share", "share_groups.topics_of_share_consumers")
-"""Cases that show how a share group's epochs and assignments develop. Only their error codes must be equal."""
+"""Cases in which a share group's epochs and assignments may differ between servers. Only error codes must be equal."""
 
 _BY_SETTINGS: Final[Mapping[int, str]] = {
     errors.SECURITY_DISABLED: ".*Acls",
@@ -102,12 +106,12 @@ _BROKER_ID_FIELDS: Final = ("broker_ids", "replicas", "broker_id", "replica_id")
 
 
 class Allowances:
-    """The allowances between two servers."""
+    """Decides whether a mismatch between two servers is allowed, given their settings, brokers and API versions."""
 
     def __init__(self, pair: Pair) -> None:
         external = [target for target in (pair.left, pair.right) if isinstance(target, ExternalTarget)]
         self.causes: set[str] = set()
-        """The ids of the causes that earlier cases have found. Two of them explain differences in later cases."""
+        """The ids of the bugs found in earlier cases. Some of them explain mismatches in later cases."""
         self._pinned = {name for target in external for name in target.topics.pinned}
         self._has_other_brokers = any(target.server.brokers.keys() != {1} for target in external)
         self._is_cluster = any(len(target.server.brokers) > 1 for target in external)
@@ -123,11 +127,11 @@ class Allowances:
         self._oldest_in_use = {api: min(each.get(api, 99) for each in current) for each in current for api in each}
 
     def is_outdated(self, api: str, version: int) -> bool:
-        """Return whether a version of an API is so old that no common client would pick it with the tested server."""
+        """Return whether an API version is so old that no common client would pick it with the tested server."""
         return version < self._oldest_in_use.get(api, 0) and (api, version) not in self._picked
 
     def reason(self, case: str, step: Step, mismatch: Mismatch) -> str:
-        """Return the reason if a mismatch is allowed, or else ""."""
+        """Return why a correct server may show this mismatch, or "" if it may not."""
         if mismatch.kind == Kind.FAILURE:
             return ""
         request = step.sent.request if step.sent else None
@@ -193,7 +197,7 @@ class Allowances:
         return ""
 
     def _of_config(self, step: Step, mismatch: Mismatch) -> str:
-        """Allow any default of a setting. Only values that a case has set on its own topic must be equal."""
+        """Allow different config defaults. Only the values that a case set on its own topic must be equal."""
         if ".configs" not in mismatch.path or step.api not in ("DescribeConfigs", "CreateTopics"):
             return ""
         if mismatch.kind in (Kind.MISSING, Kind.EXTRA) and mismatch.field == "configs":
@@ -223,7 +227,7 @@ class Allowances:
 
 
 def _is_open_choice(case: str, step: Step, mismatch: Mismatch) -> bool:
-    """Return whether a mismatch is only the order of a list with keys, or the winner of a tied vote."""
+    """Return whether a mismatch is a choice left to the server: the order of certain lists, or a tied vote's winner."""
     if mismatch.kind == Kind.ORDER:
         return mismatch.field in _IN_ANY_ORDER.get(step.api, ())
     is_after_a_tie = case in _AFTER_A_TIED_VOTE and re.fullmatch(_AFTER_A_TIED_VOTE[case], step.request)
@@ -260,9 +264,10 @@ def _is_about_an_error(step: Step, mismatch: Mismatch) -> bool:
 
 
 def _depends_on_retention(step: Step, mismatch: Mismatch) -> bool:
-    """Return whether one server finds no offset for a timestamp after DeleteRecords, and the other a remaining record.
+    """Return whether a timestamp lookup after DeleteRecords found an offset on one server and none on the other.
 
-    Kafka searches only one segment. It finds nothing in a segment of deleted records, until retention has removed it.
+    Both are correct. Kafka searches only one segment, and finds nothing if all records in it are deleted. Once
+    retention has removed that segment, the same lookup finds a record.
     """
     start = re.match("from ([1-9][0-9]*),", step.request)
     if start is None or mismatch.kind != Kind.VALUE:

@@ -1,4 +1,7 @@
-"""Groups the findings of all cases by cause, and ranks the causes."""
+"""Groups the findings of all test cases by cause, and ranks the causes by severity.
+
+A finding is one difference in one response. A cause is the underlying problem, which may show in many responses.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ WORDING: Final = "field/wording"
 OUTAGE: Final = "server/gone"
 UNREACHABLE: Final = "address/unreachable"
 CREATE_TOPIC: Final = "CreateTopics"
-"""`--exchange CreateTopics:VERSION` repeats the request with which the kit has tried to create its first topic."""
+"""A special case name: `--exchange CreateTopics:VERSION` repeats the kit's attempt to create its first topic."""
 _CASES_WITH_ADDRESSES: Final = {
     "FindCoordinator": "everyday.committed_offsets",
     "DescribeCluster": "metadata.describe_cluster",
@@ -40,7 +43,10 @@ _ABOUT_DATA: Final = (
 
 
 class Causes:
-    """The findings of a run. `rerun` is the command line that `--exchange` must be appended to."""
+    """Collects a run's findings, grouped by cause, and turns them into the report's `causes` list.
+
+    `rerun` is the command line that tests the same servers again. Each cause's reproduction command is built from it.
+    """
 
     def __init__(self, rerun: str = "klamm compat run", is_against_kafka: bool = True) -> None:
         self._rerun, self._reference = rerun, "Kafka" if is_against_kafka else "the reference"
@@ -52,7 +58,7 @@ class Causes:
         return cause in self._findings and rank(_example(self._findings[cause]).grade) <= rank(grade)
 
     def describe(self, finding: Finding) -> UnconfirmedCause:
-        """Describe a finding that a second run has not confirmed."""
+        """Return the report entry for a finding that has not been reproduced in a second run."""
         return {
             "id": finding.cause,
             "case": finding.case,
@@ -90,7 +96,10 @@ class Causes:
             )
 
     def add_about_addresses(self, server: Server) -> None:
-        """Add the causes for the addresses that a server has given out so far. A later call adds only new ones."""
+        """Add a cause for each problem with the server's advertised addresses, such as an unreachable broker.
+
+        Calling this again adds only the problems found since.
+        """
         known = {row["id"] for row in self._of_the_server}
         for row in (*self._advertised_rows(server), *self._differing_rows(server)):
             if row["id"] not in known:
@@ -141,7 +150,7 @@ class Causes:
             yield cause_row(f"address/{api}", grade, summary, effect, example, self._rerun + only)
 
     def add_wording(self, difference: Difference) -> None:
-        """Add one cause for all error messages that are worded differently. The response counts stay the same."""
+        """Report that error messages are worded differently. All such differences share a single cause."""
         if all(row["id"] != WORDING for row in self._of_the_server):
             case, number, api, version, note, path, ours, theirs = difference
             example: Example = {"case": case, "step": number, "api": api, "version": version, "request": note}
@@ -152,7 +161,7 @@ class Causes:
             self._of_the_server.append(cause_row(WORDING, Grade.COSMETIC, summary, effect, example, command))
 
     def add_outage(self, case: str, others: Sequence[str] = ()) -> None:
-        """Add the cause for a server that has gone down. `others` are the cases that were running beside `case`."""
+        """Report that the server stopped responding during `case`. `others` are the cases that ran concurrently."""
         summary = f"The server stopped responding during the case {case}."
         example: Example = {"case": case, "api": "ApiVersions", "target": "no response", "reference": "responds"}
         command = f"{self._rerun} --no-suites --only {shlex.quote(case)}"
@@ -177,7 +186,7 @@ class Causes:
             )
 
     def as_json(self) -> list[Cause]:
-        """Return the causes, worst first. A field that differs only along with another cause is merged into it."""
+        """Return the causes, worst first. A cause that only ever accompanies another one is merged into that one."""
         merged: list[tuple[list[Finding], list[Finding]]] = []
         for findings in sorted(self._findings.values(), key=_order):
             main = next((pair for pair in merged if _is_part_of(findings, pair[0])), None)
@@ -233,7 +242,7 @@ def cause_row(cause: str, grade: Grade, summary: str, effect: str, example: Exam
 
 
 def _example(findings: list[Finding]) -> Finding:
-    """Return the first finding of the worst grade, from an `everyday` case if possible."""
+    """Pick the finding that illustrates a cause: the first with the worst grade, preferring an `everyday` case."""
     return min(findings, key=lambda finding: (rank(finding.grade), not finding.case.startswith("everyday.")))
 
 
@@ -251,7 +260,7 @@ def _order(findings: list[Finding]) -> tuple[int, bool, int, int, str]:
 
 
 def _is_part_of(findings: list[Finding], others: list[Finding]) -> bool:
-    """Return whether `findings` differ only along with `others`, as an end offset does with a lost record."""
+    """Return whether `findings` are only a side effect of `others`, as a wrong end offset is of a lost record."""
     one, other = _example(findings), _example(others)
     if one.mismatch.kind == other.mismatch.kind == Kind.ERROR and other.mismatch.reference == errors.NONE:
         # A server that fails valid requests with an error also sends it where Kafka has another one.

@@ -107,7 +107,7 @@ MAY_BE_NULL: Final = ("protocolType", "protocolName")
 """Fields of SyncGroup that clients check only if they are not null."""
 
 TOLERATED_BY_ALL: Final = ("Fetch/value/waitsForRecords", "OffsetCommit/accepts/ILLEGAL_GENERATION")
-"""Serious causes that break no client. They cost CPU time, or repeat records after a rebalance."""
+"""Causes that are graded serious but break no client. They waste CPU, or repeat records after a rebalance."""
 
 INFORMATIVE: Final = frozenset({
     "errorMessage", "acknowledgeErrorMessage", "message", "statusDetail", "statusMessage", "throttleTimeMs",

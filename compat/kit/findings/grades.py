@@ -16,7 +16,7 @@ from klamm.proxy.normalize import Json
 
 
 class Grade(StrEnum):
-    """The grades, worst first."""
+    """How severe a difference is, listed worst first. `MEANINGS` explains each grade."""
 
     SERIOUS = "serious"
     UNUSUAL = "unusual"
@@ -37,7 +37,7 @@ def rank(grade: str) -> int:
 
 
 def grade_of(case: str, step: Step, mismatch: Mismatch) -> tuple[Grade, str]:
-    """Return the grade, and a sentence about the effect on clients."""
+    """Return a mismatch's grade, and a sentence that describes its effect on clients."""
     grade = Grade.SERIOUS if is_ordinary(case, step.request) else Grade.UNUSUAL
     if mismatch.kind == Kind.ERROR:
         return _of_error(grade, mismatch.target, mismatch.reference)

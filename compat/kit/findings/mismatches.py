@@ -36,7 +36,7 @@ class Kind(StrEnum):
     ORDER = "order"
     RECORDS = "records"
     STUCK = "stuck"
-    """The case could not go on after an unrecorded request, although that request got no error."""
+    """The case could not continue after a setup request, although that request returned no error."""
 
 
 class Mismatch(NamedTuple):
@@ -44,13 +44,16 @@ class Mismatch(NamedTuple):
     path: str
     """The place in the response, such as `.topics[0].errorCode`."""
     field: str
-    """The name of the field. For RECORDS, it is one of the problems in `record_sets.py`."""
+    """The field's name. If `kind` is RECORDS, it is a problem name from `record_sets.py` instead, such as "gap"."""
     target: Json
     reference: Json
     entries: tuple[Json, Json] = ({}, {})
-    """The innermost list entries, or the responses, that contain the field on the two servers."""
+    """The struct that contains the field, as a pair: (on the tested server, on the reference).
+
+    For a top-level field, the struct is the whole response.
+    """
     is_beside_error: bool = False
-    """Whether both servers send the same error here, so that clients ignore the field."""
+    """Whether the field accompanies an error code that both servers returned. Clients then ignore the field."""
 
     @property
     def is_in_assignment(self) -> bool:
@@ -59,10 +62,11 @@ class Mismatch(NamedTuple):
 
 
 class Variables:
-    """Pairs the variables of the two servers within one case, such as `<producer 3>` and `<producer 4>`.
+    """Matches up the two servers' placeholders for generated ids within one case, such as `<producer 3>`.
 
-    Variables are numbered by first appearance, so one skipped step shifts all later numbers. Two variables match
-    unless one of them has already been paired with another.
+    Normalization replaces each server-generated id with a placeholder, numbered by first appearance. If one server
+    skips a step, its later numbers shift, so `<producer 3>` there may correspond to `<producer 4>` on the other. Two
+    placeholders of the same type therefore match, unless either is already paired with a different one.
     """
 
     def __init__(self) -> None:
@@ -71,7 +75,7 @@ class Variables:
         self._equal: list[Json] = []
 
     def add_equal(self, value: Json) -> None:
-        """Remember a value that both servers have sent. `are_same` later pairs each variable in it with itself."""
+        """Remember a value that was equal on both servers, so that each placeholder in it is paired with itself."""
         self._equal.append(value)
 
     def _pair(self, target: str, reference: str) -> None:
@@ -96,7 +100,7 @@ def is_failure(outcome: Json) -> bool:
 
 
 def mismatches(target: Json, reference: Json, variables: Variables, request: Any = None) -> list[Mismatch]:
-    """Return the mismatches between the outcomes of one step."""
+    """Compare the two servers' responses to one request, and return the mismatches."""
     if is_failure(target) or is_failure(reference):
         return [] if target == reference else [Mismatch(Kind.FAILURE, "", "", target, reference)]
     found = list(_Walk(variables, request).value(_Place("", "", (target, reference), False), target, reference))
@@ -154,7 +158,7 @@ class _Walk:
             yield from self.value(at, target.get(key, ABSENT), reference.get(key, ABSENT))
 
     def _structs(self, place: _Place, target: list[Json], reference: list[Json]) -> Iterator[Mismatch]:
-        """Compare two lists of entries. Entries are paired by their names or ids if possible, and else by position."""
+        """Compare two lists of structs, pairing the entries by name or id if possible, and otherwise by position."""
         ours, theirs = ({_identity(item): item for item in items} for items in (target, reference))
         are_distinct = len(ours) == len(target) and len(theirs) == len(reference)
         if are_distinct and (len(ours) != len(theirs) or ours.keys() == theirs.keys() or place.field == "configs"):
@@ -173,7 +177,10 @@ class _Walk:
 
 
 def _identity(item: dict[str, Json]) -> str:
-    """Return the key that pairs an entry. It omits the topic id of a named entry, which a server may leave out."""
+    """Return the key by which a list entry is matched with the other server's entry.
+
+    If the entry has a name, its topic id is ignored, because a server may omit the id.
+    """
     return identity({key: value for key, value in item.items() if key != "topicId" or not item.get("name")})
 
 

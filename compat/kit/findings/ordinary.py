@@ -1,9 +1,9 @@
-"""Classifies the cases' steps by whether and when real clients send their requests.
+"""Classifies the steps of the test cases by whether and when real clients send the same requests.
 
 A step is *ordinary* if a real client sends such a request. Only ordinary steps can yield a serious finding. Most cases
 probe the edges of an API, so a step counts as unusual unless it is listed here.
 
-Each table maps a case to a regular expression for the notes of its steps.
+Each table maps a case name to a regex, which selects steps by their note (the step's short description).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Final
 from compat.kit.client_versions import clients
 
 SETUP: Final = "while preparing the case"
-"""The note of the step that is recorded when a setup request fails."""
+"""The description of the step that is recorded when one of a case's setup requests fails."""
 
 _ALL: Final = ".*"
 NOTES: Final[Mapping[str, str]] = {
@@ -40,7 +40,7 @@ NOTES: Final[Mapping[str, str]] = {
     "topics.create_partitions": "three",
     "topics.delete": "one",
 }
-"""The ordinary steps. The `everyday` cases that are not listed are wholly ordinary."""
+"""The steps whose requests real clients send. In an `everyday` case that is not listed, that is true of every step."""
 
 _OPTIONAL: Final[Mapping[str, str]] = {
     "everyday.produce_and_consume": "the offset for a time .*|a gzip batch|a batch that exceeds .*|beyond the end",
@@ -50,7 +50,7 @@ _OPTIONAL: Final[Mapping[str, str]] = {
     "fetch.offsets": "from 7",  # beyond the end
     "produce.several_codecs_read_back": _ALL,
 }
-"""Ordinary steps that an application must ask for, such as a seek, compression or a small fetch limit."""
+"""Steps that a client sends only if the application asks for it, e.g. a seek, compression or a small fetch limit."""
 
 _PIPELINED: Final[Mapping[str, str]] = {
     "everyday.idempotence": "a retry of the first batch|.*overtaken.*",

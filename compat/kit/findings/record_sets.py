@@ -20,9 +20,9 @@ REPEATED: Final = "repeated offsets"
 AMOUNT: Final = "amount"
 BATCHING: Final = "batching"
 CONTENT: Final = ("key", "value", "headers", "timestamp")
-"""The fields of a record that reach the application. A problem with one of them has the field's name."""
+"""The record fields that reach the application. If one differs, the `Problem` is named after that field."""
 BATCH_FIELDS: Final = ("control", "transactional", "producer_id", "timestamp_type")
-"""The fields of a batch that a consumer acts on. A problem with one of them has the field's name."""
+"""The batch fields that a consumer acts on. If one differs, the `Problem` is named after that field."""
 
 
 class Problem(NamedTuple):
@@ -34,10 +34,10 @@ class Problem(NamedTuple):
 def compare_records(
     target: Json, reference: Json, start: int, are_same: Callable[[Json, Json], bool]
 ) -> Problem | None:
-    """Compare two normalized `records` fields.
+    """Compare two normalized `records` fields, and return the worst problem, or None if they match.
 
-    `start` is the fetch offset; consumers skip the records before it. `are_same` says whether two variables stand for
-    the same value.
+    `start` is the fetch offset; consumers skip the records before it. `are_same` says whether two id placeholders, such
+    as `<producer 3>` and `<producer 4>`, correspond to each other.
     """
     target, reference = (value if isinstance(value, dict) else {} for value in (target, reference))
     if "damaged" in target or "damaged" in reference:

@@ -54,7 +54,7 @@ def error_text(code: int) -> str:
 
 
 def sentence(finding: Finding, api_count: int = 1, reference_name: str = "Kafka") -> str:
-    """Describe a finding whose cause affects `api_count` APIs."""
+    """Return a one-sentence summary of a finding. `api_count` is the number of APIs that show the same problem."""
     return one_line(re.sub(r"\bKafka\b", reference_name, _sentence(finding, api_count)))
 
 
@@ -109,14 +109,14 @@ def _outcome(outcome: Json) -> str:
 
 
 def shown(value: Json) -> str:
-    """Return a normalized value as JSON, or in words if it is a placeholder."""
+    """Format a normalized value for the report: as JSON, or in words if it is a placeholder such as `<text>`."""
     if isinstance(value, str) and value.startswith("<") and value.endswith(">"):
         return _SHOWN.get(value, _cut(value))
     return _cut(json.dumps(value, ensure_ascii=False))
 
 
 def one_line(text: str) -> str:
-    """Return a server's text without line breaks, so that it cannot pose as a line of the report."""
+    """Escape the line breaks in a string from the server, so that it cannot fake a line of the report."""
     return "\\n".join(text.splitlines())
 
 
