@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from compat.harness.waiting import wait_until
+from compat.kit.guard.rules import PREFIX_VARIABLE
 
 PARTITIONS = 4
 TIMEOUT_S = 40.0
@@ -103,7 +104,6 @@ class Client(Protocol):
     ) -> Consumer: ...
 
 
-PREFIX_VARIABLE = "KLAMM_COMPAT_PREFIX"
 DEFAULTS_VARIABLE = "KLAMM_COMPAT_DEFAULTS"
 """If this variable is set, the adapters keep their libraries' default intervals, timeouts and backoffs."""
 

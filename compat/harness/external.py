@@ -25,6 +25,8 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.calls import SYSTEM
 
 DISPOSABLE_HELP = "allow everything on a running server, also changes to its settings, ACLs, users and other topics"
+_FIRST_LOOK_S = 2.0
+"""The timeout for the advertised addresses at startup. `probe_topics` retries the failed ones with the full timeout."""
 
 
 def interrupt_on_signals() -> None:
@@ -93,11 +95,17 @@ class ExternalTarget(Startable):
         with _as_runtime_error(self.bootstrap):
             with connect(self.bootstrap, FIRST_RESPONSE_TIMEOUT_S, "compat-ready", self.access) as wire:
                 wire.versions()
-            self.server.look()
+            try:
+                self.server.look(_FIRST_LOOK_S)
+            except (TimeoutError, ConnectionError) as error:
+                problem = f"responds to ApiVersions, but not to Metadata ({error})"
+                raise RuntimeError(f"{self.bootstrap} {problem}; no client can work without Metadata") from error
 
     def probe_topics(self, timeout_s: float = TIMEOUT_S, *, prefers_one_replica: bool = True) -> None:
         """Find out how to create topics. Raises RuntimeError if the owner forbids creating or deleting them."""
         with _as_runtime_error(self.bootstrap):
+            if self.server.unreachable:
+                self.server.look(timeout_s)
             self.topics = probe(self.server, timeout_s, prefers_one_replica=prefers_one_replica)
 
     def is_there(self, timeout_s: float, *, may_restart: bool = True) -> bool:

@@ -81,7 +81,7 @@ class TopicSetup:
 
 
 def probe(server: Server, timeout_s: float, *, prefers_one_replica: bool) -> TopicSetup:
-    """Create a few topics to see what the server accepts.
+    """Create a few topics to see what the server accepts. The first one also verifies the advertised addresses.
 
     With `prefers_one_replica`, topics get one replica if that is allowed, so that no read depends on replication lag.
     Otherwise they get the server's default. Raises RuntimeError if the server's owner forbids creating topics, or if a
@@ -129,6 +129,8 @@ class _Probe:
             if guard:
                 guard.allows_topics = False  # it is not known whether the server would delete them
             return setup
+        self._server.verify(name, self._timeout_s)
+        self._client.close()  # its connections may predate the verification
         defaults, setup.has_ids = self._settings_of(name), self._has_id(name)
         if guard:
             self._delete(name)
@@ -255,5 +257,8 @@ class _Probe:
             "",
             "UNKNOWN_TOPIC_OR_PARTITION",
         ):
-            message = f"refuses to delete the topic {name}: {cause}; the run could not remove its topics"
-            raise RuntimeError(f"{self._server.bootstrap} {message}")
+            problem = f"refuses to delete the topic {name}: {cause}"
+            if cause == _TIMED_OUT:
+                problem = f"does not respond to DeleteTopics within {self._timeout_s:g} s"
+            way_out = "the run could not remove its topics, so it needs --disposable"
+            raise RuntimeError(f"{self._server.bootstrap} {problem}; {way_out}")

@@ -124,6 +124,12 @@ class Causes:
                 "reference": "an address at which the broker responds",
             }
             yield cause_row(UNREACHABLE, Grade.SERIOUS, summary, effect, example, command)
+        elif server.unverified:
+            listed = one_line(", ".join(addresses[node] for node in sorted(server.unverified)))
+            summary = f"The server advertises {listed}, and the kit could not verify that this is the same server."
+            effect = f"The check needs a new topic that Metadata lists. The kit has stayed on {server.bootstrap}."
+            example = {"api": "Metadata", "target": listed, "reference": "the address that the client has used"}
+            yield cause_row("address/unverified", Grade.COSMETIC, summary, effect, example, command)
         elif addresses and not any(map(server.is_bootstrap, server.brokers.values())):
             listed = one_line(", ".join(addresses.values()))
             summary = f"The server advertises {listed}, and not the given address {server.bootstrap}."

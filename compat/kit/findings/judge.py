@@ -199,6 +199,8 @@ class _Judge:
         """The names whose state differs between the servers, each with the reason. "" is the state without a name."""
         self._parted_by_substitutes = parted_by_substitutes
         self._excuse_for_a_stop = ""
+        self._lacks_producer_id = False
+        """Whether the latest InitProducerId without a transactional id has failed only on the tested server."""
         self._outdated_groups: set[str] = set()
         """The groups that were joined with a version of JoinGroup that no common client would pick."""
         self.parting_writes: list[tuple[Step, str]] = []
@@ -209,6 +211,8 @@ class _Judge:
         self._excuse_for_a_stop = ""
         if target.api == "JoinGroup" and target.sent and self._is_outdated(target):
             self._outdated_groups |= target.sent.names
+        if target.api == "InitProducerId" and reference and target.sent and not target.sent.names:
+            self._lacks_producer_id = _has_error(target) and not _has_error(reference)
         if reference is None:
             self._leave_out(target, self._why_parted(target) or _OTHER_STEP, has_parted=True)
         elif isinstance(target.outcome, Skipped) or isinstance(reference.outcome, Skipped):
@@ -331,8 +335,14 @@ class _Judge:
 
     def _why_parted(self, step: Step) -> str:
         """Return why the state that a step depends on has diverged, or "". A request without names depends on all."""
+        if step.api == "Produce" and self._lacks_producer_id:
+            return FOLLOWS
         names = (step.sent and step.sent.names) or self._parted
         return next((self._parted[name] for name in sorted(names) if name in self._parted), "")
+
+
+def _has_error(step: Step) -> bool:
+    return any(error_codes_in(step.outcome.substitute if isinstance(step.outcome, Skipped) else step.outcome))
 
 
 def _is_state(mismatch: Mismatch) -> bool:

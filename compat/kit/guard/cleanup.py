@@ -24,6 +24,10 @@ _PAUSE_S: Final = 0.3
 _FAILURES_MAX: Final = 10
 _FAILING_S_MAX: Final = 8.0
 """The cleanup gives up on an API that has failed at least twice in a row, and for this long."""
+_COORDINATOR_S_MAX: Final = 20.0
+"""How long a coordinator may be unavailable, for example after a restart."""
+_COORDINATOR_AGAIN_S_MAX: Final = 1.0
+"""The limit once an earlier cleanup has waited in vain. The cases, the workload and the libraries each clean up."""
 _TIMEOUT_S: Final = 5.0
 """The timeout of the requests that have little to do, which are all but those about topics."""
 _TOPICS_A_REQUEST: Final = 100
@@ -34,6 +38,10 @@ _EXPECTED: Final = {
     errors.UNKNOWN_TOPIC_OR_PARTITION, errors.CONCURRENT_TRANSACTIONS, errors.SECURITY_DISABLED,
 }  # fmt: skip
 """Error codes that do not suggest that the API is broken."""
+_LISTINGS: Final = ("DescribeAcls", "DescribeClientQuotas", "ListGroups", "ListTransactions")
+"""APIs for which the kit's user needs no permission."""
+_waited_in_vain: set[tuple[str, str]] = set()
+"""The (bootstrap address, API) pairs whose coordinator has stayed unavailable in a cleanup of this process."""
 
 
 class _Missing(Exception):
@@ -96,6 +104,7 @@ class _Cleanup:
         self._failures = 0
         self._failures_in_a_row: Counter[str] = Counter()
         self._failing_since: dict[str, float] = {}
+        self._unavailable_since: dict[str, float] = {}
         self._working_versions: dict[str, int] = {}
         self._abandoned: dict[str, str] = {}
         """The resources that a broken API prevents from being removed, each with the reason."""
@@ -148,6 +157,7 @@ class _Cleanup:
         failures, now = self._failures_in_a_row[api], time.monotonic()
         if failures >= 2 and now - self._failing_since[api] > _FAILING_S_MAX:
             raise _Broken(f"{api} keeps failing")
+        self._check_coordinator(api)
         version = self._working_versions.pop(api, versions[failures % len(versions)])
         self._failing_since[api] = self._failing_since[api] if failures else now
         self._failures_in_a_row[api] += 1
@@ -156,12 +166,28 @@ class _Cleanup:
         except (OSError, ProtocolError):
             client.close()
             raise
-        if api == "Metadata" or error_codes(response) <= _EXPECTED:  # other people's topics may have any error
+        codes = (
+            error_codes(response) - _EXPECTED - ({errors.CLUSTER_AUTHORIZATION_FAILED} if api in _LISTINGS else set())
+        )
+        if api == "Metadata" or codes <= set(_NOT_YET):  # other people's topics may have any error
             self._failures_in_a_row[api], self._working_versions[api] = 0, version
+        if api != "Metadata" and codes & set(_NOT_YET):
+            self._unavailable_since.setdefault(api, now)
+        else:
+            self._unavailable_since.pop(api, None)
         return response
 
+    def _check_coordinator(self, api: str) -> None:
+        """Raise _Broken if an API's coordinator has been unavailable for too long."""
+        key = self._server.bootstrap, api
+        limit_s = _COORDINATOR_AGAIN_S_MAX if key in _waited_in_vain else _COORDINATOR_S_MAX
+        if api in self._unavailable_since and time.monotonic() - self._unavailable_since[api] > limit_s:
+            _waited_in_vain.add(key)
+            raise _Broken(f"the coordinator for {api} stays unavailable")
+
     def _look(self) -> Iterator[str]:
-        self._server.look()
+        # The bootstrap address serves as well as a single broker's advertised one, so that is not worth a long wait.
+        self._server.look(_TIMEOUT_S if len(self._server.brokers) > 1 else _PAUSE_S)
         yield from ()
 
     def _acls(self) -> Iterator[str]:

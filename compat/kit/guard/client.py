@@ -1,12 +1,16 @@
 """The client for a server that the kit did not start.
 
 It passes each request through the guard, and sends it to the right broker at that broker's advertised address.
+An advertised address can lead to another server: containers often advertise localhost:9092 and share a fixed cluster
+id. So unless some broker advertises the given address, the kit only reads Metadata there until `Server.verify` has run.
 """
 
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any, Final, Self, TypeVar
 
@@ -30,6 +34,10 @@ M = TypeVar("M", bound=Message)
 TIMEOUT_S: Final = 20.0
 FIRST_RESPONSE_TIMEOUT_S: Final = 5.0
 """How long an address may take to show that a server is there."""
+_ATTEMPTS: Final = 3
+_PAUSE_S: Final = 0.1
+_CONNECTION_FAILURES: Final = (OSError, ValueError, OverflowError, ProtocolError, KafkaError)
+_ANOTHER_CLUSTER: Final = "another cluster responds there"
 _GROUP, _TRANSACTION, _SHARE_STATE = 0, 1, 2
 _TO_LEADERS: Final = (
     "Produce", "Fetch", "ListOffsets", "OffsetForLeaderEpoch", "DeleteRecords", "DescribeProducers", "WriteTxnMarkers",
@@ -61,6 +69,9 @@ class Server:
         """The advertised host and port of each broker."""
         self.unreachable: dict[int, str] = {}
         """The brokers that a client cannot reach at their advertised addresses, each with the reason."""
+        self.unverified: set[int] = set()
+        """The brokers at whose advertised addresses a server responds that is not known to be this one."""
+        self._verified: set[Address] = set()
         self.differing_addresses: set[DifferingAddress] = set()
         """The addresses in responses to any `Client` that contradict Metadata."""
         self.home = -1
@@ -71,13 +82,22 @@ class Server:
         self.session_brokers: dict[tuple[int, bool], int] = {}
         """The broker of each thread's latest Fetch (False) and ShareFetch (True), for requests without partitions."""
 
-    def look(self) -> None:
-        """Find the brokers, and try each advertised address that is new."""
+    def look(self, timeout_s: float = TIMEOUT_S) -> None:
+        """Find the brokers, and try each advertised address that is new or has failed. Each gets `timeout_s`."""
         cluster = self._metadata(self.bootstrap, TIMEOUT_S)
-        brokers = {broker.node_id: (broker.host, broker.port) for broker in cluster.brokers}
-        reasons = {
-            node: self.unreachable.get(node) if self.brokers.get(node) == at else self._why_unreachable(at, cluster)
-            for node, at in brokers.items()
+        brokers = _brokers_in(cluster)
+
+        def why_unreachable(node: int) -> str:
+            has_worked = self.brokers.get(node) == brokers[node] and node not in self.unreachable
+            return "" if has_worked else self._why_unreachable(brokers[node], cluster, timeout_s)
+
+        with ThreadPoolExecutor() as pool:
+            reasons = dict(zip(brokers, pool.map(why_unreachable, brokers), strict=True))
+        is_given = any(map(self.is_bootstrap, brokers.values()))
+        self.unverified = {
+            node
+            for node, reason in reasons.items()
+            if reason.startswith(_ANOTHER_CLUSTER) or not (reason or is_given or brokers[node] in self._verified)
         }
         self.brokers, self.unreachable = brokers, {node: reason for node, reason in reasons.items() if reason}
         host, port = split_address(self.bootstrap)
@@ -85,20 +105,61 @@ class Server:
         self.home = max(sorted(fitness), key=fitness.__getitem__, default=-1)
         self.controller = cluster.controller_id
 
+    def verify(self, topic: str, timeout_s: float) -> None:
+        """Accept the advertised addresses that list `topic`, which was just created through the bootstrap address.
+
+        An address that still lacks it after the timeout counts as unreachable, if the bootstrap address lists it.
+        """
+        # A single broker does not have to wait for the news from another one.
+        deadline = time.monotonic() + (timeout_s if len(self.brokers) > 1 else min(timeout_s, FIRST_RESPONSE_TIMEOUT_S))
+        while nodes := self.unverified - self.unreachable.keys():
+            is_last = time.monotonic() > deadline
+            exists = is_last and self._lists(self.bootstrap, topic, timeout_s)
+            for node in nodes:
+                is_listed = self._lists(address_text(*self.brokers[node]), topic, timeout_s)
+                if is_listed:
+                    self._verified.add(self.brokers[node])
+                    self.unverified.remove(node)
+                elif exists and is_listed is False:
+                    self.unreachable[node] = f"{_ANOTHER_CLUSTER}, which lacks a topic that the kit has just created"
+            if is_last:
+                return
+            time.sleep(_PAUSE_S)
+
     def address(self, node_id: int) -> str:
-        """Return a broker's advertised address, or the bootstrap address if the broker is unknown or unreachable."""
-        return address_text(*self.brokers[node_id]) if node_id in self.reachable() else self.bootstrap
+        """Return a broker's advertised address if it is `reachable`, or else the bootstrap address."""
+        # Another name for the given host may also resolve to an IP address at which another server listens.
+        if node_id not in self.reachable() or self.is_bootstrap(self.brokers[node_id]):
+            return self.bootstrap
+        return address_text(*self.brokers[node_id])
 
     def reachable(self) -> list[int]:
-        """Return the brokers that respond at their advertised addresses."""
-        return [node_id for node_id in self.brokers if node_id not in self.unreachable]
+        """Return the brokers that are known to respond at their advertised addresses."""
+        return [node for node in self.brokers if node not in self.unreachable and node not in self.unverified]
 
     def is_bootstrap(self, address: Address) -> bool:
         return is_same_address(address, split_address(self.bootstrap))
 
-    def _metadata(self, address: str, timeout_s: float) -> MetadataResponse:
+    def note_addresses(self, response: Message, version: int) -> None:
+        """Remember the addresses in a response that contradict Metadata. It asks again, as a broker may have moved."""
+        if api_of(response) == "Metadata":
+            return
+        if set(differing_addresses(response, version, self.brokers)) - self.differing_addresses:
+            with suppress(*_CONNECTION_FAILURES):
+                brokers = _brokers_in(self._metadata(self.bootstrap, FIRST_RESPONSE_TIMEOUT_S))
+                self.differing_addresses.update(differing_addresses(response, version, brokers))
+
+    def _lists(self, address: str, topic: str, timeout_s: float) -> bool | None:
+        """Return whether the server at an address has a topic, or None if it does not tell."""
+        try:
+            # A request that named the topic could create it.
+            return any(row.name == topic for row in self._metadata(address, timeout_s, has_topics=True).topics)
+        except _CONNECTION_FAILURES:
+            return None
+
+    def _metadata(self, address: str, timeout_s: float, *, has_topics: bool = False) -> MetadataResponse:
         """Ask for the brokers in the oldest version that has the cluster id. If that fails, try the newest one."""
-        request = MetadataRequest(topics=[])
+        request = MetadataRequest(topics=None if has_topics else [])
         with connect(address, timeout_s, "compat-ready", self.access) as wire:
             low, high = wire.versions().get(METADATA, (1, 1))
             with suppress(OSError, ProtocolError):
@@ -107,18 +168,25 @@ class Server:
         with connect(address, timeout_s, "compat-ready", self.access) as wire:
             return wire.ask(request, max(1, min(high, APIS[METADATA].high)), MetadataResponse)
 
-    def _why_unreachable(self, address: Address, cluster: MetadataResponse) -> str:
+    def _why_unreachable(self, address: Address, cluster: MetadataResponse, timeout_s: float) -> str:
         """Return why clients cannot use an advertised address, or "" if they can."""
-        if self.is_bootstrap(address):
+        if address == split_address(self.bootstrap):  # a TLS certificate need not cover the host's other names
             return ""
-        try:
-            found = self._metadata(address_text(*address), FIRST_RESPONSE_TIMEOUT_S)
-        except (OSError, ValueError, OverflowError, ProtocolError, KafkaError) as error:
-            return str(error) or type(error).__name__
-        # A container may advertise localhost:9092 while another cluster has that port. The kit must not write to it.
+        for attempts_left in reversed(range(_ATTEMPTS)):
+            try:
+                found = self._metadata(address_text(*address), timeout_s)
+                break
+            except _CONNECTION_FAILURES as error:
+                if not attempts_left or isinstance(error, TimeoutError):
+                    return str(error) or type(error).__name__
+                time.sleep(_PAUSE_S)
         if found.cluster_id and cluster.cluster_id and found.cluster_id != cluster.cluster_id:
-            return f"another cluster responds there, with the id {found.cluster_id}"
+            return f"{_ANOTHER_CLUSTER}, with the id {found.cluster_id}"
         return ""
+
+
+def _brokers_in(cluster: MetadataResponse) -> dict[int, Address]:
+    return {broker.node_id: (broker.host, broker.port) for broker in cluster.brokers}
 
 
 class Client:
@@ -161,14 +229,10 @@ class Client:
             getattr(first, field).extend(getattr(other, field))
         if self._server.guard is not None:
             self._server.guard.learn(request, first)
-        self._note_addresses(first, version)
+        self._server.note_addresses(first, version)
         if api_of(request) in _TO_CONTROLLER or error_codes(first) & _MOVED:
             self._server.places.clear()
         return first
-
-    def _note_addresses(self, response: Message, version: int) -> None:
-        if api_of(response) != "Metadata":  # a new address in Metadata means that the broker has moved
-            self._server.differing_addresses.update(differing_addresses(response, version, self._server.brokers))
 
     def ask(self, request: Message, version: int, response: type[M]) -> M:
         """Send a request and wait for its response."""
@@ -210,7 +274,7 @@ class Client:
             nodes = {self._leader(*place) for place in _partitions(request)} & server.brokers.keys()
         else:
             nodes = {self._coordinator(*key) for key in _keys(request, version)} & server.brokers.keys()
-        if lost := nodes & server.unreachable.keys():
+        if lost := nodes.difference(server.reachable()):
             raise UnsuitableServer(f"broker {min(lost)} cannot be reached at its advertised address")
         if len(nodes) > 1:
             # Without a read the case can go on; without a write the two servers would have different states.

@@ -13,12 +13,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final
 
-from compat.clients.scenario import PREFIX_VARIABLE
 from compat.harness.access import OPEN
 from compat.harness.external import ExternalTarget
 from compat.harness.targets import Target
 from compat.kit.guard.client import Client
-from compat.kit.guard.rules import Refused, api_of
+from compat.kit.guard.rules import PREFIX_VARIABLE, Refused, api_of
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
@@ -39,7 +38,7 @@ def gated(target: Target) -> Iterator[tuple[Target, list[str]]]:
 
     Within the block, `scenario.free_name` uses the run's prefix, also in child processes.
     """
-    if not isinstance(target, ExternalTarget) or (target.server.guard is None and target.access == OPEN):
+    if not isinstance(target, ExternalTarget) or _is_safe_without_gate(target):
         yield target, []
         return
     if not target.server.brokers:
@@ -54,6 +53,15 @@ def gated(target: Target) -> Iterator[tuple[Target, list[str]]]:
     finally:
         del os.environ[PREFIX_VARIABLE]
         gate.close()
+
+
+def _is_safe_without_gate(target: ExternalTarget) -> bool:
+    """Return whether clients need neither guard nor credentials, and no advertised address leads to another server."""
+    if target.server.guard is not None or target.access != OPEN:
+        return False
+    if target.server.unverified or target.server.unreachable:
+        target.probe_topics()
+    return not target.server.unverified
 
 
 class _Gate:

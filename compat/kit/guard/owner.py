@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from compat.harness.waiting import wait_until
-from compat.kit.differential.run import batch
 from compat.kit.guard.client import Client, Server, error_codes
-from klamm.kproto import errors
+from klamm.kproto import errors, records
+from klamm.kproto.record_encoding import Record
 
 _DAY_MS: Final = 86_400_000
 SETTINGS: Final[Mapping[str, str]] = {
@@ -63,10 +63,11 @@ class Owner:
         for kind, key in ((0, "g"), (1, "t"), (2, "g:AAAAAAAAAAAAAAAAAAAAAQ:0")):
             self.do("FindCoordinator", key_type=kind, coordinator_keys=[key])
         month_ago_ms = int(time.time() - 30 * 86400) * 1000
+        entries = [Record(offset=i, timestamp=month_ago_ms + i, key=None, value=b"entry") for i in range(100)]
         for name in TOPICS:
             topic = {"name": name, "num_partitions": 1, "replication_factor": -1}
             self.do("CreateTopics", topics=[topic], timeout_ms=30000)
-            rows = [{"index": 0, "records": batch(*[b"entry"] * 100, timestamp=month_ago_ms)}]
+            rows = [{"index": 0, "records": records.build_batch(entries)}]
             self.do("Produce", 9, acks=-1, timeout_ms=30000, topic_data=[{"name": name, "partition_data": rows}])
         self._set(_TOPIC, "orders", "retention.ms", "-1")
         offsets = [{"name": "ledger", "partitions": [{"partition_index": 0, "committed_offset": 7}]}]

@@ -17,6 +17,8 @@ TOPIC, GROUP_CONFIG = 2, 32
 _ACL_RESOURCES: Final = (2, 3, 5)  # topic, group, transactional id
 _ANY, _LITERAL, _PREFIXED = 1, 3, 4
 PARTITIONS_MAX: Final = 100
+PREFIX_VARIABLE: Final = "KLAMM_COMPAT_PREFIX"
+"""The environment variable that gives the run's prefix to the client suites."""
 _NO_ID: Final = bytes(16)
 _PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9._-]*")
 

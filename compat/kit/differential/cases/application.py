@@ -7,7 +7,7 @@ topics. Most serious findings come from them (`compat/kit/findings/ordinary.py`)
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from functools import wraps
 from typing import Any
 
@@ -84,7 +84,7 @@ class App:
 
     def read(self, note: str, topic: Topic, at_least: int, isolation_level: int = 0) -> None:
         """Record the values that a consumer gets from offset 0, after giving `at_least` records time to appear."""
-        for _ in patiently(self.run):
+        for _ in self.run.patient_attempts():
             code, rows = self.consume(topic, isolation_level)
             if len(rows) >= at_least:
                 break
@@ -140,11 +140,6 @@ def everyday(
         return in_rounds
 
     return register
-
-
-def patiently(run: Run) -> Iterator[int]:
-    """Yield attempts for a few seconds. Unlike `run.attempts`, it then ends, so that the next step shows the result."""
-    return run.patient_attempts()
 
 
 def _fetch_query(topic: Topic, offset: int, partition: int = 0, limit: int = 1 << 20) -> dict[str, Any]:

@@ -11,7 +11,6 @@ from compat.kit.differential.cases.application import (
     GROUP,
     App,
     everyday,
-    patiently,
 )
 from compat.kit.differential.run import NotServed, Peer, SetupFailed, Topic, batch
 from klamm.kproto import errors
@@ -148,7 +147,7 @@ class _Consumer:
         self._app.ask(HeartbeatRequest, f"{self._name}: {note}", **self._identity)
 
     def await_rebalance(self, note: str) -> None:
-        for _ in patiently(self._app.run):
+        for _ in self._app.run.patient_attempts():
             if self._app.quiet(HeartbeatRequest, **self._identity).error_code:
                 break
         self.heartbeat(note)
@@ -304,7 +303,7 @@ class _ShareSession:
         return [each for topic in answer.responses for row in topic.partitions for each in row.acquired_records]
 
     def receive(self, note: str) -> None:
-        ranges = next(filter(None, (self.fetch() for _ in patiently(self._app.run))), [])
+        ranges = next(filter(None, (self.fetch() for _ in self._app.run.patient_attempts())), [])
         rows = [
             {"firstOffset": offset, "deliveryCount": each.delivery_count}
             for each in ranges

@@ -12,7 +12,6 @@ from compat.kit.differential.cases.application import (
     App,
     everyday,
     offset_rows,
-    patiently,
 )
 from compat.kit.differential.run import NotServed, Topic, batch
 from klamm.kproto.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
@@ -156,7 +155,7 @@ def offsets_in_transactions(app: App) -> None:
 
 
 def _await_committed(app: App, group: str, topic: Topic, offset: int) -> None:
-    for _ in patiently(app.run):
+    for _ in app.run.patient_attempts():
         answer = app.quiet(OffsetFetchRequest, group_id=group, topics=[{"name": topic.name, "partition_indexes": [0]}])
         if any(row.committed_offset == offset for each in answer.topics for row in each.partitions):
             return
