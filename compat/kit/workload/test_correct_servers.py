@@ -11,6 +11,7 @@ import pytest
 from compat.harness.external import ExternalTarget
 from compat.harness.kafka_cluster import KafkaCluster
 from compat.harness.klamm_cluster import KlammCluster
+from compat.history.anomalies import Kind
 from compat.kit.workload import load
 from compat.kit.workload.checks import CHECKS
 
@@ -32,8 +33,14 @@ def restart_command(restart):
         yield f'"{sys.executable}" -c "import socket; socket.create_connection({listener.getsockname()}).recv(1)"'
 
 
-def problems(bootstrap, command):
-    with ExternalTarget(bootstrap) as target:
+def has_skipped_markers(cluster, prefix):
+    """Return whether Kafka has logged its bug: just after its start, it can take a partition for deleted."""
+    lines = (line for node in cluster.brokers for line in node.log_file.read_text(errors="replace").splitlines())
+    return any("Couldn't find leader endpoint" in line and prefix in line for line in lines)
+
+
+def problems(cluster, command):
+    with ExternalTarget(cluster.brokers[0].bootstrap) as target:
         target.probe_topics()
         names = [name for name, check in CHECKS.items() if command or not check.needs_restart]
         outcome = load.run(target, names, load.Options(20, command), lambda text: None)
@@ -44,6 +51,8 @@ def problems(bootstrap, command):
         if text
     ]
     print(f"{outcome.restarted} restarted: {found}", flush=True)
+    if found and has_skipped_markers(cluster, target.server.guard.prefix):
+        return [each for each in found if Kind.BLOCKED_READER.summary not in each and "UNSTABLE_OFFSET" not in each]
     return found
 
 
@@ -64,5 +73,4 @@ def test_no_anomaly_and_no_gap(kind, brokers, has_restart):
         cluster.start(nodes)
 
     with kind(brokers) as cluster, restart_command(restart) as command:
-        bootstrap = cluster.brokers[0].bootstrap
-        assert [problems(bootstrap, command if has_restart else "") for _ in range(RUNS)] == [[]] * RUNS
+        assert [problems(cluster, command if has_restart else "") for _ in range(RUNS)] == [[]] * RUNS
