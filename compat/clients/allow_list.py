@@ -27,7 +27,7 @@ Run = Callable[[Collection[str] | None], Result]
 
 
 class Lists(NamedTuple):
-    """The lists of one suite. Each maps a test to the reason why it is listed."""
+    """The `tests.*` lists of one suite. Each maps a test name to the reason why it is listed."""
 
     allow: Mapping[str, str]
     later: Mapping[str, str]
@@ -53,7 +53,7 @@ class Lists(NamedTuple):
         return self.later.get(test) or self.explained.get(test) or self.unfit.get(test) or ""
 
     def sorted_out(self, target: str, result: Result) -> Result:
-        """Turn expected failures into skips with their reasons, for the score card."""
+        """Return the result with failures changed to skips for the tests that need not pass on `target`."""
         known = {name for name in result.failed if name not in self.required(target)}
         return Result(
             result.passed,

@@ -84,4 +84,4 @@ IN_CLIENT_TABLE = {
     "franz-go": _BY_NAME["franz_go"],
     "sarama": replace(_BY_NAME["sarama"], options={"release": "2.8.0"}),  # the default of sarama's `Config.Version`
 }
-"""The libraries by their names in `compat/kit/clients.toml`."""
+"""Maps each client name in `compat/kit/clients.toml` to its library."""

@@ -48,7 +48,10 @@ class Script(NamedTuple):
     needs: Sequence[str] = ()
     packages: Sequence[str] = ()
     is_confined: bool = False
-    """Whether it changes only resources with that prefix, and so may run on a guarded server."""
+    """Whether the script changes only resources whose names have its prefix.
+
+    Only such a script may run on a server that holds other people's data.
+    """
 
     def recorded(self) -> Outcomes:
         """Return each step's outcome on real Kafka. The result is empty before the first `--record`."""
@@ -66,7 +69,10 @@ class Script(NamedTuple):
         return self.folder / "outcomes.json"
 
     def lists(self) -> Lists:
-        """Return the script's lists. Every recorded step must pass, unless another list has it as `script::step`."""
+        """Return the lists that say which steps must pass.
+
+        Every recorded step must pass, unless a file such as `tests.later` lists it as `script::step`.
+        """
         lists = Lists.of(self.folder)
         steps = {self.test(step) for step in self.recorded()}
         others = {
@@ -97,7 +103,10 @@ class Script(NamedTuple):
         return Result([self.test(step) for step in seen if self.test(step) not in failed], failed)
 
     def compare_confined(self, target: Target) -> Result:
-        """Run the script through a guarded server's gate. Steps that cannot match there are reported as skipped."""
+        """Run the script through the proxy that protects an existing server's data (`compat/kit/guard/gate.py`).
+
+        Steps in `_NOT_ON_GUARDED` cannot match Kafka there, so their failures are reported as skips.
+        """
         result = self.lists().sorted_out(target.name, self.compare(target.bootstrap))
         reasons = {self.test(step): why for step, why in _NOT_ON_GUARDED.items() if self.test(step) in result.failed}
         failed = {test: why for test, why in result.failed.items() if test not in reasons}

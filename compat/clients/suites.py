@@ -54,7 +54,10 @@ class Suite:
     packages: Sequence[str] = ()
     """Python packages that must be installed."""
     run_confined: Callable[[Target], Result] | None = None
-    """Runs only the tests whose resources are named by `scenario.free_name`. No others may run on a guarded server."""
+    """Replaces `run` on a server that holds other people's data.
+
+    It runs only the tests that get all their topic and group names from `scenario.free_name`.
+    """
 
     def missing(self) -> list[str]:
         """Return the required programs and packages that are not installed."""
@@ -74,7 +77,7 @@ class Judgement(NamedTuple):
     """A result compared with the allow-list."""
 
     lost: dict[str, str]
-    """Listed tests that did not pass, with the reason."""
+    """The tests on the allow-list that did not pass, each with the reason."""
     gained: list[str]
     """Passed tests that are missing from the list."""
 
@@ -124,7 +127,7 @@ def _not_run(target: Target) -> Result:
 
 
 def run_pytest(target: Target, *arguments: str, timeout_s: float = 540) -> Result:
-    """Run pytest against a broker that the kit started, or against the gate of a guarded server.
+    """Run pytest against a broker that the kit started, or against the proxy that protects an existing server.
 
     Tests that restart their broker (fixture `fresh_target`) are skipped.
     """

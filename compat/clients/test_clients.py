@@ -1,4 +1,4 @@
-"""Every client library runs the same steps: produce and consume, share a group, and continue after a restart."""
+"""Tests that every client library can produce, consume, share a group, and continue after a broker restart."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every client library works with the API versions of earlier releases (`klamm.api.versions`)."""
+"""Tests that every client library works with the API versions of earlier Kafka releases (`klamm.api.versions`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The uses in the kit's client table, each as a short scenario for a real client library.
+"""Runs short scenarios with a real client library, to fill the client table in the kit's report.
+
+Each scenario is called a use, and tests one feature, such as producing or consuming in a group.
 
 `python -m compat.clients.uses ORDER` runs one library's uses in parallel. ORDER is an `Order` as JSON. The process
 prints a line of JSON for each step that a use begins, and one for its outcome. The kit starts one such process for each
@@ -52,7 +54,7 @@ class Order(NamedTuple):
     is_idempotent: bool
     """Whether the library's producer is idempotent by default."""
     topics: Mapping[str, str]
-    """The topic of each use that is to run."""
+    """The scenarios to run, each mapped to its topic."""
     timestamp_ms: int
     """The timestamp of all records."""
 
@@ -67,12 +69,12 @@ def sample_records(label: str, timestamp_ms: int) -> list[Record]:
 
 
 def stored_records(timestamp_ms: int) -> list[Record]:
-    """Return the records that the kit writes to the topic of the groups."""
+    """Return the records that the kit writes in advance, for the consumer group scenarios to read."""
     return sample_records("stored", timestamp_ms)
 
 
 class _Use:
-    """One use of one library. A scenario fails by raising an exception."""
+    """Runs one scenario with one library. A scenario fails by raising an exception."""
 
     def __init__(self, client: Client, order: Order, name: str) -> None:
         self._client, self._order, self._name, self._topic = client, order, name, order.topics[name]

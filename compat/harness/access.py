@@ -21,7 +21,7 @@ MECHANISMS: Final = ("PLAIN", *SCRAM)
 
 
 class Access(NamedTuple):
-    """Credentials. Without TLS, `tls` is None. Without SASL, `mechanism` is ""."""
+    """The TLS and SASL settings for a connection. `tls` is None without TLS, and `mechanism` is "" without SASL."""
 
     tls: ssl.SSLContext | None = None
     mechanism: str = ""
@@ -46,9 +46,9 @@ def connect(bootstrap: str, timeout_s: float, client_id: str, access: Access = O
 
 
 def accepts_repeated_nonce(bootstrap: str, access: Access) -> bool | None:
-    """Log in once as librdkafka did before 2.6.1, and return whether the server accepts it.
+    """Return whether the server accepts a SCRAM login as librdkafka sent it before 2.6.1.
 
-    That release repeats its own nonce in front of the server's in its final SCRAM message. Kafka 4 refuses this.
+    Those releases repeat the client nonce in front of the server's nonce in the final message, which Kafka 4 rejects.
     Returns None if the credentials are not for SCRAM, or if the login fails before that message.
     """
     if access.mechanism not in SCRAM:
@@ -66,7 +66,10 @@ def accepts_repeated_nonce(bootstrap: str, access: Access) -> bool | None:
 
 
 def _final_with_repeated_nonce(access: Access, nonce: str, first: str, challenge: str) -> str:
-    """Return the final message, with a proof that covers the wrong nonce. `scram_proof` builds only correct ones."""
+    """Build the final SCRAM message with the client nonce repeated, and a proof that matches it.
+
+    `scram_proof` cannot be used, because it builds only correct messages.
+    """
     algorithm, parts = SCRAM[access.mechanism], dict(part.split("=", 1) for part in challenge.split(","))
     salted = hashlib.pbkdf2_hmac(algorithm, access.password.encode(), b64decode(parts["s"]), int(parts["i"]))
     key, unproven = hmac.digest(salted, b"Client Key", algorithm), f"c=biws,r={nonce}{parts['r']}"

@@ -84,7 +84,7 @@ def await_leaders(bootstrap: str) -> dict[str, topics.Topic]:
 
 
 def _await_leaders(names: Sequence[str]) -> Operation[None]:
-    """Wait for a response from each leader, because the metadata names a leader before that broker is ready."""
+    """Wait until each partition leader responds, because Metadata can name a leader before it is ready."""
     yield from list_offsets((yield from partitions_of(names)), LATEST)
 
 

@@ -42,7 +42,7 @@ class OwnedTarget(Target, Protocol):
 
 
 KLAMM_PROFILES = {"klamm": "kafka", "klamm-default": "test"}
-"""The names of klamm's targets, with the profile of each."""
+"""Maps each target name for klamm to the configuration profile that it starts with."""
 
 
 class PlainKlamm(KlammTarget):

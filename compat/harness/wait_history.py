@@ -6,14 +6,20 @@ from collections import Counter
 from typing import Final
 
 HOPELESS_S: Final = 4.0
-"""The timeout of a wait that will probably fail. It outlasts Kafka's default delay of a group's first rebalance."""
+"""The reduced timeout for a wait that will probably fail.
+
+It is still longer than Kafka's default `group.initial.rebalance.delay.ms` of 3 s.
+"""
 _SHORT_S: Final = 0.5
 _SHORTEST_S: Final = 0.05
 _TIMEOUTS_MAX: Final = 2
 
 
 class WaitHistory:
-    """The outcomes of the waits on one server. `what` names a kind of wait, such as "a new topic gets no leader"."""
+    """Tracks which waits have succeeded or timed out on one server.
+
+    Waits are grouped by `what`, their failure message, such as "a new topic gets no leader".
+    """
 
     def __init__(self) -> None:
         self.timeouts: Counter[str] = Counter()
@@ -21,9 +27,9 @@ class WaitHistory:
         self._succeeded: set[str] = set()
 
     def limit_s(self, what: str, timeout_s: float, in_this_case: Counter[str]) -> float:
-        """Return how long to wait. That is less than `timeout_s` only after a wait has timed out.
+        """Return the timeout for the next wait: `timeout_s`, or less if earlier waits have timed out.
 
-        `in_this_case` counts the timeouts of the waiting case.
+        `in_this_case` counts the current test case's timeouts, by `what`.
         """
         is_repeated = self.timeouts[what] >= _TIMEOUTS_MAX
         if what not in self._succeeded and (is_repeated or in_this_case[what]):

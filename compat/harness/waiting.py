@@ -1,7 +1,7 @@
-"""Wait for a condition in tests: `wait_until` in synchronous code, `eventually` in a coroutine.
+"""Polls a condition in tests: `wait_until` in synchronous code, and `eventually` in a coroutine.
 
-Both return the first true value of the condition. When the time is up, they raise a TimeoutError with `what`, or else
-with the source of the condition.
+Both call the condition until it returns a true value, and return that value. On timeout they raise TimeoutError. Its
+message includes the `what` argument, or the condition's source code if `what` is omitted.
 """
 
 from __future__ import annotations
@@ -30,7 +30,10 @@ def wait_until(
     timeout_s: float = TIMEOUT_S,
     pause_s: float = _PAUSE_S,
 ) -> T:
-    """Poll a condition. `what` describes it in the error, and may be a function that returns the final state."""
+    """Call `condition` until it returns a true value, and return that value.
+
+    `what` is the text for the TimeoutError. It can be a function, which is called on timeout to describe the state.
+    """
     deadline = time.monotonic() + timeout_s
     while not (value := condition()):
         if time.monotonic() > deadline:

@@ -233,7 +233,7 @@ async def read_steps(s: Session) -> Outcomes:
 
 
 async def shares(consumers: Sequence[AIOKafkaConsumer], wanted: Sequence[int]) -> list[int]:
-    """Poll the members until their partition counts equal `wanted` or time runs out, and return the counts."""
+    """Poll until the members have the partition counts in `wanted` or time runs out. Return the actual counts."""
     deadline = time.monotonic() + TIMEOUT_S / 2
     while True:
         await asyncio.gather(*(consumer.getmany(timeout_ms=50) for consumer in consumers))

@@ -136,7 +136,10 @@ def admin_steps(s: Session) -> Outcomes:
 
 
 def _listed(s: Session, partitions: int) -> list[list[Any]]:
-    """Wait until the topic has this many partitions, and describe them. Metadata can lag behind their creation."""
+    """Wait until the topic has the given number of partitions, and describe them.
+
+    Metadata can lag behind partition creation.
+    """
     deadline = time.monotonic() + TIMEOUT_S
     while True:
         found = s.admin.list_topics(s.topic, TIMEOUT_S).topics[s.topic].partitions
@@ -150,7 +153,10 @@ def _configs(s: Session) -> dict[str, list[Any]]:
 
 
 def _altered(s: Session, operation: AlterConfigOpType, name: str, value: str | None) -> list[Any]:
-    """Change a setting and return its new value. Polls for it, because Kafka can respond before it has applied it."""
+    """Change a setting, and poll until its new value is visible. Return that value.
+
+    Polling is needed because Kafka can respond before it has applied the change.
+    """
     before = _setting(s, name)
     resource = s.resource()
     resource.add_incremental_config(ConfigEntry(name, value, incremental_operation=operation))
@@ -298,7 +304,7 @@ def _max_timestamp(s: Session) -> list[int]:
 
 
 def _joined(consumers: Sequence[confluent_kafka.Consumer], shares: Sequence[int]) -> list[int]:
-    """Poll the members until their partition counts equal `shares` or time runs out, and return the counts."""
+    """Poll until the members have the partition counts in `shares` or time runs out. Return the actual counts."""
     deadline = time.monotonic() + TIMEOUT_S
     while True:
         for consumer in consumers:

@@ -1,4 +1,4 @@
-"""franz-go's admin client, kadm: topics, configs, offsets, groups and the cluster."""
+"""Tests franz-go's admin client, kadm, with topics, configs, offsets, groups and cluster metadata."""
 
 from __future__ import annotations
 
@@ -129,7 +129,7 @@ def test_groups(target: scenario.Broker, client: DrivenClient) -> None:
 
 
 class _Admin:
-    """kadm's calls by name."""
+    """Calls the operations of kadm, franz-go's admin client, by name."""
 
     def __init__(self, client: DrivenClient, target: scenario.Broker) -> None:
         self._program = client.program

@@ -1,4 +1,4 @@
-"""franz-go's GroupTransactSession and its share consumer."""
+"""Tests franz-go's GroupTransactSession and its share consumer."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def client() -> Iterator[DrivenClient]:
 
 
 def _topic(client: DrivenClient, bootstrap: str, records: int) -> str:
-    """A topic with numbered records in all partitions."""
+    """Create a topic with numbered records in all partitions."""
     name = scenario.free_name("numbers")
     client.create_topic(bootstrap, name, scenario.PARTITIONS)
     producer = client.producer(bootstrap, compression="none", idempotent=True)

@@ -1,4 +1,4 @@
-"""Java clients and command line tools for the tests of this folder."""
+"""Fixtures that provide Kafka's Java clients and command line tools."""
 
 from __future__ import annotations
 

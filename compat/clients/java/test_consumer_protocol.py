@@ -1,4 +1,4 @@
-"""Java consumers with `group.protocol=consumer` (KIP-848): alone, together, and as static members."""
+"""Tests Java consumers with `group.protocol=consumer` (KIP-848): alone, together, and as static members."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ PARTITIONS = 6
 
 @pytest.fixture(scope="module")
 def java() -> Iterator[Client]:
-    """The newest clients: older ones do not have the protocol."""
+    """The newest Java clients, because the older ones do not support KIP-848."""
     with opened("newest") as client:
         yield client
 
 
 def _topic(java: Client, bootstrap: str) -> str:
-    """A topic with ten records in each partition."""
+    """Create a topic with ten records in each partition."""
     name = free_name("consumer-protocol")
     java.create_topic(bootstrap, name, PARTITIONS)
     producer = java.producer(bootstrap, compression="none", idempotent=False)
@@ -53,7 +53,7 @@ def _consumer(
 
 
 def _poll_until_they_have(counts: dict[Consumer, int]) -> list[Fetched]:
-    """Poll until each consumer has that number of partitions. Returns the records of the time."""
+    """Poll until each consumer owns as many partitions as `counts` says. Return the records polled meanwhile."""
     records: list[Fetched] = []
 
     def is_done() -> bool:

@@ -32,7 +32,7 @@ def _produce(client: Client, target: scenario.Broker, topic: str, records: list[
 
 
 def _records(count: int, start_ms: int) -> list[Record]:
-    """Records for partition 0 only, a second apart."""
+    """Return records for partition 0, with timestamps one second apart."""
     return [Record(0, None, f"v{i}".encode(), (), start_ms + i * 1000) for i in range(count)]
 
 

@@ -1,4 +1,4 @@
-"""Java's KafkaShareConsumer (KIP-932): members of a share group divide the records of a topic among them."""
+"""Tests that Java share consumers (KIP-932) in one group divide a topic's records among themselves."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ RECORDS = 600
 
 @pytest.fixture(scope="module")
 def java() -> Iterator[Client]:
-    """The newest clients: older ones have no share consumers."""
+    """The newest Java clients, because the older ones have no share consumer."""
     with opened("newest") as client:
         yield client
 
 
 def _acknowledgements(bootstrap: str, topic: str, group: str, members: int, directory: Path) -> list[list[str]]:
-    """Member, value, number of deliveries and type of each."""
+    """Run share consumers, and return one row per acknowledgement: member, record value, delivery count and type."""
     jvm = Jvm("ShareReaders", JARS["newest"], directory)
     found = []
     try:

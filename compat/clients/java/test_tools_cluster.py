@@ -1,5 +1,6 @@
-"""Tests Kafka's tools that inspect a cluster: API versions, log directories, ids, features, the quorum, Kafka's own
-probe.
+"""Tests Kafka's tools that inspect a cluster.
+
+They cover API versions, log directories, ids, features and the quorum. Kafka's ClientCompatibilityTest runs here too.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ DescribeTopicPartitions(75): 0
 
 
 def _served(cli: Cli) -> set[str]:
-    """The lines "Name(key): versions" of what the broker serves."""
+    """Return the broker's APIs as kafka-broker-api-versions lists them, each as "Name(key): versions"."""
     out = cli.ok("kafka-broker-api-versions").out
     return {f"{name}: {versions}" for name, versions in re.findall(r"\t(\w+\(\d+\)): (.*?) \[usable", out)}
 
@@ -122,7 +123,7 @@ def test_metadata_quorum(cli: Cli) -> None:
 
 
 def test_kafkas_own_compatibility_probe(cli: Cli) -> None:
-    """ClientCompatibilityTest: produce, consume, offsets for times, cluster id, topics, ACLs and configs by admin."""
+    """Run Kafka's ClientCompatibilityTest, which produces, consumes, looks up offsets and makes admin calls."""
     acls = any(line.startswith("DescribeAcls") for line in _served(cli))
     topic = free_name("probe")
     cli.create_topic(topic)

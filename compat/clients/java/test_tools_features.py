@@ -129,7 +129,10 @@ def test_one_that_fails_holds_up_the_others(cli: Cli) -> None:
 
 
 def test_eligible_leader_replicas(cli: Cli) -> None:
-    """Without them the cluster's minimum ISR may go; with them it is there again, and no broker may have its own."""
+    """The cluster-wide `min.insync.replicas` can be deleted only while ELR is disabled.
+
+    Enabling ELR restores that setting, and removes the per-broker values.
+    """
     feature = "eligible.leader.replicas.version"
     default = ("--entity-type", "brokers", "--entity-default")
     own = ("--entity-type", "brokers", "--entity-name", cli.node_id())

@@ -1,4 +1,4 @@
-"""kafka-consumer-groups and kafka-groups against the broker under test."""
+"""Tests kafka-consumer-groups and kafka-groups."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def _table(lines: list[str]) -> list[dict[str, str]]:
 
 
 def _consumed(cli: Cli, topic: str, count: int) -> str:
-    """A group that has consumed and committed `count` records of the topic and has no member any more."""
+    """Create a group that has consumed and committed `count` records of the topic, and is now empty."""
     group = free_name("group")
     read = cli.ok("kafka-verifiable-consumer", "--topic", topic, "--group-id", group, "--max-messages", count)
     assert sum(event["count"] for event in read.events if event["name"] == "records_consumed") == count

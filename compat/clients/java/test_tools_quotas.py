@@ -30,7 +30,7 @@ def _remove(cli: Cli, *entity: tuple[str, str | None], keys: str) -> None:
 
 
 def _shown(cli: Cli, *entity: tuple[str, str | None]) -> dict[str, set[str]]:
-    """Who -> "key=value"."""
+    """Describe quotas with kafka-configs, and return a set of "key=value" strings for each entity."""
     lines = cli.ok("kafka-configs", "--describe", *_entity(*entity)).lines
     split = (line.removeprefix("Quota configs for ").split(" are ") for line in lines)
     return {who: set(quotas.split(", ")) for who, quotas in split}

@@ -1,4 +1,4 @@
-"""The tools that write and read records: console, verifiable and performance clients, offsets, deletion of records."""
+"""Tests Kafka's console, verifiable and performance clients, and its tools that list offsets and delete records."""
 
 from __future__ import annotations
 

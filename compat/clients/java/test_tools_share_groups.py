@@ -1,4 +1,4 @@
-"""kafka-share-groups and kafka-console-share-consumer against the broker under test."""
+"""Tests kafka-share-groups and kafka-console-share-consumer."""
 
 from __future__ import annotations
 

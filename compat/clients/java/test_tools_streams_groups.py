@@ -1,4 +1,4 @@
-"""kafka-streams-groups with all its actions, on a group with two members."""
+"""Tests every action of kafka-streams-groups on a group with two members."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ GROUPS = "kafka-streams-groups"
 
 
 class Application:
-    """A group that reads `topic`, with a store, and offset 0 committed."""
+    """A simulated Streams application with two members.
+
+    It reads `topic`, has a state store, and has committed offset 0.
+    """
 
     def __init__(self, run: Run) -> None:
         self.topic: Topic = run.topic(2)
@@ -50,7 +53,7 @@ def application(target: Target) -> Iterator[Application]:
 
 
 def _rows(cli: Cli, *arguments: str) -> list[list[str]]:
-    """The table that the tool prints, without its header."""
+    """Return the rows of the table that the tool prints, without the header."""
     return sorted(line.split() for line in cli.ok(GROUPS, *arguments).lines[1:])
 
 

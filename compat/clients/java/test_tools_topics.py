@@ -1,4 +1,4 @@
-"""kafka-topics against the broker under test."""
+"""Tests kafka-topics."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.needs("java", "javac", "mvn")
 
 
 def _described(cli: Cli, topic: str) -> tuple[dict[str, str], list[dict[str, str]]]:
-    """The head line and the partitions' lines of `--describe`, as name to value."""
+    """Parse the output of `--describe`: the topic's line and each partition's line become a dict of their fields."""
     head, *partitions = (
         {name: value.strip() for name, value in re.findall(r"(\w+): ?([^\t]*)", line)}
         for line in cli.ok("kafka-topics", "--describe", "--topic", topic).lines

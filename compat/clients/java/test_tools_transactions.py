@@ -1,4 +1,4 @@
-"""kafka-transactions against the broker under test."""
+"""Tests kafka-transactions."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ TOOL = "kafka-transactions"
 
 
 class Open(NamedTuple):
-    """A transaction with one record."""
+    """An open transaction with one record."""
 
     name: str
     topic: str
@@ -119,6 +119,6 @@ def test_terminate(cli: Cli, transaction: Open) -> None:
 
 
 def test_no_transaction_hangs(cli: Cli, transaction: Open) -> None:
-    """The coordinator knows this one."""
+    """`find-hanging` must not report an open transaction that its coordinator still tracks."""
     found = cli.ok(TOOL, "find-hanging", "--topic", transaction.topic, "--max-transaction-timeout", 0)
     assert transaction.topic not in found.out

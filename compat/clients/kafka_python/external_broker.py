@@ -141,7 +141,7 @@ class ExternalBroker:
 
 def create_topics(broker: ExternalBroker, topic_names: Iterable[str], num_partitions: int | None = None,
                   replication_factor: int | None = None) -> None:  # fmt: skip
-    """Create topics with the broker's defaults unless told otherwise, and wait until Metadata shows them."""
+    """Create topics, and wait until Metadata shows them. Omitted arguments get the broker's defaults."""
     from kafka import KafkaAdminClient
     from kafka.admin import NewTopic
 

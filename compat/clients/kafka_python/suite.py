@@ -8,7 +8,10 @@ from compat.harness.targets import Target
 
 
 def _integration(target: Target) -> Result:
-    """Run the tests on new brokers of the target's kind, because they need their own settings, listeners and users."""
+    """Run kafka-python's integration tests on new brokers, of klamm or Kafka to match the target.
+
+    The target itself cannot be used, because the tests need their own settings, listeners and users.
+    """
     lists = integration.LISTS
     if target.name not in ("klamm", "kafka"):
         return Result([], {}, dict.fromkeys(lists.allow, "needs brokers of its own"))

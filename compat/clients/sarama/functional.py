@@ -60,7 +60,10 @@ def results(output: str) -> Result:
 
 
 def _why(said: list[str]) -> str:
-    """Find the reason in a test's last output: testify's error and the next line, or a message with a line number."""
+    """Extract the failure reason from the end of a test's output.
+
+    It is either testify's error with the line after it, or a message that has a line number.
+    """
     lines = [line.strip() for line in said]
     for number in reversed(range(len(lines))):
         if lines[number].startswith(("Error:", "panic:")):

@@ -13,10 +13,10 @@ HERE = Path(__file__).resolve().parent
 
 
 def _functional(target: Target) -> Result:
-    """Run the tests on a new cluster of the target's kind, because they stop brokers.
+    """Run sarama's functional tests on a new cluster, of klamm or Kafka to match the target.
 
-    Tests in `tests.later` are not run on klamm. They need features that it lacks, and waiting for them to time out
-    would take half of the run.
+    The target itself cannot be used, because the tests stop brokers. Tests in `tests.later` are not run on klamm. They
+    need features that it lacks, and waiting for them to time out would take half of the run.
     """
     lists = functional.LISTS
     names = {name for names in lists for name in names}

@@ -44,10 +44,10 @@ class Card:
     def add(self, name: str, steps: Sequence[Step], differences: Sequence[Difference],
             cut: str = "", skipped: Mapping[str, int] | None = None,
             more: CaseFindings | None = None) -> list[Difference]:  # fmt: skip
-        """Count one case, and return its unexplained differences.
+        """Add one case's responses to the totals, and return its unexplained differences.
 
-        `cut` is the reason if the case ended early, and `skipped` has the number of steps that were not taken for each
-        reason. The entries of `more` are added to the case's row, unless they are empty.
+        If the case ended early, `cut` says why. `skipped` counts the skipped steps by reason. The non-empty entries of
+        `more` are added to the case's row.
         """
         self.cases += 1
         verdicts = ["equal"] * len(steps)
@@ -83,11 +83,11 @@ class Card:
         return unexplained
 
     def total(self, verdict: str) -> int:
-        """Return the number of responses with this verdict."""
+        """Return the number of responses with this verdict: "equal", "explained" or "unexplained"."""
         return sum(cell[verdict] for cell in self._cells.values())
 
     def unused(self) -> list[Place]:
-        """Return the places of known differences that did not occur in this run."""
+        """Return the patterns in `known.py` that matched no difference in this run."""
         used = self._used | self.texts.used
         return [place for entry in self._known for place in (*entry.places, *entry.texts) if place not in used]
 

@@ -62,7 +62,10 @@ FIXED: dict[str, dict[str, tuple[Any, ...]]] = {
 
 
 _REACH, _ELEMENT = 12, 3
-"""For shrinking: how many draws after a list's length an element may start, and how many draws it may have."""
+"""Limits for `smaller`, which guesses which random numbers produced a list element in order to remove it.
+
+The element starts at most `_REACH` numbers after the list's length, and uses at most `_ELEMENT` numbers.
+"""
 
 
 class Draws:
@@ -83,7 +86,11 @@ class Draws:
         return options[number]
 
     def is_left_out(self) -> bool:
-        """Decide whether a nullable field is null: once in _NULL_ODDS times, or always once a replay is used up."""
+        """Decide whether a nullable field is null.
+
+        A random choice is null with a probability of 1 / _NULL_ODDS. A replay repeats the recorded choice, and chooses
+        null when it has run out of choices.
+        """
         if isinstance(self._source, random.Random):
             number = 0 if self._source.randrange(_NULL_ODDS) == _NULL_ODDS - 1 else 1
         else:
@@ -94,10 +101,10 @@ class Draws:
 
 
 def smaller(draws: Sequence[int]) -> Iterator[list[int]]:
-    """Yield simpler lists of draws: first with parts removed, then with lower numbers, then with both changes.
+    """Yield simpler variants of a request's random numbers, to find a minimal request that shows a difference.
 
-    The last kind removes an element from a list in the request. It lowers the draw for the list's length, and drops the
-    draws for the element.
+    The first variants drop some numbers, the next ones lower a number, and the last ones do both. Doing both removes an
+    element from a list in the request: it lowers the list's length and drops the element's numbers.
     """
     size = max(1, len(draws) // 2)
     while size:
@@ -179,9 +186,10 @@ class Pools:
 
 
 def is_ambiguous(name: str, values: dict[str, Any]) -> bool:
-    """Return whether Kafka mixes up the request's items, never responds, or fails the whole request.
+    """Return whether to skip a random request because Kafka's response to it cannot be compared.
 
-    Responses to such requests cannot be compared. Each kind has its own case, and an entry in known.py.
+    Kafka mixes up the items of such a request, never responds, or fails it as a whole. An example is a Produce request
+    that names a partition twice. Each such behaviour has its own case, and an entry in known.py.
     """
     topics = values.get("topics") or ()
     if name == "Metadata":

@@ -14,7 +14,10 @@ from functools import cache
 from typing import Any, Final
 
 _CASES: Final = ("compat.kit.differential.cases.", "compat.kit.differential.drawing")
-"""The hashed modules. `run.py` and normalization are left out, because most changes there affect no recording."""
+"""The modules whose source is hashed.
+
+`run.py` and the response normalization are left out, because most changes there affect no recording.
+"""
 
 
 def fingerprint(function: Callable[..., Any]) -> str:

@@ -24,7 +24,10 @@ Patterns = str | tuple[str, ...]
 
 
 class Place(NamedTuple):
-    """The steps in which a difference appears, its field (`[]` is any index), and the values of both servers."""
+    """Patterns that match one known difference.
+
+    They match the case name, the step's note, the field's path (`[]` stands for any index), and each server's value.
+    """
 
     case: Patterns
     note: Patterns
@@ -58,7 +61,7 @@ def _expression(pattern: str) -> re.Pattern[str]:
 
 
 def at(case: Patterns, note: Patterns, *fields: tuple[Patterns, Patterns, Patterns]) -> tuple[Place, ...]:
-    """Return a place for each field that differs in these steps. A field is (path, klamm's value, Kafka's value)."""
+    """Return one `Place` for each of `fields`, which are (path, klamm's value, Kafka's value)."""
     return tuple(Place(case, note, *field) for field in fields)
 
 

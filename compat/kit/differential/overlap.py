@@ -1,4 +1,4 @@
-"""Lets cases run while others wait, without putting more load on a server than one case does.
+"""Runs cases concurrently, without putting more load on a server than a single case does.
 
 Each case has a thread, but the requests to a server take turns: the next one goes out when the previous one has its
 response, or has been pending for `_TURN_S`. A slow server therefore gets no burst of requests, and if a server goes
@@ -20,11 +20,14 @@ T = TypeVar("T")
 _TURN_S: Final = 0.05
 """A request that takes longer than this is probably waiting, as a JoinGroup does for other members."""
 _MAY_WAIT: Final = ("JoinGroup", "SyncGroup", "Fetch", "ShareFetch")
-"""The APIs for which a late response is no sign that the server is going down."""
+"""APIs that can block by design, so a late response does not suggest that the server has crashed."""
 _IDLE_S: Final = 0.15
 """A case that has recorded no step for this long counts as waiting."""
 _BUSY_MAX: Final = 3
-"""The number of cases that run without waiting. With several, the kit can process a response while the server works."""
+"""The maximum number of active cases, not counting those that are waiting.
+
+With more than one, the kit can process a response while the server handles the next request.
+"""
 _CASES_MAX: Final = 64
 _POLL_S: Final = 0.02
 
@@ -37,11 +40,14 @@ class Turns:
         self.queue: deque[object] = deque()
         self._count, self._free_at = 0, 0.0
         self._unanswered: deque[tuple[int, str, str]] = deque()
-        """The number, the case and the API of each request that was sent after the newest answered one."""
+        """(sequence number, case, API) of each request that was sent after the last one to get a response."""
 
     @contextmanager
     def take(self, case: str, api: str, *, awaits_response: bool = True) -> Iterator[None]:
-        """Wait for a turn. The block sends one request, and raises an exception if no response comes."""
+        """Wait until this case may send a request.
+
+        The `with` block must send exactly one, and raise an exception if it gets no response.
+        """
         with self._changed:
             self.queue.append(ticket := object())
             while (remaining_s := self._free_at - time.monotonic()) > 0 or self.queue[0] is not ticket:
@@ -66,18 +72,21 @@ class Turns:
                     self._changed.notify_all()
 
     def unanswered_cases(self) -> list[str]:
-        """Return the cases whose requests came after the newest answered one, in the order of those requests."""
+        """Return the cases that have sent a request since the last answered one, oldest request first.
+
+        If the server has crashed, the first of them is the likely cause.
+        """
         return [case for _, case, _ in list(self._unanswered)]
 
 
 class Overlap:
-    """Runs one batch of cases."""
+    """Runs a batch of cases concurrently, each in its own thread."""
 
     def __init__(self) -> None:
         self._turns: dict[int, Turns] = {}
         self._last_steps: dict[str, float] = {}
         self.is_stopped = False
-        """Whether to start no more cases, and to end the running ones at their next request."""
+        """If set, no more cases start, and the running ones end at their next request."""
 
     def turns(self, server: object) -> Turns:
         return self._turns.setdefault(id(server), Turns())
@@ -86,7 +95,10 @@ class Overlap:
         self._last_steps[case] = time.monotonic()
 
     def run(self, cases: Iterable[str], function: Callable[[str], T], results: Callable[[T], None]) -> None:
-        """Call `function` for each case in a thread. This thread passes each result to `results` when it is ready."""
+        """Call `function` for each case in its own thread.
+
+        The calling thread passes each result to `results` as soon as it is ready.
+        """
         unstarted = deque(cases)
         running: dict[Future[T], str] = {}
         with ThreadPoolExecutor(_CASES_MAX) as pool:

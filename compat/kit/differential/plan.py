@@ -19,7 +19,10 @@ TIMEOUT_S: Final = 20.0
 SILENCES_MAX: Final = 3
 RECORDED_PREFIX: Final = "kit-000000000000-"
 RECORDED_TOKEN: Final = f"{RECORDED_PREFIX}0-"
-"""The token with which Kafka was recorded. Every token has this length, because it affects the sizes of responses."""
+"""The name prefix (`Plan.token`) that was used when Kafka's responses were recorded.
+
+All tokens have this length, because the length of names affects the size of responses.
+"""
 
 Served = Mapping[int, range]
 """The versions that a server advertises, by API key."""
@@ -35,11 +38,17 @@ class Plan(NamedTuple):
     is_short: bool = False
     """Whether to send only the lowest and the highest version, and fewer random requests."""
     token: str = ""
-    """The beginning of all topic and group names, which keeps them apart from those of earlier runs."""
+    """The prefix of all topic and group names, which keeps them apart from those of earlier runs."""
     prefix: str = ""
-    """The run's prefix if one of the servers is guarded. The other server then skips the same steps."""
+    """The name prefix that limits what the run may change, if either server holds other people's data.
+
+    Requests that would change anything else are skipped on both servers.
+    """
     accepted: tuple[Served, Served] | None = None
-    """If the reference is a recording: the versions of the tested server's broker and of its controller."""
+    """The versions that the tested server's broker and controller listeners support.
+
+    This is set only if the server is compared with a recording.
+    """
     timeout_s: float = TIMEOUT_S
     """The time to wait for a response, and for a change to take effect."""
     last_step: int = 0
@@ -49,7 +58,7 @@ class Plan(NamedTuple):
     overlap: Overlap | None = None
     """The scheduler, if other cases or rounds may run at the same time."""
     only_round: int | None = None
-    """The one round to run of a case that has rounds, or None for all of them."""
+    """For a case that repeats in rounds: the only round to run, or None to run them all."""
 
     def on_controller(self) -> Plan:
         """Return the plan for requests to a controller listener."""
@@ -83,4 +92,4 @@ def _known(request: type[Message], served: Served | None) -> list[int]:
 
 
 WHOLE: Final = Plan()
-"""All versions of all APIs."""
+"""The default plan, which sends all versions of all APIs."""

@@ -1,6 +1,7 @@
-"""Kafka's recorded responses, which take the place of a live reference. `recording.py` writes them.
+"""Reads Kafka's recorded responses, so that a server can be compared without running Kafka.
 
-Each case is recorded twice: with all of its requests, and with only those that the guard lets through.
+`recording.py` writes them. Each case is recorded twice: with all of its requests, and with only those that are safe on
+a server that holds other people's data (`compat.kit.guard`).
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from compat.kit.differential.step import Skipped, Step
 from klamm.kproto.release import KAFKA_VERSION
 
 RECORDED: Final = "recorded"
-"""The name of this reference on the command line."""
+"""The command line name that selects the recordings as the server to compare with."""
 FOLDER: Final = Path(__file__).resolve().parents[1] / "recordings"
 SUFFIX: Final = ".json.xz"
 ADVERTISED: Final = "api_versions.advertised"
@@ -48,7 +49,7 @@ def _as_step(number: int, row: list[Any]) -> Step:
 
 
 class RecordedKafka:
-    """The reference in a run without a live Kafka."""
+    """Supplies Kafka's recorded responses in place of a running Kafka."""
 
     name = f"Kafka {KAFKA_VERSION} (recorded)"
 

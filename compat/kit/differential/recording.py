@@ -110,7 +110,7 @@ def _record(kafka: Brokers, case: str) -> dict[str, Any] | None:
 
 
 def _record_guarded(kafka: Brokers, case: str) -> dict[str, Any]:
-    """Run a case with only the requests that the guard lets through."""
+    """Record a case with only the requests that are safe on a server that holds other people's data."""
     target = kafka.for_case(case)
     steps, cut = as_reference(
         *steps_on(target, case, all_cases()[case], _plan(target)._replace(prefix=RECORDED_PREFIX))

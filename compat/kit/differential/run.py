@@ -61,17 +61,17 @@ TRANSIENT = frozenset({
 """Errors that a correct server may send for a while, and that every client retries."""
 
 _WITH_NAMES_IN_BYTES = ("JoinGroup", "SyncGroup", "DescribeGroups")
-"""APIs whose responses have subscriptions or assignments, which contain topic names."""
+"""APIs whose responses contain topic names inside encoded subscriptions or assignments."""
 _BASE64 = re.compile(r'(?<=")(?:[A-Za-z0-9+/]{4}){6,}(?:[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{2}==)?(?=")')
 TOPIC_SOURCE = 1
-"""The source of a setting that was set on the topic itself."""
+"""The DescribeConfigs `config_source` of a setting that was set on the topic itself."""
 _BROKEN_VERSION = frozenset({
     errors.UNKNOWN_SERVER_ERROR, errors.UNSUPPORTED_VERSION, errors.INVALID_REQUEST, errors.CORRUPT_MESSAGE,
 })  # fmt: skip
-"""Errors with which a server reacts to a valid setup request that it has misread."""
+"""Errors that suggest a server mishandles an API version, if it returns them for a valid setup request."""
 _OTHER_VERSION_TIMEOUT_S = 1.0
 _RETRY_AFTER_A_TIMEOUT_S = 1.0
-"""How long a case retries a transient error once it has already waited for something in vain."""
+"""The shorter time limit for retrying a transient error, used once one of the case's waits has timed out."""
 _DENIED = {
     errors.POLICY_VIOLATION: "a policy of the server",
     errors.TOPIC_AUTHORIZATION_FAILED: "the ACLs of the server",
@@ -79,9 +79,12 @@ _DENIED = {
     errors.CLUSTER_AUTHORIZATION_FAILED: "the ACLs of the server",
     errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED: "the ACLs of the server",
 }
-"""Errors that are decisions of a server's owner."""
+"""Errors caused by the ACLs or policies that a server's operator has set, each with its cause."""
 _NOT_DENIED = {("DeleteRecords", errors.POLICY_VIOLATION), ("Produce", errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)}
-"""Kafka's own errors for a compacted topic, and for a transactional batch without a transactional id."""
+"""Exceptions to `_DENIED`, which Kafka returns even without ACLs or policies.
+
+They occur for DeleteRecords on a compacted topic, and for a transactional batch without a transactional id.
+"""
 _OF_THE_OWNER = ("DescribeAcls", "DescribeClientQuotas", "DescribeUserScramCredentials")
 
 Show = Callable[[Any], Json]
@@ -101,11 +104,11 @@ class SetupFailed(RuntimeError):
 
 
 class CaseEnded(BaseException):
-    """A case has taken its last step: the one that the plan names, or one at which the server fell silent."""
+    """Ends a case early, because it has reached `Plan.last_step` or the server has stopped responding."""
 
 
 class _OtherRound(Exception):
-    """Ends a round at its first request, because the plan selects another round."""
+    """Skips a round of a case at its first request, because `Plan.only_round` selects another round."""
 
 
 def batch(*values: bytes | None, **options: Any) -> bytes:
@@ -116,7 +119,7 @@ def batch(*values: bytes | None, **options: Any) -> bytes:
 
 
 class Peer:
-    """A client whose exchanges become steps. It has one connection, and reconnects when needed."""
+    """A client that records each request and response as a step. It has one connection, and reconnects when needed."""
 
     def __init__(
         self, run: Run, client_id: str, bootstrap: str, listener: str = "", access: Access | None = None
@@ -155,7 +158,7 @@ class Peer:
         self.timeout_s = before
 
     def send(self, cls: type[Message], version: int, **values: Any) -> int:
-        """Send a request (`fit`) without waiting for its response. Returns the number to pass to `receive`."""
+        """Build a request with `fit`, and send it without waiting. Return the number to pass to `receive`."""
         sent = self._run.prepare(self._name(cls), cls, version, values, self._plan)
         with self._run.turn(sent.api, awaits_response=False):
             number = self.wire().send(sent.request, sent.version)
@@ -176,9 +179,9 @@ class Peer:
         return answer
 
     def ask(self, cls: type[Message], version: int, note: str = "", show: Show | None = None, **values: Any) -> Any:
-        """Send a request (`fit`), and record and return its response. Returns None if no valid response came.
+        """Build and send a request, and record and return its response. Return None if no valid response came.
 
-        `show` selects what to record, for a response whose normal form would still depend on the server.
+        `show` selects the parts to record. Use it if even the normalized response would differ between servers.
         """
         try:
             sent = self._run.prepare(self._name(cls), cls, version, values, self._plan)
@@ -226,7 +229,10 @@ class Peer:
         return answer
 
     def name_member(self, sent: Sent, answer: Any) -> None:
-        """Replace a new member id with a variable, whatever format the server has chosen for it."""
+        """Register the member id in a JoinGroup response, so that recorded steps show a placeholder for it.
+
+        Each server generates its own ids in its own format, so the ids themselves cannot be compared.
+        """
         if sent.api == "JoinGroup" and answer.member_id not in ("", getattr(sent.request, "member_id", "")):
             owner = getattr(sent.request, "group_instance_id", None) or self.client_id
             self._run.names.add_member(answer.member_id, owner)
@@ -272,15 +278,16 @@ class Run:
         self._topic_names: dict[bytes, str] = {}
         self._looped: set[tuple[str, int]] = set()
         self._fruitless_waits = 0
-        """How often the case has waited in vain for something that it then recorded anyway."""
+        """How many of the case's waits have timed out without ending the case."""
         self.missing_api = ""
-        """An API whose loop the case has left out, although that loop changed Kafka's state when it was recorded."""
+        """An API that the case skipped because the server lacks it, although it changed Kafka's state in the recording.
+        """
         self.last_sent: Sent | None = None
         self.last_response: Message | Json = None
         self.client = self.peer("compat")
 
     def record(self, api: str, version: int, note: str, outcome: Json, detail: str = "") -> None:
-        """Add a step. The run's token is removed from all names, so that steps of different runs can be compared."""
+        """Add a step. The run's unique name prefix is removed from it, so that different runs can be compared."""
         texts = [(path, self.names.in_text(words)) for path, words in texts_in(outcome)]
         sent, note = self.last_sent, note + self._round
         if isinstance(outcome, Skipped):
@@ -304,7 +311,7 @@ class Run:
         return base64.b64encode(data.replace(token, RECORDED_TOKEN.encode())).decode() if token in data else match[0]
 
     def prepare(self, api: str, cls: type[Message], version: int, values: Mapping[str, Any], plan: Plan) -> Sent:
-        """Build a request (`fit`) in `version`, or else in the nearest version that can be sent. Raises NotServed."""
+        """Build a request in `version`, or else in the nearest supported version. Raises NotServed if there is none."""
         if 0 < self.plan.last_step <= len(self.steps):  # the last step was a stop, which ends only its round
             raise CaseEnded
         if self.plan.only_round not in (None, self.rounds):
@@ -327,7 +334,7 @@ class Run:
         return self.last_sent
 
     def turn(self, api: str, *, awaits_response: bool = True) -> AbstractContextManager[None]:
-        """Return the context in which to send a request, so that overlapping cases take turns."""
+        """Return a context manager that waits for this case's turn to send, as concurrent cases share the server."""
         overlap = self.plan.overlap
         if overlap is None:
             return nullcontext()
@@ -354,14 +361,21 @@ class Run:
             raise CaseEnded  # each of the remaining rounds could take another timeout
 
     def bypass_guard(self, what: str) -> None:
-        """Call this before sending anything that is not a single request. Raises Refused if there is a guard."""
+        """Raise Refused if the server's data is protected by `compat.kit.guard`.
+
+        Call this before sending anything that the guard cannot check, which is anything but a single request.
+        """
         if self.plan.prefix or (self.server is not None and self.server.guard is not None):
             raise Refused(f"the guard cannot check {what}")
         if self.access != OPEN:
             raise NotServed(f"{what} cannot go through TLS or SASL")
 
     def check_allowed(self, response: Message) -> None:
-        """Raise Refused, or UnsuitableServer after a write, if a running server's owner decides the response."""
+        """Raise an exception if the response reflects how an existing server is configured, so cannot be compared.
+
+        For example, its ACLs deny the request. A denied read raises Refused, which skips the step. A denied write or a
+        disabled group protocol raises UnsuitableServer, which ends the case.
+        """
         api = api_of(response)
         if self.plan.prefix and api in _OF_THE_OWNER:
             raise Refused(f"{api} shows what the owner of the server has set")
@@ -487,7 +501,10 @@ class Run:
         return bool(response.topics[0].partitions[0].offset == 0)
 
     def begin_round(self, number: int) -> None:
-        """Give the following steps and names a round number, so that they match even if an earlier round has failed."""
+        """Start a new round: label the following steps with its number, and restart the numbering of new names.
+
+        The two servers' steps then line up even if an earlier round ended early on one of them.
+        """
         self.rounds, self._round, self._topics = number, f"{ROUND} {number}", 100 * number
 
     def new_name(self, of: str = "topic") -> str:
@@ -522,7 +539,7 @@ class Run:
         return Topic(name, topic_id)
 
     def _ignored_settings(self, name: str, settings: Mapping[str, str]) -> str:
-        """Describe a setting for which a new topic still has the server's default, or return ""."""
+        """Return a message if the server ignored one of a new topic's settings and kept its default, or else ""."""
         resource = {"resource_type": TOPIC, "resource_name": name, "configuration_keys": list(settings)}
         with suppress(NotServed, Refused, OSError, InvalidResponse, IndexError):
             for row in self.quiet(DescribeConfigsRequest, 1, resources=[resource]).results[0].configs:
@@ -581,9 +598,10 @@ class Run:
         raise SetupFailed(failure)
 
     def patient_attempts(self) -> Iterator[int]:
-        """Yield attempts for a few seconds. Unlike `attempts`, it then ends, so that the next step shows the result.
+        """Yield attempt numbers for a few seconds. Unlike `attempts`, do not raise an exception when time is up.
 
-        The more often the case has waited in vain, the shorter it waits, because each round may do so several times.
+        The next step then records whatever state the server is in. The limit gets shorter with each wait that times
+        out, because a case can have many such waits.
         """
         failures = self._fruitless_waits + 2 * len(self._timeouts)
         limit_s = self.plan.timeout_s / (4 if failures < 2 else 40 if failures < 5 else 200)
@@ -633,9 +651,9 @@ class Run:
 
 
 def _paced(limit_s: Callable[[], float]) -> Iterator[int]:
-    """Yield 1, 2, 3 and so on, each after a longer pause, until the limit has passed.
+    """Yield 1, 2, 3 and so on, with growing pauses, until the time limit has passed.
 
-    The last number comes after the limit, so a stall of the kit itself cannot make a wait fail.
+    One last number is yielded after the limit. The caller thus gets a final attempt even if this process was stalled.
     """
     began = time.monotonic()
     for number in count(1):

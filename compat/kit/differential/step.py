@@ -15,9 +15,9 @@ FAILURES: Final = (CLOSED, SILENT, MALFORMED, WRONG_CORRELATION_ID, RESPONSE_TO_
 """The outcomes of a request that got no valid response."""
 
 STOPPED: Final = "stopped"
-"""The `api` of an extra step that records an exception, which stopped the case or one of its rounds."""
+"""The `api` value of a pseudo-step, which records the exception that stopped a case or one of its rounds."""
 ROUND: Final = ", round"
-"""In a case that runs in rounds, each note ends with this and the round's number."""
+"""The separator between a step's note and its round number, as in "commit, round 2"."""
 ON_CONTROLLER: Final = " @controller"
 """The suffix of an API's name if the request went to a controller listener."""
 
@@ -33,7 +33,11 @@ class Sent(NamedTuple):
 
 
 class Step(NamedTuple):
-    """A request's outcome: its response, one of `FAILURES`, or `Skipped`. Recordings store the fields up to `texts`."""
+    """One request of a case and its outcome.
+
+    `outcome` is the normalized response, one of `FAILURES`, or a `Skipped`. `note` is the case's label for the request.
+    A recording stores only `api`, `version`, `note`, `outcome` and `texts`.
+    """
 
     api: str
     version: int

@@ -46,7 +46,7 @@ class TextCard:
         self.used: set[Place] = set()
         self._responses = 0
         self._seen: dict[int | str, Counter[str]] = {"equal": Counter(), "unexplained": Counter()}
-        """The reference's messages by verdict, which is "equal", "unexplained" or a known difference's number."""
+        """Counts the reference server's messages by verdict: "equal", "unexplained" or a known difference's number."""
         self._differences: dict[str, list[str]] = {}
 
     def add(self, case: str, left: Sequence[Step], right: Sequence[Step]) -> list[Difference]:

@@ -15,7 +15,7 @@ from compat.kit.differential.run import Run
 CaseFunction = Callable[[Run], None]
 _cases: dict[str, CaseFunction] = {}
 SPECIAL: dict[str, str] = {}
-"""The kind of broker (`compat.kit.pairs.KINDS`) for each case that needs special settings."""
+"""Maps each case that needs special broker settings to the name of those settings in `compat.kit.pairs.KINDS`."""
 
 
 def case(function: CaseFunction) -> CaseFunction:
@@ -47,7 +47,7 @@ def _case_on(kind: str, function: CaseFunction) -> CaseFunction:
 
 
 def add_case(name: str, function: CaseFunction, kind: str = "") -> None:
-    """Register a generated case under `name`. `kind` is the kind of broker that it needs."""
+    """Register a generated case under `name`. `kind` selects broker settings from `compat.kit.pairs.KINDS`."""
     _cases[name] = function
     if kind:
         SPECIAL[name] = kind

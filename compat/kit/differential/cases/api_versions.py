@@ -25,7 +25,7 @@ def advertised(run: Run) -> None:
 
 @case
 def consistent(run: Run) -> None:
-    """A server may advertise what it likes, but must advertise the same in every version."""
+    """Check that every version of ApiVersions returns the same version ranges, whatever those ranges are."""
 
     def ranges(answer: Any) -> set[tuple[int, int, int]]:
         return {(row.api_key, row.min_version, row.max_version) for row in answer.api_keys}
@@ -50,7 +50,7 @@ def consistent(run: Run) -> None:
 
 @case
 def too_new(run: Run) -> None:
-    """A client opens with its newest version. A server that lacks it must refuse in version 0 (KIP-511)."""
+    """Send an ApiVersions version that is too new. The server must reject it with a v0 response (KIP-511)."""
     request = ApiVersionsRequest(client_software_name="compat", client_software_version="1.0")
     for note, version in (("the newest version that clients send", APIS[API_VERSIONS].high), ("a future version", 99)):
         with connect(run.target.bootstrap, run.plan.timeout_s, "compat", run.access) as wire:

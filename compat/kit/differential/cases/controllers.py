@@ -206,7 +206,11 @@ def register_controllers(run: Run) -> None:
 
 @case
 def envelopes(run: Run) -> None:
-    """Envelope is meant for brokers. Without an authorizer anyone may send it, so its content gets validated."""
+    """Send Envelope requests as an ordinary client.
+
+    Normally only brokers send them. Without an authorizer anyone may, so the controller goes on to validate their
+    content.
+    """
     peer = run.controller()
     principal = b"\0\0\5User\x0aANONYMOUS\0\0"
     inside = struct.pack(">hhih", 19, 4, 7, 3) + b"odd" + struct.pack(">ii", 0, 30000) + b"\0"

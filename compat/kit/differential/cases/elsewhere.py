@@ -149,7 +149,7 @@ def asked_of_a_broker_when_nobody_leads(run: Run) -> None:
 
 
 def _shown(run: Run, layout: _Layout, note: str) -> None:
-    """Record how the describing APIs show these topics and the cluster."""
+    """Record what Metadata, DescribeTopicPartitions and DescribeCluster report about the topics and the cluster."""
     names = [{"name": topic.name} for topic in layout]
     for version in run.versions(MetadataRequest):
         run.client.ask(MetadataRequest, version, note, _but_for_the_controller(run, version), topics=names,

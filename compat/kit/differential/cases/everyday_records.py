@@ -50,7 +50,10 @@ def produce_and_consume(app: App) -> None:
 
 @everyday()
 def long_poll(app: App) -> None:
-    """A fetch that finds no records waits for them. A busy machine only waits longer, which is no finding."""
+    """Check that a fetch waits if there are no records.
+
+    There is no upper bound, because a busy machine can make it wait longer.
+    """
     topic = app.run.topic()
     wanted = [
         {"topic": topic.name, "topic_id": topic.topic_id, "partitions": [{"partition": 0, "partition_max_bytes": 1000}]}
@@ -136,7 +139,7 @@ def several_partitions(app: App) -> None:
         ]
 
     def records(number: int, index: int) -> dict[str, Any]:
-        """Give each partition another number of records, so that a server cannot swap them unnoticed."""
+        """Return a different number of records for each partition, to detect a server that mixes up partitions."""
         return {"index": index, "records": batch(*[b"%d-%d" % (number, index)] * (1 + 2 * number + index))}
 
     for note in ("two topics with two partitions", "the same partitions again"):

@@ -42,7 +42,10 @@ def compressed(run: Run) -> None:
 
 @case
 def by_replicas(run: Run) -> None:
-    """Fetch with the replica ids of non-followers, of the leader itself, of a debugging client and of a future log."""
+    """Fetch with unusual replica ids.
+
+    They are those of a broker that is no follower, the leader itself, a debugging client and a future replica.
+    """
     topic = run.topic()
     run.produce(topic, batch(b"a", b"b"))
     for version in run.versions(FetchRequest):

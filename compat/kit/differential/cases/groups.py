@@ -62,7 +62,7 @@ def join_values(group: str, member: str = "", **more: Any) -> dict[str, Any]:
 
 
 def joined(peer: Peer, version: int, group: str, note: str = "join", **more: Any) -> Any:
-    """Join a group, again with the assigned member id if one is required. Return the last response."""
+    """Send JoinGroup, and repeat it with the assigned member id after MEMBER_ID_REQUIRED. Return the last response."""
     answer = peer.ask(JoinGroupRequest, version, note, **join_values(group, **more))
     if answer.error_code == MEMBER_ID_REQUIRED:
         answer = peer.ask(JoinGroupRequest, version, f"{note} again", **join_values(group, answer.member_id, **more))
@@ -410,7 +410,7 @@ def rejected_requests_to_new_groups(run: Run) -> None:
 
 @case
 def null_client_id(run: Run) -> None:
-    """A member id begins with the client id, which the request header may omit."""
+    """Join with a null client id in the request header. Kafka uses the client id as the member id's prefix."""
     peer = run.peer(cast(str, None))
     for version in run.versions(JoinGroupRequest, low=3, high=4):
         group = coordinator(run, run.new_name("group"))

@@ -14,7 +14,10 @@ from klamm.proxy.normalize import Json
 
 
 def _codes(response: Any) -> Json:
-    """Show the sorted errors and whether the client is throttled. Which topics Kafka rejects is unpredictable."""
+    """Return the response's error codes, whether each has a message, and whether the client is throttled.
+
+    The errors are sorted and have no topic names, because it is unpredictable which topics Kafka rejects.
+    """
     rows = next(getattr(response, name) for name in ("topics", "responses", "results") if hasattr(response, name))
     return [sorted([row.error_code, bool(row.error_message)] for row in rows), response.throttle_time_ms > 0]
 

@@ -144,7 +144,10 @@ def beside_others(run: Run) -> None:
 
 @case
 def produced(run: Run) -> None:
-    """At the first batch, the leader verifies that the partition is in the transaction. From v12 on, it adds it."""
+    """Check that the leader verifies a transaction's first batch with the coordinator.
+
+    Before Produce v12, the partition must already be in the transaction. From v12 on, the leader adds it.
+    """
     topic = run.topic()
     for version in run.versions(ProduceRequest):
         producer, sequence = begin(run), 0

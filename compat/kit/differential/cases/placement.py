@@ -17,7 +17,7 @@ Places = Sequence[tuple[str, Sequence[int]]]
 
 
 def _places(name: str, other: str) -> tuple[tuple[str, Places], ...]:
-    """Return valid and invalid ways to list partitions by topic, each with its note."""
+    """Return valid and invalid lists of topics and partitions, each with a label for its step."""
     return (
         ("one partition", [(name, [0])]),
         ("two partitions", [(name, [0, 1])]),
@@ -63,7 +63,10 @@ def elect_leaders(run: Run) -> None:
 
 @case
 def elect_all_leaders(run: Run) -> None:
-    """Request elections for all partitions, none of which needs one. Compare only codes: other cases' topics vary."""
+    """Request leader elections for all partitions, although none needs one.
+
+    Only the error codes are compared, because the response also lists the topics of other cases.
+    """
     for version in run.versions(ElectLeadersRequest):
         for kind in (0, 1) if version else (0,):
             answer = run.quiet(

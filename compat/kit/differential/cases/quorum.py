@@ -83,7 +83,7 @@ def wrong_updates(run: Run) -> None:
 
 
 def _topics(**partition: Any) -> tuple[tuple[str, list[dict[str, Any]]], ...]:
-    """Return valid and invalid ways to name the metadata partition, each with its note."""
+    """Return valid and invalid ways to name the metadata partition, each with a label for its step."""
     one = {"partition_index": 0, **partition}
     return (
         ("the log", [{"topic_name": METADATA, "partitions": [one]}]),

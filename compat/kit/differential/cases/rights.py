@@ -20,7 +20,10 @@ Requests = Iterator[tuple[str, dict[str, Any]]]
 
 
 def requests(mine: Topic, other: Topic, group: str, txn: str) -> Requests:
-    """Yield each request as (API, fields). Most name one resource that the user may have access to, and one other."""
+    """Yield each request as (API, fields).
+
+    Most requests name two resources: one that the users' ACLs cover, and one that they do not.
+    """
     topics, groups, txns = (mine, other), [group, f"{group}-other"], [txn, f"{txn}-other"]
     yield from _record_requests(topics)
     yield from _coordinator_requests(topics, groups, txns)

@@ -142,7 +142,8 @@ class Shared:
         return Sharer(self.run, self.group, number, self.topic, self.version)
 
     def stay(self) -> None:
-        """Open a session that reads nothing, because klamm unloads a group's partitions when it has no members."""
+        """Keep an idle member's session open, because klamm unloads a share group's partitions when it has no members.
+        """
         self.member(9).fetch("stays", topics=[])
 
 

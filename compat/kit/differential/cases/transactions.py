@@ -174,7 +174,7 @@ def offsets(run: Run) -> None:
 
 
 def _started(run: Run, topic: Topic, before: str, version: int) -> Producer:
-    """Return a producer that is new, or whose last transaction was committed or aborted, as `before` says."""
+    """Return a producer in the state that `before` names: new, after a commit, or after an abort."""
     producer = begin(run)
     if not before:
         return producer
@@ -191,7 +191,10 @@ def _started(run: Run, topic: Topic, before: str, version: int) -> Producer:
 
 @case
 def ends(run: Run) -> None:
-    """End an open transaction after some invalid attempts, then repeat the request, and then send its opposite."""
+    """Test EndTxn on an open transaction.
+
+    Send invalid requests first, then a valid one, then a retry, and finally an abort after the commit or vice versa.
+    """
     topic = run.topic(2)
     for version in run.versions(EndTxnRequest):
         for commit in (True, False):

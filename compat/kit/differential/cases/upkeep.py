@@ -117,7 +117,10 @@ def _forgotten(run: Run, topic: Topic) -> None:
 
 @lively_case
 def producers_expire(run: Run) -> None:
-    """Producers expire by their records' timestamps. An expired one may resume at any sequence, even a duplicate."""
+    """Check that producer state expires according to record timestamps.
+
+    After that, the broker accepts any sequence number from the producer, even a duplicate.
+    """
     topic = run.topic()
     producer = run.producer_id()
     send(run, "old records", topic, producer, 0)

@@ -1,4 +1,4 @@
-"""Wrong values for every setting of topics, groups, brokers and client metrics. The changes are only validated."""
+"""Cases that try invalid values for every topic, group, broker and client metrics setting, with `validate_only`."""
 
 from __future__ import annotations
 

@@ -86,7 +86,10 @@ class ConsumerSequence(WithClassicMembers):
             self.configure_group({"consumer.assignment.interval.ms": 15000})
 
     def assignor(self) -> str | None:
-        """Return the sequence's only assignor, or None. With a tie of two, Kafka bumps the epoch on every heartbeat."""
+        """Return the one assignor that this sequence uses, or None.
+
+        Members never ask for different assignors, because a tie makes Kafka bump the epoch on every heartbeat.
+        """
         return self._assignor if self._is_static or self.chance(0.25) else None
 
     def subscription(self) -> list[str]:

@@ -25,7 +25,11 @@ KINDS: Final[Mapping[str, type[Sequence]]] = {
 
 
 class Outcome(NamedTuple):
-    """`difference` is empty if there was none. `undecided` is the reason if the sequence had to end early."""
+    """The result of one sequence.
+
+    `difference` describes how the servers differed, if they did. `undecided` says why the sequence ended early, if it
+    did.
+    """
 
     steps: list[str]
     compared: int
@@ -46,7 +50,7 @@ def play(sides: tuple[Side, Side], kind: str, seed: int) -> Outcome:
 
 
 def play_all(pairs: list[tuple[Side, Side]], kind: str, seeds: Iterable[int]) -> Iterator[tuple[int, Outcome]]:
-    """Run one sequence at a time on each pair. Running them in parallel helps because they mostly wait."""
+    """Run the sequences in parallel, one at a time on each pair of `Side`s. They spend most of their time waiting."""
     free = SimpleQueue[tuple[Side, Side]]()
     for pair in pairs:
         free.put(pair)

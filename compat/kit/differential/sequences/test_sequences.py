@@ -1,4 +1,4 @@
-"""A few sequences of each kind, among them those that have found a difference."""
+"""Runs a few sequences of each kind, including the seeds that once found a difference."""
 
 from __future__ import annotations
 

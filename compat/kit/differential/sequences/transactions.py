@@ -37,9 +37,9 @@ class Producer:
         self._sequences = Counter[int]()
 
     def err(self) -> None:
-        """Decide whether the next requests have a wrong epoch.
+        """Decide at random whether the next requests use a wrong producer epoch.
 
-        They all get the same epoch, because klamm verifies pipelined batches together.
+        They all use the same epoch, because klamm verifies pipelined batches together.
         """
         self._error = self.sequence.pick({-1: 2, 1: 1}) if self.sequence.chance(self._errs) else 0
 
@@ -48,7 +48,7 @@ class Producer:
         return {"transactional_id": self.transactional_id, "producer_id": self.id, "producer_epoch": max(epoch, 0)}
 
     def _follow(self, response: Json) -> None:
-        """Adopt the producer id and epoch from an InitProducerId or EndTxn response, unless the producer misses it."""
+        """Adopt the producer id and epoch from an InitProducerId or EndTxn response, or sometimes simulate its loss."""
         if not response["error_code"] and "producer_epoch" in response and not self.sequence.chance(self._errs):
             self.id, self.epoch = response["producer_id"], response["producer_epoch"]
             self._sequences.clear()
