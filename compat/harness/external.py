@@ -55,7 +55,10 @@ def _as_runtime_error(bootstrap: str) -> Iterator[None]:
 
 
 class ExternalTarget(Startable):
-    """The server at `bootstrap` ("host:port") as a target. Unless it is disposable, all requests pass a guard."""
+    """A target for the running server at `bootstrap` ("host:port").
+
+    Unless the server is marked as disposable, `compat.kit.guard` rejects requests that could change existing data.
+    """
 
     def __init__(self, bootstrap: str, access: Access | None = None, *, is_disposable: bool = False) -> None:
         if not (address := re.fullmatch(r"[^,\s/]+:([0-9]{1,5})", bootstrap)) or int(address[1]) > 65535:
@@ -66,9 +69,9 @@ class ExternalTarget(Startable):
         self.topics = TopicSetup()
         self.waits = WaitHistory()
         self.setup_versions: dict[tuple[str, int], int] = {}
-        """For each API version that has failed while preparing a case, the version to send in its place."""
+        """Maps each (API, version) that has failed in a case's setup to the version to use instead."""
         self.left_behind = ""
-        """A sentence about what the cleanup had to leave because the server lacks an API."""
+        """A message that lists the resources which the cleanup could not delete because the server lacks an API."""
 
     @property
     def node_id(self) -> int:
@@ -102,7 +105,7 @@ class ExternalTarget(Startable):
                 raise RuntimeError(f"{self.bootstrap} {problem}; no client can work without Metadata") from error
 
     def probe_topics(self, timeout_s: float = TIMEOUT_S, *, prefers_one_replica: bool = True) -> None:
-        """Find out how to create topics. Raises RuntimeError if the owner forbids creating or deleting them."""
+        """Find out how to create topics. Raises RuntimeError if the server forbids creating or deleting them."""
         with _as_runtime_error(self.bootstrap):
             if self.server.unreachable:
                 self.server.look(timeout_s)

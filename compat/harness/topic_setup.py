@@ -33,21 +33,21 @@ KAFKA_TOPIC_DEFAULTS: Final[Mapping[str, str]] = {
 }
 """The topic settings that affect responses to Produce, Fetch or ListOffsets, with their values in Kafka."""
 _KEEP_FOREVER: Final = {"retention.ms": "-1"}
-"""Always pinned, because the records of the cases are dated 2020."""
+"""Set on every topic, because the test records have timestamps from 2020 and retention would delete them."""
 _DENIED: Final = (errors.POLICY_VIOLATION, errors.TOPIC_AUTHORIZATION_FAILED, errors.CLUSTER_AUTHORIZATION_FAILED)
 _FAILURES: Final = (OSError, ProtocolError, KafkaError, IndexError)
 _TIMED_OUT: Final = "timed out"
 """The message of a socket's TimeoutError."""
 _ATTEMPTS: Final = 3
 _OTHER_VERSION_TIMEOUT_S: Final = 3.0
-"""The timeout for the other versions of an API, once its newest version has failed."""
+"""The shorter timeout for trying an API's older versions after its newest version has failed."""
 _POLLS: Final = 50
 _PAUSE_S: Final = 0.1
 CANNOT_DELETE: Final = "the server does not advertise DeleteTopics, so the kit creates topics only with --disposable"
 
 
 class TopicSetup:
-    """The way to create topics on one server. `probe` finds it."""
+    """The request version, replicas and settings with which to create topics on one server. `probe` finds them."""
 
     def __init__(self) -> None:
         self.replicas = 1
@@ -64,11 +64,11 @@ class TopicSetup:
         self.failed_version = 0
         """The CreateTopics version to which `failure` applies."""
         self.is_silent = False
-        """Whether no CreateTopics version gets a response."""
+        """Whether CreateTopics times out in every version."""
         self.version = apis.APIS[apis.CREATE_TOPICS].high
         """The newest CreateTopics version to use. It is below `failed_version` if an older version works."""
         self.obstacle = ""
-        """The reason if no topic can be created at all."""
+        """Why the server cannot create any topic, or "" if it can."""
 
     def fields(self, partitions: int, configs: Mapping[str, str]) -> dict[str, Any]:
         """Return a topic's fields in CreateTopics. All partitions get one leader, so a request can name several."""

@@ -28,9 +28,10 @@ _EXCEPT: Final = (
 
 
 def in_order(cases: Iterable[str]) -> list[list[str]]:
-    """Split the cases into stages that run one after the other, so that a crash in a risky case costs few results.
+    """Split the cases into stages that run one after the other.
 
-    Within a stage, the everyday cases come first.
+    The cases that are most likely to crash a server run last, so that a crash loses few results. Within a stage, the
+    `everyday.*` cases come first.
     """
     ordered = sorted(cases, key=lambda case: (_risk(case), not case.startswith("everyday.")))
     return [list(stage) for _, stage in groupby(ordered, _risk)]

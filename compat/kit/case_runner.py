@@ -1,4 +1,4 @@
-"""Runs cases on a pair of servers, side by side where they are independent, and notices if the tested server goes down.
+"""Runs cases on two servers, concurrently where they are independent, and detects if the tested server goes down.
 
 `case_loop.py` judges the results in a fixed order, so the report does not depend on which case finishes first.
 """
@@ -28,7 +28,7 @@ class Outage(NamedTuple):
 
 
 class Attempt(NamedTuple):
-    """One run of a case, with what a second run needs in order to wait and to give up as this one did."""
+    """The result of running a case once, and the state that is needed to repeat it with the same timeouts."""
 
     result: CaseResult
     silent_apis: frozenset[str]
@@ -38,7 +38,10 @@ class Attempt(NamedTuple):
 
 
 class CaseRunner:
-    """Gives each run of a case new names. A case runs at most five times: in part, to confirm, or after an outage."""
+    """Runs cases on both servers, with new topic and group names each time.
+
+    A case can run up to five times, because it is repeated to confirm a finding or after a server outage.
+    """
 
     def __init__(self, pair: Pair, cases: Mapping[str, CaseFunction], is_short: bool) -> None:
         self._pair, self._cases = pair, cases
@@ -52,7 +55,10 @@ class CaseRunner:
         self.outage: Outage | None = None
 
     def run(self, names: Sequence[str], on_result: Callable[[CaseResult], None]) -> dict[str, Attempt]:
-        """Run cases side by side. If the server goes down, the result lacks the cases that this has interrupted."""
+        """Run the named cases concurrently, and return an `Attempt` for each.
+
+        If the server goes down, the interrupted cases are left out, except the one that `outage` blames.
+        """
         silent = frozenset(api for api, count in self._silences.items() if count >= SILENCES_MAX)
         timeouts = self._waits.timeouts.copy()
         results = self._run({name: self._plan(name, silent) for name in names}, on_result)
@@ -62,9 +68,10 @@ class CaseRunner:
         }
 
     def repeat(self, attempts: Sequence[Attempt], last_steps: Mapping[str, int]) -> dict[str, CaseResult]:
-        """Run cases of one call to `run` again, side by side. The timeouts since then do not shorten their waits.
+        """Rerun cases concurrently, with the same timeouts as in their first run.
 
-        A case that is in `last_steps` ends after that step.
+        All `attempts` must come from one call to `run`. `last_steps` maps a case to the step after which it should
+        stop.
         """
         later_timeouts, self._waits.timeouts = self._waits.timeouts, attempts[0].earlier_timeouts.copy()
         results = self._run(
@@ -78,7 +85,10 @@ class CaseRunner:
         return results
 
     def count_silences(self, result: CaseResult) -> None:
-        """Count the silence that has ended a case, if any. Any other outcome resets its API's count."""
+        """Track, for each API, how many cases in a row have ended because it got no response.
+
+        Any other outcome resets the API's count. At `SILENCES_MAX`, later cases no longer send that API.
+        """
         steps = [step for step in result.all_steps[0] if not isinstance(step.outcome, Skipped)]
         for step in steps if isinstance(self._pair.left, ExternalTarget) else ():
             api = step.sent.api if step.sent else step.api

@@ -65,7 +65,10 @@ class Pair(NamedTuple):
     timeout_s: float = TIMEOUT_S
 
     def plan(self, *, is_short: bool = False, is_first: bool = True) -> Plan:
-        """Return the plan for one pass over the cases. It has a new token, except in the first pass on new servers."""
+        """Return the plan for one pass over the cases.
+
+        Each pass gets a new prefix for topic and group names, except the first pass on newly started servers.
+        """
         external = _external(self.left, self.right)
         prefix = next((target.server.guard.prefix for target in external if target.server.guard), "")
         is_recorded = isinstance(self.right, RecordedKafka)
@@ -125,7 +128,10 @@ class PairSpec(NamedTuple):
 
 
 def serves(target: Reference, listener: str = "") -> Served:
-    """Return the versions that a running broker or its controller advertises. A foreign controller is not asked."""
+    """Return the API versions that a running broker or its controller advertises.
+
+    The controller is queried only if the kit has started the server.
+    """
     if isinstance(target, RecordedKafka):
         return target.serves(listener)
     access = target.access if isinstance(target, ExternalTarget) else OPEN
@@ -151,7 +157,7 @@ def pair_of(left: OwnedTarget, right: Reference, timeout_s: float = TIMEOUT_S) -
 def running(
     wanted: PairSpec, settings: Mapping[str, str] = SETTINGS, ends: dict[str, str] | None = None
 ) -> Iterator[Pair]:
-    """Start both servers, and remove them afterwards. If `ends` is given, it gets the errors of their shutdown."""
+    """Start both servers, and remove them afterwards. Shutdown errors are added to `ends`, if it is given."""
     left = wanted.make(wanted.left, settings)
     try:
         right = RecordedKafka() if wanted.right == RECORDED else wanted.make(wanted.right, settings)

@@ -280,7 +280,9 @@ class Run:
         self._fruitless_waits = 0
         """How many of the case's waits have timed out without ending the case."""
         self.missing_api = ""
-        """An API that the case skipped because the server lacks it, although it changed Kafka's state in the recording.
+        """An API that the case skipped because the server lacks it.
+
+        In the recording, that API changed Kafka's state, so later responses may differ.
         """
         self.last_sent: Sent | None = None
         self.last_response: Message | Json = None

@@ -1,7 +1,7 @@
-"""Decides which steps of a case count, and what they show.
+"""Decides which steps of a case count towards the score, and which of their differences are findings.
 
-After a write has gone differently on the two servers, their states differ, and so may every later response about the
-same topic, group or transactional id. Such a later step counts only if its responses are equal anyway, or if it sends a
+Once a write has had different effects on the two servers, every later response about the same topic, group or
+transactional id may differ too. Such a later step counts only if its responses are equal anyway, or if it sends a
 request that is invalid in every state.
 """
 
@@ -42,11 +42,11 @@ _INVALID_IN_ANY_STATE: Final = frozenset({
 _STATE_FIELDS: Final = ("producerEpoch", "sessionId", "memberEpoch", "generationId", "leader", "numPartitions")
 """Fields in which a difference shows that the two servers' states have diverged, even if clients accept any value."""
 _BUMPS_EPOCH_SINCE: Final = 5
-"""Since this version, EndTxn also raises the producer's epoch, so no other version has the same effect."""
+"""The first EndTxn version that also bumps the producer epoch. Older versions cannot be sent in its place."""
 
 
 class Finding(NamedTuple):
-    """One mismatch that counts, with the steps of both servers."""
+    """A difference that the report shows, with the step on each server."""
 
     case: str
     target: Step
@@ -85,7 +85,10 @@ class Finding(NamedTuple):
 
     @property
     def is_beyond_timing(self) -> bool:
-        """Whether timing cannot explain the finding. Such a finding counts even if it appears only once."""
+        """Whether the finding is of a kind that is independent of timing, such as a malformed response.
+
+        Such a finding counts even if a second run does not reproduce it.
+        """
         if self.mismatch.kind == Kind.FAILURE:
             return self.mismatch.target in (MALFORMED, WRONG_CORRELATION_ID, RESPONSE_TO_ACKS_0)
         is_late = self.mismatch.field == NO_RECORDS
@@ -112,10 +115,11 @@ def judge(
     is_known: Callable[[Step, Step], bool] = lambda target, reference: False,
     is_repeated: Callable[[Finding], bool] = lambda finding: True,
 ) -> Verdict:
-    """Judge a case.
+    """Compare the two servers' steps in a case, and return the findings and the steps that count.
 
-    Without `allowances`, every difference counts. `is_known` selects the steps whose differences are documented: they
-    count, but yield no findings. A step does not count if `is_repeated` rejects one of its findings.
+    `allowances` has the harmless differences to ignore. If it is None, every difference counts. `is_known` selects the
+    steps whose differences are documented: they count, but yield no findings. A step is left out if `is_repeated`
+    returns False for one of its findings.
     """
     targets, references = result.all_steps
     responses = ([step for step in steps if step.api != STOPPED] for steps in (targets, references))
@@ -140,12 +144,14 @@ def judge(
 def _parted_by_substitutes(
     targets: Sequence[Step], parting_writes: Sequence[tuple[Step, str]]
 ) -> dict[int, dict[str, str]]:
-    """Return the topics and groups whose state diverges at each substitute, with the reasons, by step number.
+    """Infer which topics and groups have diverged because of requests whose responses were not compared.
 
-    A substitute is a request that was sent in another version than the recorded one, so its response is not compared.
-    Its effect is inferred from the same request in a version that was compared. For example, a server has only
-    JoinGroup v5, and a v5 join goes differently than on Kafka. The substitutes for v6 to v9 then do so too, in their
-    own groups. Names that both requests share are left out, so that a substitute cannot hide the compared finding.
+    The result maps a step number to {name: reason}.
+
+    If a server lacks the recorded version of a request, the kit sends another version, a substitute, and cannot compare
+    the response. Suppose that a server supports only JoinGroup v5, and that the v5 join has a different effect than on
+    Kafka. The joins for v6 to v9 are also sent as v5, so their groups must have diverged as well. Names that the
+    compared request uses too are left out, so that its own finding is still reported.
     """
     compared = {
         (step.api, step.version, step.request): (step.sent.names, reason)
@@ -162,7 +168,10 @@ def _parted_by_substitutes(
 
 
 def _aligned(targets: Sequence[Step], references: Sequence[Step]) -> Iterator[tuple[Step, Step | None]]:
-    """Pair the steps. A case may take other steps on the tested server, for example after an unexpected error."""
+    """Pair each step on the tested server with the reference's step, or with None if there is none.
+
+    The two lists can differ, for example after an unexpected error.
+    """
     ours, theirs = ([step[:3] for step in steps] for steps in (targets, references))
     # The note of a random request is the request itself, which can contain a server's own ids.
     if all(
@@ -196,7 +205,10 @@ class _Judge:
         self._case, self._allowances, self._is_known, self._is_repeated = case, allowances, is_known, is_repeated
         self._variables = Variables()
         self._parted: dict[str, str] = {}
-        """The names whose state differs between the servers, each with the reason. "" is the state without a name."""
+        """The topics, groups and transactional ids whose state differs between the servers, each with the reason.
+
+        The key "" stands for state that belongs to none of them.
+        """
         self._parted_by_substitutes = parted_by_substitutes
         self._excuse_for_a_stop = ""
         self._lacks_producer_id = False
@@ -334,7 +346,10 @@ class _Judge:
                 self._parted.setdefault(name, reason)
 
     def _why_parted(self, step: Step) -> str:
-        """Return why the state that a step depends on has diverged, or "". A request without names depends on all."""
+        """Return why the state that a step depends on differs between the servers, or "" if it does not.
+
+        A request that names no topic, group or transactional id depends on all of them.
+        """
         if step.api == "Produce" and self._lacks_producer_id:
             return FOLLOWS
         names = (step.sent and step.sent.names) or self._parted
@@ -359,7 +374,10 @@ def _parts_states(mismatch: Mismatch, grade: Grade) -> bool:
 
 
 def _is_independent(mismatch: Mismatch) -> bool:
-    """Return whether a mismatch cannot be the result of a different state."""
+    """Return whether a mismatch counts even after the two servers' states have diverged.
+
+    For example, accepting a corrupt batch is wrong in any state.
+    """
     if mismatch.kind == Kind.FAILURE:
         return is_failure(mismatch.target) and mismatch.target != SILENT
     acceptable = _INVALID_IN_ANY_STATE | {errors.NONE, errors.UNKNOWN_SERVER_ERROR}

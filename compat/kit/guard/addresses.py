@@ -20,7 +20,10 @@ Address = tuple[str, int]
 _WITH_BROKER_ADDRESSES: Final = frozenset({
     "Metadata", "FindCoordinator", "DescribeCluster", "Produce", "Fetch", "ShareFetch", "ShareAcknowledge",
 })  # fmt: skip
-"""DescribeQuorum is left out: it lists controller listeners, which differ from Metadata's addresses on Kafka too."""
+"""The APIs whose responses contain broker addresses.
+
+DescribeQuorum is left out: it lists controller listeners, which differ from Metadata's addresses on Kafka too.
+"""
 _BROKER_ENDPOINTS: Final = 1
 
 
@@ -35,9 +38,10 @@ class DifferingAddress(NamedTuple):
 
 
 def differing_addresses(response: Message, version: int, brokers: Mapping[int, Address]) -> list[DifferingAddress]:
-    """Compare the addresses in any response with `brokers`, which has Metadata's host and port for each broker id.
+    """Find the broker addresses in a response that contradict Metadata.
 
-    A broker that `brokers` lacks is ignored, because it may have joined since. So is another name for the same host.
+    `brokers` has Metadata's host and port for each broker id. A broker that is not in `brokers` is ignored, because it
+    may have joined since. Two host names that resolve to the same address count as equal.
     """
     api = api_of(response)
     if api not in _WITH_BROKER_ADDRESSES or getattr(response, "endpoint_type", _BROKER_ENDPOINTS) != _BROKER_ENDPOINTS:

@@ -1,4 +1,7 @@
-"""Removes everything with a run's prefix from a server. The cleanup's own requests pass the guard too."""
+"""Deletes the topics, groups and other resources that a test run has created on an existing server.
+
+They are recognized by the run's name prefix. The guard (`rules.py`) also checks the cleanup's own requests.
+"""
 
 from __future__ import annotations
 
@@ -23,13 +26,16 @@ TIMEOUT_S: Final = 90.0
 _PAUSE_S: Final = 0.3
 _FAILURES_MAX: Final = 10
 _FAILING_S_MAX: Final = 8.0
-"""The cleanup gives up on an API that has failed at least twice in a row, and for this long."""
+"""The cleanup gives up on an API after at least two consecutive failures, once it has been failing this long."""
 _COORDINATOR_S_MAX: Final = 20.0
 """How long a coordinator may be unavailable, for example after a restart."""
 _COORDINATOR_AGAIN_S_MAX: Final = 1.0
-"""The limit once an earlier cleanup has waited in vain. The cases, the workload and the libraries each clean up."""
+"""The shorter wait for a coordinator that was already unavailable during an earlier cleanup.
+
+One run cleans up several times: after the cases, the workload and the client libraries.
+"""
 _TIMEOUT_S: Final = 5.0
-"""The timeout of the requests that have little to do, which are all but those about topics."""
+"""The timeout for all requests except Metadata and DeleteTopics, which can take longer."""
 _TOPICS_A_REQUEST: Final = 100
 _ANY, _DELETE, _LEAVE_EPOCH = 1, 1, -1
 _NOT_YET: Final = (errors.COORDINATOR_LOAD_IN_PROGRESS, errors.COORDINATOR_NOT_AVAILABLE, errors.NOT_COORDINATOR)
@@ -39,7 +45,7 @@ _EXPECTED: Final = {
 }  # fmt: skip
 """Error codes that do not suggest that the API is broken."""
 _LISTINGS: Final = ("DescribeAcls", "DescribeClientQuotas", "ListGroups", "ListTransactions")
-"""APIs for which the kit's user needs no permission."""
+"""The listing APIs. CLUSTER_AUTHORIZATION_FAILED from one of them does not count as a failure."""
 _waited_in_vain: set[tuple[str, str]] = set()
 """The (bootstrap address, API) pairs whose coordinator has stayed unavailable in a cleanup of this process."""
 
@@ -53,10 +59,10 @@ class _Broken(Exception):
 
 
 def clean_up(server: Server) -> str:
-    """Remove what the run has created on a guarded server. Later calls do nothing.
+    """Delete the resources that the run has created on an existing server. Later calls do nothing.
 
-    Return a sentence about what had to stay because the server lacks an API, or "". Raises RuntimeError if anything
-    else is left.
+    Return a message that lists what could not be deleted because the server lacks an API, or "". Raises RuntimeError if
+    anything else is left.
     """
     guard = server.guard
     if guard is None or not guard.has_written:
@@ -92,7 +98,11 @@ def _uninterrupted() -> Iterator[None]:
 
 
 class _Cleanup:
-    """Each step finds the run's resources of one kind. It yields their names, and then asks to remove them."""
+    """Deletes a run's ACLs, quotas, groups, topics and other resources from a server.
+
+    Each resource type has a generator method, called a step. It yields the names that it finds, and then sends the
+    requests to delete them.
+    """
 
     def __init__(self, server: Server, ended: Guard) -> None:
         self._ended = ended
@@ -112,7 +122,10 @@ class _Cleanup:
         """The resources that cannot be removed, each with the API that the server lacks."""
 
     def run(self) -> list[str]:
-        """Repeat the steps until two rounds find nothing, as servers create some topics late. Return what is left."""
+        """Repeat the deletion steps until two passes in a row find nothing, and return the resources that are left.
+
+        A single empty pass is not enough, because servers create some topics asynchronously.
+        """
         # ACLs and quotas can hinder the rest. A group cannot be deleted during a transaction, nor share state after its
         # topic.
         steps = (self._acls, self._quotas, self._transactions, self._groups, self._group_configs, self._share_states,
@@ -129,7 +142,7 @@ class _Cleanup:
                 time.sleep(_PAUSE_S)
 
     def _try(self, step: Callable[[], Iterator[str]]) -> list[str]:
-        """Run a step, and return what is worth another round."""
+        """Run one deletion step, and return the resources and errors that call for another pass."""
         names: list[str] = []
         try:
             for name in step():
@@ -147,7 +160,10 @@ class _Cleanup:
         return [name for name in names if name not in self.kept and name not in self._abandoned]
 
     def _call(self, api: str, /, **values: Any) -> Any:
-        """Send a request in the newest version. After each failure, go one version down. Raises _Missing or _Broken."""
+        """Send a request, and return its response. Raises _Missing or _Broken.
+
+        The first call uses the API's newest version. After a failure, the next call tries the next lower one.
+        """
         client = self._topic_client if api in ("Metadata", "DeleteTopics") else self._client
         known = APIS[message_class(f"{api}Request").__schema__.key]
         low, high = self._client.versions().get(known.key, (0, -1))
@@ -242,7 +258,10 @@ class _Cleanup:
                 self._delete_group(group)
 
     def _advertised_kinds(self) -> list[str]:
-        """Return the kinds that a group may have, for a server that does not list groups with their kinds."""
+        """Return the group types that the server supports, judging by the APIs that it advertises.
+
+        This is the fallback if ListGroups does not report a group's type.
+        """
         newer = {"Consumer": CONSUMER_GROUP_DESCRIBE, "Share": SHARE_GROUP_DESCRIBE, "Streams": STREAMS_GROUP_DESCRIBE}
         return [*(kind for kind, key in newer.items() if key in self._client.versions()), "Classic"]
 

@@ -33,7 +33,7 @@ M = TypeVar("M", bound=Message)
 
 TIMEOUT_S: Final = 20.0
 FIRST_RESPONSE_TIMEOUT_S: Final = 5.0
-"""How long an address may take to show that a server is there."""
+"""The timeout for the first response from an address, which shows whether a server is listening there."""
 _ATTEMPTS: Final = 3
 _PAUSE_S: Final = 0.1
 _CONNECTION_FAILURES: Final = (OSError, ValueError, OverflowError, ProtocolError, KafkaError)
@@ -61,7 +61,10 @@ class UnsuitableServer(RuntimeError):
 
 
 class Server:
-    """What the clients of one server share: its address, its brokers, and the guard (None if it is disposable)."""
+    """The state that all clients of one server share: its address, its brokers and its `Guard`.
+
+    The guard is None if the server is marked as disposable, so that its data needs no protection.
+    """
 
     def __init__(self, bootstrap: str, guard: Guard | None, access: Access = OPEN) -> None:
         self.bootstrap, self.guard, self.access = bootstrap, guard, access
@@ -70,12 +73,12 @@ class Server:
         self.unreachable: dict[int, str] = {}
         """The brokers that a client cannot reach at their advertised addresses, each with the reason."""
         self.unverified: set[int] = set()
-        """The brokers at whose advertised addresses a server responds that is not known to be this one."""
+        """The brokers whose advertised address responds, but may belong to a different cluster."""
         self._verified: set[Address] = set()
         self.differing_addresses: set[DifferingAddress] = set()
         """The addresses in responses to any `Client` that contradict Metadata."""
         self.home = -1
-        """The broker for requests that any broker serves."""
+        """The id of the broker that gets the requests which any broker can serve."""
         self.controller = -1
         self.places: dict[tuple[Any, ...], int] = {}
         """The cached leader of each (topic, partition), and the cached coordinator of each (key type, key)."""
@@ -83,7 +86,10 @@ class Server:
         """The broker of each thread's latest Fetch (False) and ShareFetch (True), for requests without partitions."""
 
     def look(self, timeout_s: float = TIMEOUT_S) -> None:
-        """Find the brokers, and try each advertised address that is new or has failed. Each gets `timeout_s`."""
+        """Find the brokers, and connect to each advertised address that is new or has failed before.
+
+        `timeout_s` applies to each address separately.
+        """
         cluster = self._metadata(self.bootstrap, TIMEOUT_S)
         brokers = _brokers_in(cluster)
 
@@ -141,7 +147,10 @@ class Server:
         return is_same_address(address, split_address(self.bootstrap))
 
     def note_addresses(self, response: Message, version: int) -> None:
-        """Remember the addresses in a response that contradict Metadata. It asks again, as a broker may have moved."""
+        """Record the broker addresses in a response that contradict Metadata.
+
+        Metadata is refreshed first, because a broker may have moved.
+        """
         if api_of(response) == "Metadata":
             return
         if set(differing_addresses(response, version, self.brokers)) - self.differing_addresses:
@@ -150,7 +159,7 @@ class Server:
                 self.differing_addresses.update(differing_addresses(response, version, brokers))
 
     def _lists(self, address: str, topic: str, timeout_s: float) -> bool | None:
-        """Return whether the server at an address has a topic, or None if it does not tell."""
+        """Return whether the server at an address has a topic, or None if that cannot be determined."""
         try:
             # A request that named the topic could create it.
             return any(row.name == topic for row in self._metadata(address, timeout_s, has_topics=True).topics)
@@ -158,7 +167,7 @@ class Server:
             return None
 
     def _metadata(self, address: str, timeout_s: float, *, has_topics: bool = False) -> MetadataResponse:
-        """Ask for the brokers in the oldest version that has the cluster id. If that fails, try the newest one."""
+        """Request Metadata in the oldest version that includes the cluster id. If that fails, try the newest one."""
         request = MetadataRequest(topics=None if has_topics else [])
         with connect(address, timeout_s, "compat-ready", self.access) as wire:
             low, high = wire.versions().get(METADATA, (1, 1))
@@ -253,7 +262,10 @@ class Client:
         return self._wire(None).versions()
 
     def _wire(self, node_id: int | None) -> WireClient:
-        """Return the connection to a broker. None selects a separate one for lookups, on which no request waits."""
+        """Return the connection to a broker.
+
+        None selects a separate connection for lookups, so that they never queue behind a blocking request.
+        """
         if node_id not in self._wires:
             address = self._server.bootstrap if node_id is None else self._server.address(node_id)
             self._wires[node_id] = connect(address, self._timeout_s, self._client_id, self._server.access)

@@ -29,7 +29,7 @@ NOT_CONFINED: Final = "it is not known to stay within the prefix of the run; --d
 INVALID_NAME: Final = "the guard refuses the invalid name of this step"
 _HOST: Final = "127.0.0.1"
 _TIMEOUT_S: Final = 330.0
-"""A JoinGroup can wait for five minutes."""
+"""The timeout for a forwarded request. It is this long because a JoinGroup can wait for five minutes."""
 
 
 @contextmanager
@@ -79,7 +79,7 @@ class _Gate:
             threading.Thread(target=self._accept, args=(listener, node_id), daemon=True).start()
 
     def port_of(self, node_id: int) -> int:
-        """Return the proxy's port for a broker. A broker that has joined during the run gets the home broker's port."""
+        """Return the proxy's port for a broker. Brokers that joined after startup share the port of `Server.home`."""
         return int(self._ports.get(node_id, self._ports[self._target.node_id]))
 
     def close(self) -> None:

@@ -1,4 +1,7 @@
-"""Plays a server's owner in tests of the guard: puts data of every kind on the server, and reads its state."""
+"""Simulates a server's existing user, so that tests can check that the kit leaves their data unchanged.
+
+It creates data of every kind on the server, and reads the server's state for comparison.
+"""
 
 from __future__ import annotations
 
@@ -22,12 +25,12 @@ SETTINGS: Final[Mapping[str, str]] = {
 """The server's settings. If a run removed the dynamic `log.retention.ms`, old records would be gone within a second."""
 TOPICS: Final = ("ledger", "orders", "kit-foo", "kit-0123456789ab-0-other", "no.such.topic", "t", "collide.with_it")
 GROUPS: Final = ("shop", "g", "a", "any", "no.such.group", "kit-foo")
-"""Cases use most of these names."""
+"""The ids of the existing user's groups. Most of them also appear in cases, to provoke collisions."""
 _TOPIC, _BROKER, _LOGGERS, _METRICS, _GROUP = 2, 4, 8, 16, 32
 
 
 class Owner:
-    """A client without a guard."""
+    """The existing user's client. Its requests are not checked by the guard."""
 
     def __init__(self, bootstrap: str) -> None:
         self._server = Server(bootstrap, None)

@@ -74,7 +74,7 @@ class Guard:
     def __init__(self, prefix: str) -> None:
         self.prefix = prefix
         self.is_closed = False
-        """The run is ending: all requests are refused, so that none creates something during the cleanup."""
+        """Set when the cleanup begins. All requests are then refused, so that they create nothing new."""
         self.has_written = False
         self.allows_topics = True
         """False unless the server is known to delete topics. Requests that could create one are then refused."""
@@ -84,7 +84,7 @@ class Guard:
         """(group, topic id, partition) of share state that requests wrote directly, not through the group."""
         self.transactional_ids: set[str] = set()
         self.groups: set[str] = set()
-        """The groups that writes have named, for the cleanup on a server without ListGroups."""
+        """The groups that the run may have created. The cleanup uses them if the server lacks ListGroups."""
         self._topic_ids: set[bytes] = set()
         self._fetch_sessions = {0}
         self._added_groups: set[tuple[str, int, int, str]] = set()
@@ -135,13 +135,20 @@ class Guard:
                 self._name("a topic", topic if isinstance(topic, str) else row.name)
 
     def _pattern(self, *patterns: str | None) -> None:
-        """A regular expression must begin with the prefix, and must not make it optional."""
+        """Raise Refused unless each regular expression can match only topics that have the run's prefix.
+
+        It must start with the prefix and contain no `|`. The prefix must not be followed by `*`, `?` or `{`, because
+        such a quantifier would let the pattern match without the prefix's last character.
+        """
         for pattern in filter(None, patterns):
             if not pattern.startswith(self.prefix) or "|" in pattern or pattern[len(self.prefix) :][:1] in set("*?{"):
                 raise Refused("has a pattern that can match topics of others")
 
     def _settings(self, rows: Iterable[Any]) -> None:
-        """Some settings name a topic that the server writes to, such as that of dead letters."""
+        """Raise Refused if a setting names a topic outside the run, such as a dead-letter topic.
+
+        The server would write to that topic.
+        """
         for row in rows:
             if row.name.endswith(("topic", "topic.name")) and row.value:
                 self._name("a topic", row.value)
@@ -203,7 +210,10 @@ class Guard:
         self.group_configs |= {(row.resource_name, config.name) for row in groups for config in row.configs}
 
     def _of_group(self, request: Any, version: int) -> None:
-        """The offsets and the members of a group are its own state, whichever topics they name."""
+        """Check that the group belongs to the run.
+
+        The topics need no check, because the request changes only the group's offsets and members.
+        """
         self._name("a group", request.group_id)
 
     def _delete_groups(self, request: Any, version: int) -> None:
@@ -226,7 +236,10 @@ class Guard:
         self.share_states |= {(request.group_id, t.topic_id, p.partition) for t in request.topics for p in t.partitions}
 
     def _streams_heartbeat(self, request: Any, version: int) -> None:
-        """The server creates the internal topics of a topology, with as many partitions as its sources have."""
+        """Check the group, and the topics and partition counts in its topology.
+
+        The server creates a topology's internal topics, with as many partitions as the source topics have.
+        """
         self._of_group(request, version)
         for part in request.topology.subtopologies if request.topology else ():
             internal = [*part.state_changelog_topics, *part.repartition_source_topics]
@@ -255,7 +268,11 @@ class Guard:
         self._of_group(request, version)
 
     def _commit_in_transaction(self, request: Any, version: int) -> None:
-        """Since version 5 the server adds the group to the transaction. Before, it may write the offsets unchecked."""
+        """Check a TxnOffsetCommit request. Before v5, it is allowed only after AddOffsetsToTxn.
+
+        Otherwise the server may write the offsets anyway, and leave a transaction open in `__consumer_offsets`. From v5
+        on, the server adds the group to the transaction itself.
+        """
         self._add_offsets(request, version)
         if version < 5 and _added_group(request) not in self._added_groups:
             raise Refused("without AddOffsetsToTxn can leave a transaction open in the offsets of all groups")

@@ -40,7 +40,7 @@ HARMFUL = (
     "configs.incremental_group_and_metrics", "feature_levels.several", "placement.elect_all_leaders",
     "sessions.*", "odd_frames.sizes", "topics.colliding_names", "groups.unknown_groups", "transactions.offsets",
 )  # fmt: skip
-"""Cases that would change what the owner has."""
+"""Cases that would change the server's existing data if there were no guard."""
 UNTIDY = (
     "consumer_groups.static_consumers", "share_groups.settings_of_share_groups", "share_fetch.two_members",
     "streams_groups.internal_topics", "pending_offsets.members", "transactions.partitions", "groups.wrong_joins",
@@ -81,7 +81,7 @@ def _run(command: Sequence[str]) -> subprocess.CompletedProcess[str]:
 
 
 def _harmless(address: str, command: Sequence[str]) -> str:
-    """Run a command, which must leave the state as it was. Returns its output."""
+    """Run a command, assert that the server's state is unchanged, and return the command's output."""
     before = Owner(address).state()
     assert (before["offset -2 of ledger"], before["offset -1 of ledger"]) == (0, 100)
     done = _run(command)

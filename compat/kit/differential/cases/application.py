@@ -1,4 +1,4 @@
-"""The basis of the `everyday` cases, which do what ordinary clients do.
+"""Helpers for the `everyday` cases, which do what ordinary clients do.
 
 These cases send only requests that real clients send, and retry transient errors as they do. They accept whatever a
 client accepts, such as any member id or any placement of transaction markers. They use no admin API except to create
@@ -38,11 +38,14 @@ _USUAL: Mapping[type[Message], int] = {
     InitProducerIdRequest: 1,
     OffsetCommitRequest: 5,
 }
-"""The versions for the APIs that a case needs but does not loop over. Nearly every server has them."""
+"""The default version of each API, for cases that use the API but do not test it.
+
+Nearly every server supports these versions.
+"""
 
 
 class App:
-    """One round of a case: an application that sends each API in one version."""
+    """A simulated application that uses one fixed version of each API. Each round of a case creates a new one."""
 
     def __init__(self, run: Run, versions: Mapping[type[Message], int]) -> None:
         self.run, self.versions = run, {**_USUAL, **versions}
@@ -83,7 +86,7 @@ class App:
         return partition.error_code, rows
 
     def read(self, note: str, topic: Topic, at_least: int, isolation_level: int = 0) -> None:
-        """Record the values that a consumer gets from offset 0, after giving `at_least` records time to appear."""
+        """Wait for `at_least` records to become readable, then consume from offset 0 and record the values."""
         for _ in self.run.patient_attempts():
             code, rows = self.consume(topic, isolation_level)
             if len(rows) >= at_least:
@@ -114,9 +117,11 @@ class App:
 def everyday(
     *apis: type[Message], highest: Mapping[Any, int] | None = None
 ) -> Callable[[Callable[[App], None]], CaseFunction]:
-    """Register a function as the case `everyday.NAME`, which calls it in rounds until every version of `apis` is sent.
+    """Register a function as the case `everyday.NAME`.
 
-    `highest` limits the versions of some APIs. Each round has its own names, and an exception ends only its round.
+    The case calls the function repeatedly with different API versions, until it has covered every version of `apis`.
+    Each call is a round. It has its own topic and group names, and an exception ends only that round. `highest` sets
+    the maximum version for some APIs.
     """
 
     def register(function: Callable[[App], None]) -> CaseFunction:

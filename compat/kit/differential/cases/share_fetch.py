@@ -142,8 +142,7 @@ class Shared:
         return Sharer(self.run, self.group, number, self.topic, self.version)
 
     def stay(self) -> None:
-        """Keep an idle member's session open, because klamm unloads a share group's partitions when it has no members.
-        """
+        """Open an idle member's session, because klamm unloads a group's partitions when it has no members."""
         self.member(9).fetch("stays", topics=[])
 
 
