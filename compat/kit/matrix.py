@@ -90,7 +90,10 @@ _UNUSED_APIS: Final = {
     IN_TRANSACTIONS: (),
     KIP_848: ("Produce",),
 }
-"""For each scenario, the APIs that it never sends although its features list them. A producer does not fetch."""
+"""The APIs to ignore in each scenario's verdict, because a client never sends them in that scenario.
+
+For example, producing depends on the `RECORDS` feature, which includes Fetch, but a producer does not fetch.
+"""
 _UNKNOWN_TAG: Final = re.compile("tag [0-9]+ is not valid for version")
 _FLEXIBLE_SINCE: Final = {api.name: api.flexible for api in APIS.values()}
 
@@ -147,7 +150,10 @@ class Matrix:
         self._ordinary_steps: Counter[Feature | None] = Counter()
         self._findings: dict[Feature | None, set[_Seen]] = defaultdict(set)
         self._compared: dict[str, dict[tuple[str, str], set[int]]] = defaultdict(lambda: defaultdict(set))
-        """The versions in which each request was compared, by API and request. Only what real clients send counts."""
+        """The API versions in which each step was compared, as {API: {(case, step label): versions}}.
+
+        It includes only the steps whose requests real clients send.
+        """
         self._succeeded: set[tuple[str, int, tuple[str, str]]] = set()
         """The (API, version, request) of each step that real clients send and that had no serious finding."""
 

@@ -60,7 +60,11 @@ class CaseRow(Counts, CaseFindings):
 
 
 class ExplainedTexts(TypedDict):
-    """How many differently worded error messages are covered by the documented difference numbered `known`."""
+    """Counts the error messages that differ between the two servers because of one documented difference.
+
+    `known` is its number in docs/reference/differences.md. `messages` counts every occurrence, and `distinct` counts
+    each of the reference's messages once.
+    """
 
     known: int
     messages: int
@@ -158,7 +162,10 @@ class Cause(TypedDict):
 
 
 class UnconfirmedCause(TypedDict):
-    """A difference that has appeared in only one of two runs, and does not count."""
+    """A difference that appeared in only one of a case's two runs, so timing may have caused it.
+
+    The report lists it under `not_repeated`, and does not blame the server for it.
+    """
 
     id: str
     case: str
@@ -201,7 +208,7 @@ class UseCell(Cell, total=False):
     refutable: list[str]
     """The causes that would make the real library's run fail. If the run passes, they are removed."""
     tolerated: list[str]
-    """The serious causes that do not break this client."""
+    """The ids of the serious causes that occur in this scenario, but that this client tolerates."""
     run: LibraryRun
 
 

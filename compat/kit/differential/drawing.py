@@ -101,10 +101,10 @@ class Draws:
 
 
 def smaller(draws: Sequence[int]) -> Iterator[list[int]]:
-    """Yield simpler variants of a request's random numbers, to find a minimal request that shows a difference.
+    """Yield simpler variants of `draws`, the random choices that generated a request, to shrink that request.
 
-    The first variants drop some numbers, the next ones lower a number, and the last ones do both. Doing both removes an
-    element from a list in the request: it lowers the list's length and drops the element's numbers.
+    First delete runs of choices, then lower single choices, then do both at once. The last kind can remove an element
+    from an array: it decrements the choice for the array's length and deletes the choices that built the element.
     """
     size = max(1, len(draws) // 2)
     while size:

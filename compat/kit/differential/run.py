@@ -108,7 +108,10 @@ class CaseEnded(BaseException):
 
 
 class _OtherRound(Exception):
-    """Skips a round of a case at its first request, because `Plan.only_round` selects another round."""
+    """Raised at a round's first request to skip that round, if `Plan.only_round` selects a different one.
+
+    A round is one repetition of a case, with one combination of API versions.
+    """
 
 
 def batch(*values: bytes | None, **options: Any) -> bytes:

@@ -17,7 +17,11 @@ from compat.kit.workload.worker import Scene
 TIMEOUT_S: Final = 2.0
 SWEEP_SETTING: Final = "transaction.abort.timed.out.transaction.cleanup.interval.ms"
 KAFKA_SWEEP_S: Final = 10.0
-"""How often Kafka looks for expired transactions by default. The kit does not wait for a longer interval."""
+"""Kafka's default interval between scans for expired transactions.
+
+The kit allows a server at most this long for its next scan. If the server is configured with a longer interval and has
+not aborted the transaction in time, the check counts as not tested.
+"""
 
 
 class DeadProducer(TransactionalProducer):

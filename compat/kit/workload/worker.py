@@ -17,7 +17,7 @@ from compat.kit.workload.schedule import Cancelled
 from klamm.kproto import errors
 
 _FAILURES_MAX: Final = 4
-"""A client gives up after this many errors in a row that libraries would not retry."""
+"""A client gives up after this many non-retriable errors without a success. Errors during a restart are ignored."""
 _PAUSE_S: Final = 0.05
 """The longest pause between two rounds."""
 _NOT_A_BUG: Final = ("AUTHORIZATION", "AUTHENTICATION", "POLICY", "QUOTA", "UNSUPPORTED", "GROUP_MAX_SIZE")

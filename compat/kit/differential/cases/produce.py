@@ -205,8 +205,10 @@ def broken_content(run: Run) -> None:
 
 @case
 def careless_headers(run: Run) -> None:
-    """Produce batches like those of some real clients, with a missing or wrong maximum timestamp or an odd first
-    one."""
+    """Produce batches with sloppy headers, as some real clients do.
+
+    Examples are a missing or wrong max timestamp, a base timestamp in the wrong unit, and unknown attribute bits.
+    """
     odd = {
         "no highest timestamp": careless(highest=-1),
         "highest timestamp 1": careless(highest=1),

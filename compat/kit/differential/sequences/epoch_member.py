@@ -33,7 +33,7 @@ class EpochMember(ABC):
 
     @abstractmethod
     def staying(self) -> dict[str, Any]:
-        """Return the fields for a later heartbeat."""
+        """Return the request fields for a regular heartbeat, which the member sends after it has joined."""
 
     @abstractmethod
     def changed(self) -> dict[str, Any]:

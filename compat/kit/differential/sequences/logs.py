@@ -37,7 +37,11 @@ def contents(side: Side, data: bytes | None) -> list[Json]:
 
 
 class LogSequence(Sequence):
-    """A sequence with one topic. Segments roll by record timestamp, so the cleaner has work only after `compact`."""
+    """A sequence of requests on one compacted topic.
+
+    A partition's records all get the same timestamp until `compact()` advances it by more than segment.ms. That rolls
+    the active segment, so the test controls when the log cleaner has work.
+    """
 
     def create_log(self, partitions: int) -> None:
         self.topic = f"{self.name}-t"
