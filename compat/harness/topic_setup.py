@@ -179,6 +179,10 @@ class _Probe:
                 continue
             if created.error_code == errors.TOPIC_ALREADY_EXISTS and attempts_left < _ATTEMPTS - 1:
                 return row["name"], errors.NONE, None  # an earlier attempt has created it
+            server = self._server
+            if created.error_code == errors.NOT_CONTROLLER and server.controller not in server.unreachable:
+                server.unverified.discard(server.controller)  # no topic can be created through the bootstrap address
+                self._client.close()
             if not (created.error_code and errors.info(created.error_code).retriable):
                 break
             time.sleep(_PAUSE_S)

@@ -13,7 +13,7 @@ from compat.kit.findings.causes import WORDING
 from compat.kit.findings.grades import rank
 from compat.kit.library_runs import AFTER_LIBRARIES, SUITE_SUFFIX
 from compat.kit.report import CaseRow, CauseInCase, Change, Changes, Options, Report, response_count
-from compat.kit.workload.results import CLEANUP, NOT_TESTED, SETUP
+from compat.kit.workload.results import ALL_CHECKS, CLEANUP, NOT_TESTED, SETUP
 from klamm.kproto.apis import APIS
 from klamm.system.text_files import decode_text
 
@@ -79,7 +79,8 @@ def compared(before: Report, now: Report) -> Changes:
     if were - remain or _message_count(now) > _message_count(before):
         known.add(WORDING)  # a fix has added messages, or has uncovered them
     for cause in (cause for cause in now["causes"] if not cause["cases"] and cause["id"] not in known):
-        is_new_check = cause["id"].startswith(_ADDRESSES) and is_from_0_2  # klamm 0.2 did not check addresses
+        # klamm 0.2 checked no addresses, and had no workload under which a server could crash.
+        is_new_check = is_from_0_2 and (cause["id"].startswith(_ADDRESSES) or cause["example"]["case"] == ALL_CHECKS)
         change = _change("the server", cause["id"], f"a new {cause['grade']} difference")
         (new if is_new_check else worse).append(change)
     checks = _compared_checks(before, now)

@@ -21,7 +21,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import IO, Final, NamedTuple
 
 from compat.clients.client_libraries import IN_CLIENT_TABLE
-from compat.clients.scenario import PARTITIONS, PREFIX_VARIABLE
+from compat.clients.scenario import PARTITIONS
 from compat.clients.uses import (
     FAILED,
     GROUP,
@@ -37,7 +37,6 @@ from compat.clients.uses import (
 from compat.harness.access import OPEN, accepts_repeated_nonce
 from compat.harness.external import ExternalTarget
 from compat.harness.kafka_jars import ROOT
-from compat.harness.targets import Target
 from compat.kit import matrix, pairs
 from compat.kit.case_comparison import warm_up
 from compat.kit.client_versions import clients
@@ -104,6 +103,9 @@ def add_to(
         if not obstacles[name] and (uses := [use for use, cell in row["uses"].items() if _can_run(use, cell, wanted)])
     }
     note("running the client libraries")
+    # Verifying addresses behind a load balancer needs the whole timeout, because a new topic must reach all brokers.
+    if not any(cause["id"].startswith("address/") for cause in report["causes"]):
+        wanted = wanted._replace(timeout_s=min(wanted.timeout_s, _SETUP_TIMEOUT_S))
     results = _run(wanted, chosen, report["broken"], note) if chosen else {}
     for name, row in rows.items():
         for use, result in results.get(name, {}).items():
@@ -143,7 +145,7 @@ def _run(
     results: Results = {}
     ends: dict[str, str] = {}
     why_not = ""
-    spec = wanted._replace(right=RECORDED, timeout_s=min(wanted.timeout_s, _SETUP_TIMEOUT_S))
+    spec = wanted._replace(right=RECORDED)
     try:
         with pairs.running(spec, ends=ends) as pair:
             if prefix := pair.plan().prefix:
@@ -166,7 +168,7 @@ def _run_on(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]]) -> Results:
     now_ms = int(time.time() * 1000)
     topics = _create_topics(pair, chosen, now_ms)
     with ExitStack() as stack:
-        gates = {name: stack.enter_context(_nested_gate(pair.left)) for name in chosen}
+        gates = {name: stack.enter_context(gated(pair.left, needs_probe=not at)) for at, name in enumerate(chosen)}
         processes = {}
         for name, (entrance, _) in gates.items():
             library, is_idempotent = IN_CLIENT_TABLE[name], clients()[name]["is_idempotent_by_default"]
@@ -182,21 +184,6 @@ def _run_on(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]]) -> Results:
                 if refusals and result["outcome"] != PASSED:  # the guard may be the cause, so the server is not blamed
                     result |= _result(NOT_RUN, f"the guard refused a request of the library: {refusals[0]}")
     return results
-
-
-@contextmanager
-def _nested_gate(target: Target) -> Iterator[tuple[Target, list[str]]]:
-    """Route one library's traffic through `gated`, and restore the `PREFIX_VARIABLE` environment variable afterwards.
-
-    `gated` unsets it on exit, but the other libraries' gates, which are still open, need it.
-    """
-    prefix = os.environ.get(PREFIX_VARIABLE)
-    try:
-        with gated(target) as gate:
-            yield gate
-    finally:
-        if prefix is not None:
-            os.environ[PREFIX_VARIABLE] = prefix
 
 
 def _wait(processes: Sequence[_Running]) -> None:

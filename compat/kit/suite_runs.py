@@ -54,6 +54,8 @@ def run(
         with wanted.make(name, _SETTINGS) as broker:
             if isinstance(broker, ExternalTarget) and broker.server.guard:
                 note(f"the suites change only what begins with {broker.server.guard.prefix}\n")
+            if isinstance(broker, ExternalTarget) and (broker.server.unreachable or broker.server.unverified):
+                broker.probe_topics(wanted.timeout_s)  # this gives the advertised addresses the whole timeout
             for suite, row in open_rows:
                 note(f"suite {suite.name} on {broker.name}")
                 began = time.monotonic()

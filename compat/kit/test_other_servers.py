@@ -466,12 +466,13 @@ def test_produce_is_not_blamed_for_a_missing_producer_id(tmp_path):
     ("api", "message"), [(apis.METADATA, "but not to Metadata"), (apis.DELETE_TOPICS, "not respond to DeleteTopics")]
 )
 def test_a_silent_api_that_prevents_the_run_is_named(klamm, monkeypatch, api, message):
-    monkeypatch.setattr(guarded_client, "TIMEOUT_S", 0.5)
+    if api == apis.METADATA:
+        monkeypatch.setattr(guarded_client, "TIMEOUT_S", 2)
     with relay(klamm, api, lambda version, frame: b"") as address:
         target = ExternalTarget(address)
         with pytest.raises(RuntimeError, match=message):
             target.start()
-            target.probe_topics(0.5)
+            target.probe_topics(2)
 
 
 @pytest.mark.parametrize(

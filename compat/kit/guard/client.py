@@ -134,8 +134,9 @@ class Server:
 
     def address(self, node_id: int) -> str:
         """Return a broker's advertised address if it is `reachable`, or else the bootstrap address."""
-        # Another name for the given host may also resolve to an IP address at which another server listens.
-        if node_id not in self.reachable() or self.is_bootstrap(self.brokers[node_id]):
+        # Another name for the given host may also resolve to an IP address at which another server listens. But the
+        # given name of a cluster may resolve to all of its brokers.
+        if node_id not in self.reachable() or (len(self.brokers) == 1 and self.is_bootstrap(self.brokers[node_id])):
             return self.bootstrap
         return address_text(*self.brokers[node_id])
 

@@ -33,25 +33,30 @@ _TIMEOUT_S: Final = 330.0
 
 
 @contextmanager
-def gated(target: Target) -> Iterator[tuple[Target, list[str]]]:
+def gated(target: Target, *, needs_probe: bool = True) -> Iterator[tuple[Target, list[str]]]:
     """Yield the target that client libraries should use, and a list that collects the reasons for refused requests.
 
-    Within the block, `scenario.free_name` uses the run's prefix, also in child processes.
+    Within the block, `scenario.free_name` uses the run's prefix, also in child processes. A target's further gates can
+    pass `needs_probe=False` to reuse what its first gate has found out about creating topics.
     """
     if not isinstance(target, ExternalTarget) or _is_safe_without_gate(target):
         yield target, []
         return
     if not target.server.brokers:
         raise RuntimeError(f"{target.name} lists no broker in Metadata, so no client can use it")
-    target.probe_topics(prefers_one_replica=False)
-    gate = _Gate(target)
+    if needs_probe:
+        target.probe_topics(prefers_one_replica=False)
+    gate, outer_prefix = _Gate(target), os.environ.get(PREFIX_VARIABLE)
     os.environ[PREFIX_VARIABLE] = target.server.guard.prefix if target.server.guard else ""
     try:
         entrance = ExternalTarget(f"{_HOST}:{gate.port_of(target.node_id)}", is_disposable=True)
         entrance.name = target.name
         yield entrance, gate.refusals
     finally:
-        del os.environ[PREFIX_VARIABLE]
+        if outer_prefix is None:
+            del os.environ[PREFIX_VARIABLE]
+        else:
+            os.environ[PREFIX_VARIABLE] = outer_prefix
         gate.close()
 
 

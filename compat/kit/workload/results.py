@@ -21,6 +21,7 @@ from compat.kit.workload.dead_producer import SWEEP_SETTING
 from compat.kit.workload.load import CheckRun, Outcome
 
 PASSED, FAILED, NOT_TESTED = "passed", "failed", "not tested"
+ALL_CHECKS: Final = "load.*"
 SETUP, CLEANUP = "the workload", "the cleanup of the workload"
 """The keys under which `report["broken"]` stores an error in the workload's setup or cleanup."""
 _SETTINGS: Final = {SWEEP_SETTING: "1000"}
@@ -53,8 +54,8 @@ def add_checks(
     causes = [row for kind in Kind if (row := _cause(kind, outcome, rerun))]
     if outcome.is_server_gone:
         summary, effect = "The server stopped responding under load.", "Ordinary clients can bring the server down."
-        example: Example = {"api": "ApiVersions", "target": "no response", "reference": "responds"}
-        causes.append(cause_row(OUTAGE, Grade.SERIOUS, summary, effect, example, f"{rerun} --only 'load.*'"))
+        example: Example = {"case": ALL_CHECKS, "api": "ApiVersions", "target": "no response", "reference": "responds"}
+        causes.append(cause_row(OUTAGE, Grade.SERIOUS, summary, effect, example, f"{rerun} --only '{ALL_CHECKS}'"))
     report["causes"][:0] = causes
     report["grades"][Grade.SERIOUS] += len(causes)
 
