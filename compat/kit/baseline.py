@@ -129,10 +129,9 @@ def _compared_suites(before: Report, now: Report) -> Changes:
 
 
 def _compared_checks(before: Report, now: Report) -> Changes:
-    """Compare the checks of the workload. If only this run has `--restart`, all of them count as new."""
+    """Compare the checks of the workload. Those that the baseline has not tested count as new."""
     old_rows, rows = (each["workload"]["checks"] if "workload" in each else [] for each in (before, now))
-    is_comparable = before.get("restart", False) or not now.get("restart")
-    earlier = {row["check"]: row for row in old_rows if is_comparable and row["result"] != NOT_TESTED}
+    earlier = {row["check"]: row for row in old_rows if row["result"] != NOT_TESTED}
     known = {cause for row in earlier.values() for cause in row["causes"]}
     worse, new, fixed = [], [], set()
     for row in rows:

@@ -85,7 +85,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--strict", action="store_true", help="also count differences that the server's settings or size can explain")
     add("--exchange", metavar="CASE:STEP", help="repeat one exchange of a report, and print its request and responses")
     add("--timeout", type=float, default=TIMEOUT_S, metavar="SECONDS",
-        help=f"how long to wait for a response, or for a change to take effect (default: {TIMEOUT_S:g})")  # fmt: skip
+        help=f"how long to wait for a response, or for a change to take effect: {_TIMEOUT_MIN_S:g} to 3600 "
+        f"(default: {TIMEOUT_S:g})")  # fmt: skip
     add("--random", type=int, default=0, metavar="N", help="send N more random requests for each API version (of all "
         "APIs, or of those that --only names, as in 'random_requests.Fetch')")  # fmt: skip
     add("--seed", type=int, default=0, help="the seed of --random")
@@ -188,7 +189,9 @@ def _status(report: Report, do_texts_count: bool) -> int:
     if not (
         report["answers"] or has_checks or any("target" in row and row["target"]["passed"] for row in report["suites"])
     ):
-        sys.stderr.write("klamm compat: nothing was compared, because every case and suite was skipped\n")
+        sys.stderr.write(
+            "klamm compat: nothing was compared, because every case, check and suite was skipped or not tested\n"
+        )
         return 2
     return 0
 

@@ -44,7 +44,9 @@ def _tests(report: Report) -> Iterator[Test]:
         yield module, name, failures.pop(row["case"], []), not_run
     for check in report.get("workload", {}).get("checks", ()):
         module, _, name = check["check"].partition(".")
-        excuse = "it has failed, but that is known from the baseline or new since it" if check["causes"] else ""
+        is_new = "baseline" in report and any(row["case"] == check["check"] for row in report["baseline"]["new"])
+        in_baseline = "the baseline has not tested it" if is_new else "the baseline has the same causes"
+        excuse = f"it has failed, but {in_baseline}" if check["causes"] else ""
         yield module, name, failures.pop(check["check"], []), check["reason"] or excuse
     for suite in report["suites"]:
         yield "suites", suite["suite"], failures.pop(f"suite {suite['suite']}", []), suite.get("not_run", "")

@@ -30,6 +30,7 @@ class Check(NamedTuple):
     apis: str
     clients: Callable[[Scene], list[Worker]]
     needs_restart: bool = False
+    needs_transaction_timeout: bool = False
 
 
 def _with_readers(scene: Scene, writers: list[Worker], *, is_committed: bool = False) -> list[Worker]:
@@ -79,6 +80,9 @@ def _transactions(scene: Scene) -> list[Worker]:
 def _dead_producers(scene: Scene) -> list[Worker]:
     dead = dead_producer.DeadProducer(scene, "dying-producer")
     producers: list[Worker] = [dead]
+    if scene.context.schedule.has_restart:
+        dead = dead_producer.DeadProducer(scene, "producer-dying-at-restart", dies_at_restart=True)
+        producers.append(dead)
     if scene.topic.partitions > 2:  # their open transactions must not block the dead producer's partitions
         producers += [
             LiveProducer(scene, "quick-producer", dead, 2, dead_producer.TIMEOUT_S),
@@ -128,7 +132,8 @@ CHECKS: Final[Mapping[str, Check]] = {
         matrix.TRANSACTIONS, "transactions are visible wholly or not at all", _TRANSACTIONS, _transactions
     ),
     "load.dead_producers": Check(
-        matrix.TRANSACTIONS, "a dead producer's transaction times out", _TRANSACTIONS, _dead_producers
+        matrix.TRANSACTIONS, "a dead producer's transaction times out", _TRANSACTIONS, _dead_producers,
+        needs_transaction_timeout=True,
     ),
     "load.offsets": Check(matrix.CLASSIC_GROUPS, "committed offsets stay", _OFFSETS, _offsets),
     "load.groups": Check(matrix.CLASSIC_GROUPS, "a partition has one owner in a classic group", _GROUPS, _groups),

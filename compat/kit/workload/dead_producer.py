@@ -17,29 +17,30 @@ from compat.kit.workload.worker import Scene
 TIMEOUT_S: Final = 2.0
 SWEEP_SETTING: Final = "transaction.abort.timed.out.transaction.cleanup.interval.ms"
 KAFKA_SWEEP_S: Final = 10.0
-"""Kafka's default interval between scans for expired transactions.
-
-The kit allows a server at most this long for its next scan. If the server is configured with a longer interval and has
-not aborted the transaction in time, the check counts as not tested.
-"""
+"""Kafka's default interval between scans for expired transactions. A server with a longer one is not tested."""
 
 
 class DeadProducer(TransactionalProducer):
     """A producer that abandons an open transaction, and checks that the server aborts it.
 
     It writes non-transactional records after the open transaction, and waits until a `read_committed` fetch returns
-    them.
+    them. With `dies_at_restart`, it begins just before the restart, so that the restarted server must do the abort.
     """
 
-    rounds_needed = 1
-
-    def __init__(self, scene: Scene, name: str) -> None:
+    def __init__(self, scene: Scene, name: str, *, dies_at_restart: bool = False) -> None:
         super().__init__(scene, name, timeout_s=TIMEOUT_S)
+        self.holds_across_restart, self.rounds_needed = dies_at_restart, 0 if dies_at_restart else 1
         self.partitions = self.partitions[:2]
         self._abandoned: tuple[Identity, Transaction] | None = None
 
     def goes_on(self) -> bool:
         return not self.rounds
+
+    def _repeat(self) -> None:
+        while self.holds_across_restart and not self._schedule.is_restarting:
+            self._schedule.pause(0.02)
+        super()._repeat()
+        self.is_holding = True
 
     def _transact(self, identity: Identity, transaction: Transaction) -> None:
         self._fill(identity, transaction, self.partitions)
@@ -62,7 +63,7 @@ class DeadProducer(TransactionalProducer):
 
     def _is_released(self, transaction: Transaction) -> bool:
         reader, schedule = LogReader(self.scene, self._connections, "a reader", is_committed=True), self._schedule
-        patience_s = TIMEOUT_S + min(self._context.sweep_s, KAFKA_SWEEP_S) + schedule.timeout_s
+        patience_s = TIMEOUT_S + self._context.sweep_s + schedule.timeout_s
         with self._ledger.lock:
             behind = [each for each in self._ledger.writes[self.name] if each.place and not each.transaction]
         while blocked := reader.checker.ahead(behind):
@@ -71,11 +72,8 @@ class DeadProducer(TransactionalProducer):
             # A coordinator that has just moved needs time to load its transactions.
             since_s = max(schedule.load_ended_s, self._connections.disturbed_s)
             if asked_s > since_s + patience_s and reader.checker.ahead(behind):
-                if self._context.sweep_s > KAFKA_SWEEP_S:
-                    self.gap = f"the server's {SWEEP_SETTING} is longer than the kit waits"
-                else:
-                    history = [*transaction.events, *blocked[0].history(), reader.last_fetch(blocked[0])]
-                    self._ledger.report(Kind.STUCK_TRANSACTION, history.copy)
+                history = [*transaction.events, *blocked[0].history(), reader.last_fetch(blocked[0])]
+                self._ledger.report(Kind.STUCK_TRANSACTION, history.copy)
                 return False
             schedule.pause(0.05)
         return True

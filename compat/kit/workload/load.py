@@ -13,6 +13,7 @@ from compat.history.ledger import Ledger, now
 from compat.kit.guard.rules import Refused, new_prefix
 from compat.kit.workload.checks import CHECKS, Check
 from compat.kit.workload.connections import Context, Failure
+from compat.kit.workload.dead_producer import KAFKA_SWEEP_S, SWEEP_SETTING
 from compat.kit.workload.preparation import await_leaders, context_of, create_topics
 from compat.kit.workload.restart import RestartFailed, restart
 from compat.kit.workload.schedule import Schedule
@@ -37,13 +38,16 @@ class CheckRun:
     workers: Sequence[Worker] = ()
     gap: str = ""
 
+    def first_gap(self) -> str:
+        return self.gap or next((worker.gap for worker in self.workers if worker.gap), "")
+
 
 @dataclass
 class Outcome:
     """The result of a workload run.
 
-    `restarted` is the number of brokers that the `--restart` command restarted. If the command failed, `restart_error`
-    says why.
+    `restarted` is the number of brokers that the `--restart` command restarted. If the command failed, or a check
+    could not be completed after it, `restart_error` says why.
     """
 
     checks: dict[str, CheckRun] = field(default_factory=dict)
@@ -82,6 +86,7 @@ def run(target: ExternalTarget, names: Sequence[str], options: Options, note: Ca
             worker.start()
         note("the workload is running")
         _await_rounds(workers, schedule, _LOAD_S / 2 if options.restart else _LOAD_S)
+        working = [name for name, each in outcome.checks.items() if not each.first_gap()]
         if options.restart:
             note("the server is being restarted")
             _restart(options.restart, scenes, outcome)
@@ -96,8 +101,19 @@ def run(target: ExternalTarget, names: Sequence[str], options: Options, note: Ca
     finally:
         schedule.is_cancelled = True
     for each in outcome.checks.values():
-        each.gap = each.gap or next((worker.gap for worker in each.workers if worker.gap), "")
+        each.gap = each.first_gap()
+    if options.restart and not outcome.restart_error:
+        outcome.restart_error = _incomplete_since_restart(outcome, working)
     return outcome
+
+
+def _incomplete_since_restart(outcome: Outcome, working: Sequence[str]) -> str:
+    """Describe a check that was working before the restart, and has no result after it. Returns "" if there is none."""
+    for name in (name for name in working if not CHECKS[name].needs_restart):
+        run = outcome.checks[name]
+        if run.gap and run.ledger and not run.ledger.anomalies:
+            return f"{name} worked before the restart, but could not be completed after it: {run.gap}"
+    return ""
 
 
 def _prepare(target: ExternalTarget, context: Context, outcome: Outcome) -> list[Scene]:
@@ -117,6 +133,8 @@ def _prepare(target: ExternalTarget, context: Context, outcome: Outcome) -> list
 def _obstacle(check: Check, context: Context) -> str:
     if check.needs_restart and not context.schedule.has_restart:
         return NO_RESTART
+    if check.needs_transaction_timeout and context.sweep_s > KAFKA_SWEEP_S:
+        return f"the server's {SWEEP_SETTING} is longer than the kit waits"
     for api, _, version in (each.partition(":") for each in check.apis.split()):
         if not context.supports(api, int(version or 0)):
             return f"the server does not advertise {api}{version and ' v'}{version}"

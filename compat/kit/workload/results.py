@@ -78,7 +78,8 @@ def _run(report: Report, wanted: PairSpec, names: Sequence[str], restart: str, n
                 note(f"the workload changes only what begins with {guard.prefix}, and removes it at the end\n")
             target.probe_topics(wanted.timeout_s)
             outcome = load.run(target, names, load.Options(wanted.timeout_s, restart, faulty), note)
-            outcome.is_server_gone = not (outcome.restart_error or target.is_there(wanted.timeout_s))
+            is_expected = outcome.restarted or not outcome.restart_error
+            outcome.is_server_gone = bool(is_expected) and not target.is_there(wanted.timeout_s)
     except RuntimeError as error:
         if outcome is None and not report["cases"]:
             raise

@@ -321,6 +321,27 @@ def test_producer_ids_that_begin_again_after_a_restart_are_found(run, plant):
     assert report["workload"]["checks"][0]["causes"] == ["load/reused-producer-id"]
 
 
+def test_a_server_that_cannot_be_read_after_the_restart_fails_the_run(run, plant):
+    restarts = []
+    plant(bug_in("Fetch")(lambda request: restarts and with_fields(error_code=errors.NOT_LEADER_OR_FOLLOWER)))
+    with restartable(restarts.append) as (address, command):
+        status, report = run("load.writes", "--restart", command, address=address)
+    assert (status, report["causes"]) == (1, [])
+    assert "could not be completed after it" in report["broken"]["--restart"]
+
+
+def test_a_transaction_that_was_open_at_the_restart_must_time_out(run, plant):
+    @bug_in("InitProducerId")
+    def forgets_the_timeout(request):
+        if request.transactional_id.endswith("at-restart"):
+            request.transaction_timeout_ms = 900_000
+
+    plant(forgets_the_timeout)
+    with restartable() as (address, command):
+        _, report = run("load.dead_producers", "--restart", command, address=address)
+    assert "load/stuck-transaction" in report["workload"]["checks"][0]["causes"]
+
+
 @bug_in("ListOffsets")
 def lists_the_current_epoch(request):
     return with_fields(leader_epoch=99)

@@ -52,7 +52,8 @@ def problems(cluster, command):
     ]
     print(f"{outcome.restarted} restarted: {found}", flush=True)
     if found and has_skipped_markers(cluster, target.server.guard.prefix):
-        return [each for each in found if Kind.BLOCKED_READER.summary not in each and "UNSTABLE_OFFSET" not in each]
+        effects = Kind.BLOCKED_READER.summary, Kind.STUCK_TRANSACTION.summary, "UNSTABLE_OFFSET_COMMIT"
+        return [each for each in found if not any(effect in each for effect in effects)]
     return found
 
 
