@@ -116,6 +116,7 @@ class _Probe:
     def __init__(self, server: Server, client: Client, timeout_s: float) -> None:
         self._server, self._client, self._setup = server, client, TopicSetup()
         self._timeout_s = timeout_s
+        self._unverified_controller: set[int] = set()
 
     def run(self, prefers_one_replica: bool) -> TopicSetup:
         setup, guard = self._setup, self._server.guard
@@ -124,6 +125,7 @@ class _Probe:
             setup.obstacle, guard.allows_topics = CANNOT_DELETE, False
             return setup
         name = self._find_replicas(prefers_one_replica) or self._find_older_version() or self._auto_create()
+        self._server.unverified |= self._unverified_controller
         if not name:
             setup.obstacle = "the server creates topics neither with CreateTopics nor automatically"
             if guard:
@@ -179,16 +181,22 @@ class _Probe:
                 continue
             if created.error_code == errors.TOPIC_ALREADY_EXISTS and attempts_left < _ATTEMPTS - 1:
                 return row["name"], errors.NONE, None  # an earlier attempt has created it
-            server = self._server
-            if created.error_code == errors.NOT_CONTROLLER and server.controller not in server.unreachable:
-                server.unverified.discard(server.controller)  # no topic can be created through the bootstrap address
-                self._client.close()
+            if created.error_code == errors.NOT_CONTROLLER and self._server.unverified:
+                self._client.close()  # a load balancer may choose another broker next time
+                if attempts_left == 1 and len(self._server.brokers) > 1:
+                    self._use_unverified_controller()
             if not (created.error_code and errors.info(created.error_code).retriable):
                 break
             time.sleep(_PAUSE_S)
         if self._setup.replicas == -1 and created.replication_factor > 0:
             self._setup.replicas = created.replication_factor
         return row["name"], created.error_code, created.error_message
+
+    def _use_unverified_controller(self) -> None:
+        """Let the probe topic be created at the controller's advertised address, which `run` verifies afterwards."""
+        server = self._server
+        self._unverified_controller |= {server.controller} & (server.unverified - server.unreachable.keys())
+        server.unverified -= self._unverified_controller
 
     def _find_replicas(self, prefers_one: bool) -> str:
         """Find a replication factor that the server accepts. Return the name of the new topic, or ""."""

@@ -53,9 +53,10 @@ def are_all_kept(difference: Difference, expectation: Expectation, inputs: Seque
         return not unnamed
     sources = [_Content(each, subjects) for each in inputs]
     keepers = _keepers(sources, letters)
-    true_letters = {letter for each in keepers.values() for letter in each}
-    true_letters.update(letter for letter in letters if expectation.items_in(letter.record))
-    if max(Counter(each.topic for each in difference.missing).values()) > len(true_letters):
+    # A repeated letter keeps only one input, and so stands for no further record.
+    kept = min(len({letter for each in keepers.values() for letter in each}), sum(map(bool, keepers.values())))
+    kept = max(kept, len({expectation.items_in(letter.record) for letter in letters} - {frozenset()}))
+    if max(Counter(each.topic for each in difference.missing).values()) > kept:
         return False
 
     def has_kept_source(missing: DecodedRecord) -> bool:

@@ -178,6 +178,7 @@ def test_one_dead_letter_beside_alerts_does_not_stand_for_several_records():
     clean = [{"invoices": [record({"total": 12})] * 2}] * 2
     first, second, alert = (record(each, "dead") for each in ({"user": "user7"}, {"user": "user8"}, "it has failed"))
     assert verdict(Expectation(clean), {"dead": [first, alert]}, inputs=orders(7, 8)) == "unknown"
+    assert verdict(Expectation(clean), {"dead": [first, first]}, inputs=orders(7, 8)) == "unknown"
     assert verdict(Expectation(clean), {"dead": [first, second]}, inputs=orders(7, 8)) == "passed"
 
 

@@ -112,7 +112,7 @@ class Server:
         self.controller = cluster.controller_id
 
     def verify(self, topic: str, timeout_s: float) -> None:
-        """Accept the advertised addresses that list `topic`, which was just created through the bootstrap address.
+        """Accept the advertised addresses that list the new topic `topic`, unless the bootstrap address lacks it.
 
         An address that still lacks it after the timeout counts as unreachable, if the bootstrap address lists it.
         """
@@ -120,13 +120,13 @@ class Server:
         deadline = time.monotonic() + (timeout_s if len(self.brokers) > 1 else min(timeout_s, FIRST_RESPONSE_TIMEOUT_S))
         while nodes := self.unverified - self.unreachable.keys():
             is_last = time.monotonic() > deadline
-            exists = is_last and self._lists(self.bootstrap, topic, timeout_s)
+            exists = self._lists(self.bootstrap, topic, timeout_s)
             for node in nodes:
                 is_listed = self._lists(address_text(*self.brokers[node]), topic, timeout_s)
-                if is_listed:
+                if is_listed and exists is not False:
                     self._verified.add(self.brokers[node])
                     self.unverified.remove(node)
-                elif exists and is_listed is False:
+                elif is_last and exists and is_listed is False:
                     self.unreachable[node] = f"{_ANOTHER_CLUSTER}, which lacks a topic that the kit has just created"
             if is_last:
                 return
@@ -136,7 +136,8 @@ class Server:
         """Return a broker's advertised address if it is `reachable`, or else the bootstrap address."""
         # Another name for the given host may also resolve to an IP address at which another server listens. But the
         # given name of a cluster may resolve to all of its brokers.
-        if node_id not in self.reachable() or (len(self.brokers) == 1 and self.is_bootstrap(self.brokers[node_id])):
+        at_bootstrap = [node for node, address in self.brokers.items() if self.is_bootstrap(address)]
+        if node_id not in self.reachable() or at_bootstrap == [node_id]:
             return self.bootstrap
         return address_text(*self.brokers[node_id])
 

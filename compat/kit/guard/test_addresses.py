@@ -7,6 +7,7 @@ import pytest
 
 from compat.harness.external import ExternalTarget
 from compat.harness.fitting import fit
+from compat.kit.guard import addresses
 from compat.kit.guard.addresses import differing_addresses
 from compat.kit.guard.client import Client, Server
 from klamm.kproto import errors
@@ -40,10 +41,13 @@ def test_only_another_address_of_a_known_broker_differs(
     assert differing_addresses(response, version, BROKERS) == expected
 
 
-def test_a_bootstrap_name_for_all_brokers_does_not_replace_their_addresses():
-    server = Server("localhost:9092", None)
-    server.brokers = {1: ("127.0.0.1", 9092), 2: ("127.0.0.2", 9092)}
-    assert [server.address(node) for node in (1, 2)] == ["127.0.0.1:9092", "127.0.0.2:9092"]
+def test_a_bootstrap_name_replaces_the_address_of_a_broker_only_if_it_leads_to_no_other(monkeypatch):
+    names = {"all": {"one", "two"}, "first": {"one"}}
+    monkeypatch.setattr(addresses, "_resolved", lambda host: names.get(host, {host}))
+    for name, expected in (("all", ["one:9092", "two:9092"]), ("first", ["first:9092", "two:9092"])):
+        server = Server(f"{name}:9092", None)
+        server.brokers = {1: ("one", 9092), 2: ("two", 9092)}
+        assert [server.address(node) for node in (1, 2)] == expected
 
 
 def test_a_cluster_that_creates_topics_only_on_its_controller_can_be_verified():

@@ -42,6 +42,11 @@ class Failure(Exception):
     def __init__(self, api: str, code: int | None, detail: str = "") -> None:
         super().__init__(f"{api} {detail}" if code is None else f"{api} failed with {errors.name_of(code)} ({code})")
         self.api, self.code, self.has_lasted = api, code, False
+        self.is_timeout = False
+
+    @property
+    def may_be_slowness(self) -> bool:
+        return self.is_timeout or self.code in (errors.COORDINATOR_LOAD_IN_PROGRESS, *_BRIEF_WAITS)
 
     @property
     def is_retriable(self) -> bool:
@@ -121,14 +126,19 @@ class Connections:
         try:
             return Pending(self._clients[broker], api, version, self._clients[broker].send(request, version))
         except (OSError, ProtocolError, KafkaError) as error:
-            raise self.failure(api, None, f"got no valid response ({error})") from None
+            raise self._no_response(api, error) from None
 
     def receive(self, pending: Pending) -> Any:
         """Wait for a response. The caller must check its error codes."""
         try:
             return pending.client.receive(message_class(f"{pending.api}Response"), pending.version, pending.number)
         except (OSError, ProtocolError, KafkaError) as error:
-            raise self.failure(pending.api, None, f"got no valid response ({error})") from None
+            raise self._no_response(pending.api, error) from None
+
+    def _no_response(self, api: str, error: Exception) -> Failure:
+        failure = self.failure(api, None, f"got no valid response ({error})")
+        failure.is_timeout = isinstance(error, TimeoutError)
+        return failure
 
     def failure(self, api: str, code: int | None, detail: str = "") -> Failure:
         """Build a Failure for the caller to raise, and drop the cached state that it may have made stale.
@@ -186,6 +196,7 @@ class Connections:
         response = self.receive(self.send(home, "Metadata", topics=topics, allow_auto_topic_creation=False))
         if code := next((row.error_code for row in response.topics), errors.UNKNOWN_TOPIC_OR_PARTITION):
             raise self.failure("Metadata", code)
+        self.working_apis.add("Metadata")
         return response.topics[0]
 
     def leader(self, partition: int) -> int:

@@ -38,9 +38,6 @@ class CheckRun:
     workers: Sequence[Worker] = ()
     gap: str = ""
 
-    def first_gap(self) -> str:
-        return self.gap or next((worker.gap for worker in self.workers if worker.gap), "")
-
 
 @dataclass
 class Outcome:
@@ -86,7 +83,6 @@ def run(target: ExternalTarget, names: Sequence[str], options: Options, note: Ca
             worker.start()
         note("the workload is running")
         _await_rounds(workers, schedule, _LOAD_S / 2 if options.restart else _LOAD_S)
-        working = [name for name, each in outcome.checks.items() if not each.first_gap()]
         if options.restart:
             note("the server is being restarted")
             _restart(options.restart, scenes, outcome)
@@ -101,19 +97,12 @@ def run(target: ExternalTarget, names: Sequence[str], options: Options, note: Ca
     finally:
         schedule.is_cancelled = True
     for each in outcome.checks.values():
-        each.gap = each.first_gap()
-    if options.restart and not outcome.restart_error:
-        outcome.restart_error = _incomplete_since_restart(outcome, working)
+        each.gap = each.gap or next((worker.gap for worker in each.workers if worker.gap), "")
+    for name, each in outcome.checks.items():
+        broken = next((worker.broken_by_restart for worker in each.workers if worker.broken_by_restart), "")
+        if broken and each.ledger and not each.ledger.anomalies and not outcome.restart_error:
+            outcome.restart_error = f"{name} worked before the restart, but could not be completed after it: {broken}"
     return outcome
-
-
-def _incomplete_since_restart(outcome: Outcome, working: Sequence[str]) -> str:
-    """Describe a check that was working before the restart, and has no result after it. Returns "" if there is none."""
-    for name in (name for name in working if not CHECKS[name].needs_restart):
-        run = outcome.checks[name]
-        if run.gap and run.ledger and not run.ledger.anomalies:
-            return f"{name} worked before the restart, but could not be completed after it: {run.gap}"
-    return ""
 
 
 def _prepare(target: ExternalTarget, context: Context, outcome: Outcome) -> list[Scene]:
@@ -188,7 +177,10 @@ def _restart(command: str, scenes: Sequence[Scene], outcome: Outcome) -> None:
             scene.ledger.outages.append(now(text))
 
     schedule.is_restarting = True
-    _await_holders([worker for each in outcome.checks.values() for worker in each.workers], schedule.timeout_s)
+    workers = [worker for each in outcome.checks.values() for worker in each.workers]
+    _await_holders(workers, schedule.timeout_s)
+    for worker in workers:
+        worker.note_restart()
     try:
         outcome.restarted = restart(command, context.server, schedule.timeout_s, note)
         with suppress(Failure):  # the readers report topics that are gone

@@ -64,6 +64,7 @@ class LogReader:
             self._sessions = {}
             self._connections.cut()  # other responses may be pending
             raise
+        self._connections.working_apis.add("Fetch")
         return before != self.checker.positions
 
     def _request(self, leader: int, offsets: dict[int, int]) -> Pending:

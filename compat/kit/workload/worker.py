@@ -57,6 +57,12 @@ class Worker(threading.Thread, ABC):
         self._schedule = scene.context.schedule
         self._connections = Connections(scene.context, name, scene.topic, is_old=is_old, wait_s=wait_s)
         self._random = random.Random(name)
+        self._apis_before_restart: set[str] = set()
+        self.broken_by_restart = ""
+        """The `gap`, if the client gave up after the restart on an API that had worked before it."""
+
+    def note_restart(self) -> None:
+        self._apis_before_restart = self._connections.working_apis.copy()
 
     def run(self) -> None:
         try:
@@ -64,6 +70,8 @@ class Worker(threading.Thread, ABC):
             self.finish()
         except (Failure, Refused) as error:
             self.gap = f"{self.name} gave up: {error}"
+            if isinstance(error, Failure) and error.api in self._apis_before_restart and not error.may_be_slowness:
+                self.broken_by_restart = self.gap
         except Cancelled:
             self.gap = "the workload ended early"
         except Exception as error:  # a server can send anything, and the other clients must still get their verdict
