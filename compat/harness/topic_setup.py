@@ -117,6 +117,7 @@ class _Probe:
         self._server, self._client, self._setup = server, client, TopicSetup()
         self._timeout_s = timeout_s
         self._unverified_controller: set[int] = set()
+        self._is_before_verification = True
 
     def run(self, prefers_one_replica: bool) -> TopicSetup:
         setup, guard = self._setup, self._server.guard
@@ -126,6 +127,7 @@ class _Probe:
             return setup
         name = self._find_replicas(prefers_one_replica) or self._find_older_version() or self._auto_create()
         self._server.unverified |= self._unverified_controller
+        self._is_before_verification = False
         if not name:
             setup.obstacle = "the server creates topics neither with CreateTopics nor automatically"
             if guard:
@@ -183,7 +185,7 @@ class _Probe:
                 return row["name"], errors.NONE, None  # an earlier attempt has created it
             if created.error_code == errors.NOT_CONTROLLER and self._server.unverified:
                 self._client.close()  # a load balancer may choose another broker next time
-                if attempts_left == 1 and len(self._server.brokers) > 1:
+                if attempts_left == 1 and len(self._server.brokers) > 1 and self._is_before_verification:
                     self._use_unverified_controller()
             if not (created.error_code and errors.info(created.error_code).retriable):
                 break

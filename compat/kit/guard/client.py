@@ -75,6 +75,7 @@ class Server:
         self.unverified: set[int] = set()
         """The brokers whose advertised address responds, but may belong to a different cluster."""
         self._verified: set[Address] = set()
+        self._is_bootstrap: dict[Address, bool] = {}
         self.differing_addresses: set[DifferingAddress] = set()
         """The addresses in responses to any `Client` that contradict Metadata."""
         self.home = -1
@@ -112,7 +113,7 @@ class Server:
         self.controller = cluster.controller_id
 
     def verify(self, topic: str, timeout_s: float) -> None:
-        """Accept the advertised addresses that list the new topic `topic`, unless the bootstrap address lacks it.
+        """Accept the advertised addresses that list the new topic `topic`, once the bootstrap address lists it too.
 
         An address that still lacks it after the timeout counts as unreachable, if the bootstrap address lists it.
         """
@@ -123,7 +124,7 @@ class Server:
             exists = self._lists(self.bootstrap, topic, timeout_s)
             for node in nodes:
                 is_listed = self._lists(address_text(*self.brokers[node]), topic, timeout_s)
-                if is_listed and exists is not False:
+                if is_listed and exists:
                     self._verified.add(self.brokers[node])
                     self.unverified.remove(node)
                 elif is_last and exists and is_listed is False:
@@ -146,7 +147,9 @@ class Server:
         return [node for node in self.brokers if node not in self.unreachable and node not in self.unverified]
 
     def is_bootstrap(self, address: Address) -> bool:
-        return is_same_address(address, split_address(self.bootstrap))
+        if address not in self._is_bootstrap:
+            self._is_bootstrap[address] = is_same_address(address, split_address(self.bootstrap))
+        return self._is_bootstrap[address]
 
     def note_addresses(self, response: Message, version: int) -> None:
         """Record the broker addresses in a response that contradict Metadata.

@@ -99,7 +99,7 @@ def run(target: ExternalTarget, names: Sequence[str], options: Options, note: Ca
     for each in outcome.checks.values():
         each.gap = each.gap or next((worker.gap for worker in each.workers if worker.gap), "")
     for name, each in outcome.checks.items():
-        broken = next((worker.broken_by_restart for worker in each.workers if worker.broken_by_restart), "")
+        broken = next((worker.gap for worker in each.workers if worker.is_broken_by_restart), "")
         if broken and each.ledger and not each.ledger.anomalies and not outcome.restart_error:
             outcome.restart_error = f"{name} worked before the restart, but could not be completed after it: {broken}"
     return outcome

@@ -52,14 +52,20 @@ class Worker(threading.Thread, ABC):
 
     def __init__(self, scene: Scene, name: str, *, is_old: bool = False, wait_s: float = 0) -> None:
         super().__init__(name=name, daemon=True)
-        self.scene, self.rounds, self.gap, self.last_failure = scene, 0, "", ""
+        self.scene, self.rounds, self.gap = scene, 0, ""
         self._context, self._topic, self._ledger = scene
         self._schedule = scene.context.schedule
         self._connections = Connections(scene.context, name, scene.topic, is_old=is_old, wait_s=wait_s)
         self._random = random.Random(name)
         self._apis_before_restart: set[str] = set()
-        self.broken_by_restart = ""
-        """The `gap`, if the client gave up after the restart on an API that had worked before it."""
+        self.last_failure: Failure | None = None
+        """The latest failure since the last successful round."""
+
+    @property
+    def is_broken_by_restart(self) -> bool:
+        """Whether the client could not do its part, because an API that had worked before the restart keeps failing."""
+        failure = self.last_failure
+        return bool(self.gap and failure and failure.api in self._apis_before_restart and not failure.may_be_slowness)
 
     def note_restart(self) -> None:
         self._apis_before_restart = self._connections.working_apis.copy()
@@ -70,8 +76,7 @@ class Worker(threading.Thread, ABC):
             self.finish()
         except (Failure, Refused) as error:
             self.gap = f"{self.name} gave up: {error}"
-            if isinstance(error, Failure) and error.api in self._apis_before_restart and not error.may_be_slowness:
-                self.broken_by_restart = self.gap
+            self.last_failure = error if isinstance(error, Failure) else None
         except Cancelled:
             self.gap = "the workload ended early"
         except Exception as error:  # a server can send anything, and the other clients must still get their verdict
@@ -85,9 +90,10 @@ class Worker(threading.Thread, ABC):
             try:
                 self.round()
                 self.rounds, failures, succeeded_s = self.rounds + 1, 0, time.monotonic()
+                self.last_failure = None
             except Failure as failure:
                 failures += not (failure.is_retriable or self._schedule.is_restarting)
-                self.last_failure = str(failure)
+                self.last_failure = failure
                 if failures >= _FAILURES_MAX or self._schedule.is_overdue(succeeded_s):
                     raise
                 self._schedule.pause(_PAUSE_S)
