@@ -218,7 +218,7 @@ class DyingMember(_ClassicMember, SingleTask):
         began_s, self.has_joined = time.monotonic(), self._death != Death.BEFORE_JOIN
         while self._death != Death.BEFORE_JOIN and self._size < 2:
             if self._schedule.is_overdue(began_s):
-                raise Failure("JoinGroup", None, "showed no second member")
+                raise Failure("JoinGroup", None, "showed no second member", is_timeout=True)
             if self._is_current():
                 self._schedule.pause(0.1)
                 continue
@@ -277,7 +277,7 @@ class Survivor(_ClassicMember, SingleTask):
                 self._schedule.pause(0.15)
                 self._schedule.wait_for_restart()
             if self._is_overdue(sent_s - self._patience_s):
-                raise Failure("JoinGroup", None, "did not lead to a stable group")
+                raise Failure("JoinGroup", None, "did not lead to a stable group", is_timeout=True)
             self._schedule.pause(0.1)
 
     @property
@@ -305,7 +305,7 @@ class Survivor(_ClassicMember, SingleTask):
 
     def _report(self, waiting: str) -> None:
         if (died := self._other.died) is None:
-            raise Failure("JoinGroup", None, "got no response, although both members were alive")
+            raise Failure("JoinGroup", None, "got no response, although both members were alive", is_timeout=True)
         self._ledger.report(Kind.STUCK_MEMBER, lambda: [died, now(waiting)])
 
     def finish(self) -> None:

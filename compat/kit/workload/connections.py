@@ -39,15 +39,15 @@ class Failure(Exception):
     `has_lasted` is true if retries kept getting this same error for most of the timeout.
     """
 
-    def __init__(self, api: str, code: int | None, detail: str = "") -> None:
+    def __init__(self, api: str, code: int | None, detail: str = "", *, is_timeout: bool = False) -> None:
         super().__init__(f"{api} {detail}" if code is None else f"{api} failed with {errors.name_of(code)} ({code})")
         self.api, self.code, self.has_lasted = api, code, False
-        self.is_broken_connection = False
+        self.is_timeout, self.time_s = is_timeout, time.monotonic()
 
     @property
     def may_be_slowness(self) -> bool:
         waits = errors.COORDINATOR_LOAD_IN_PROGRESS, errors.REQUEST_TIMED_OUT, *_BRIEF_WAITS
-        return not self.is_broken_connection if self.code is None else self.code in waits
+        return self.is_timeout or self.code in waits
 
     @property
     def is_retriable(self) -> bool:
@@ -138,7 +138,7 @@ class Connections:
 
     def _no_response(self, api: str, error: Exception) -> Failure:
         failure = self.failure(api, None, f"got no valid response ({error})")
-        failure.is_broken_connection = isinstance(error, ConnectionError | ProtocolError)
+        failure.is_timeout = isinstance(error, TimeoutError)
         return failure
 
     def failure(self, api: str, code: int | None, detail: str = "") -> Failure:

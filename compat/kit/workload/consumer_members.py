@@ -40,7 +40,7 @@ class ConsumerMember(Worker):
         began_s = time.monotonic()
         while not self._has_committed() and self.goes_on():
             if self._schedule.is_overdue(max(began_s, self._connections.disturbed_s)):
-                raise Failure("ConsumerGroupHeartbeat", None, "assigned no partition")
+                raise Failure("ConsumerGroupHeartbeat", None, "assigned no partition", is_timeout=True)
             self._schedule.pause(0.05)
         if self.rounds % 12 == 11:
             self.finish()

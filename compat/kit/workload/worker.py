@@ -65,7 +65,9 @@ class Worker(threading.Thread, ABC):
     def is_broken_by_restart(self) -> bool:
         """Whether the client could not do its part, because an API that had worked before the restart keeps failing."""
         failure = self.last_failure
-        return bool(self.gap and failure and failure.api in self._apis_before_restart and not failure.may_be_slowness)
+        if not self.gap or failure is None or failure.time_s < self._schedule.restart_ended_s:
+            return False
+        return failure.api in self._apis_before_restart and not failure.may_be_slowness
 
     def note_restart(self) -> None:
         self._apis_before_restart = self._connections.working_apis.copy()
