@@ -61,7 +61,9 @@ def causes(cluster, **waited):
         cluster.wait(**waited or {"topic": "orders", "records": 1000}, timeout=0.01)
     report = cluster.report()
     assert "mistyped" not in json.dumps(report) and "-secret" not in json.dumps(report)
-    return report["causes"]
+    # A test closes its client at the first error. The client may just be logging in on a second connection then.
+    interrupted = [each for each in report["causes"] if "closed during the SASL login" in each]
+    return [each for each in report["causes"] if each not in interrupted] or interrupted
 
 
 def only_cause(cluster, **waited):
