@@ -62,8 +62,7 @@ def causes(cluster, **waited):
     report = cluster.report()
     assert "mistyped" not in json.dumps(report) and "-secret" not in json.dumps(report)
     # A test closes its client at the first error. The client may just be logging in on a second connection then.
-    interrupted = [each for each in report["causes"] if "closed during the SASL login" in each]
-    return [each for each in report["causes"] if each not in interrupted] or interrupted
+    return [each for each in report["causes"] if "closed during the SASL login" not in each]
 
 
 def only_cause(cluster, **waited):
