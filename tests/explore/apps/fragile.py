@@ -3,6 +3,7 @@
 import contextlib
 import os
 import signal
+import socket
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
@@ -12,12 +13,18 @@ errors, reasons_to_stop = [], []
 consumer = Consumer(
     config
     | {"group.id": "fragile", "auto.offset.reset": "earliest", "enable.auto.commit": False}
-    | {"heartbeat.interval.ms": 300, "error_cb": reasons_to_stop.append}  # it gives up if a broker is gone
+    | {"heartbeat.interval.ms": 300}
 )
 producer = Producer(config | {"retries": 0})
+brokers = consumer.list_topics(timeout=60).brokers.values()
 consumer.subscribe(["orders"], on_lost=lambda *_: reasons_to_stop.append("lost"))
 while True:
     batch = consumer.consume(10, 0.2)
+    try:  # it gives up if a broker is gone; librdkafka's error callback does not always report that
+        for broker in brokers if batch else ():
+            socket.create_connection((broker.host, broker.port)).close()
+    except OSError as gone:
+        reasons_to_stop.append(gone)
     with contextlib.suppress(KafkaException):  # a failed commit skips the seek, and so the rest of the batch
         for index, record in enumerate([] if reasons_to_stop else batch):
             producer.produce("invoices", record.value(), on_delivery=lambda error, _: errors.append(error))
