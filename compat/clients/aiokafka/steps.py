@@ -77,6 +77,17 @@ def errors_of(response: Any) -> list[int]:
     return [next(value for key, value in row.items() if key.endswith("error_code")) for row in rows]
 
 
+async def polled(read: Step, is_done: Callable[[Any], bool]) -> Any:
+    """Repeat `read` until its result shows a change or time runs out, and return the last result.
+
+    Polling is needed because a broker can respond to an admin request before every broker has applied the change.
+    """
+    deadline = time.monotonic() + TIMEOUT_S - 5
+    while not is_done(found := await read()) and time.monotonic() < deadline:
+        await asyncio.sleep(0.02)
+    return found
+
+
 async def collect(consumer: AIOKafkaConsumer, count: int) -> list[Any]:
     found: list[Any] = []
     deadline = time.monotonic() + TIMEOUT_S - 5
@@ -106,15 +117,13 @@ async def admin_steps(s: Session) -> Outcomes:
     async def altered() -> list[Any]:
         resource = ConfigResource(ConfigResourceType.TOPIC, s.topic, {"retention.ms": "86400000"})
         await s.admin.alter_configs([resource])
-        return [row for row in await configs() if row[0] == "retention.ms"]
+        rows = await polled(configs, lambda rows: ["retention.ms", "86400000"] in [row[:2] for row in rows])
+        return [row for row in rows if row[0] == "retention.ms"]
 
     async def described() -> list[Any]:
-        deadline = time.monotonic() + TIMEOUT_S - 5
-        while True:
-            found = (await s.admin.describe_topics([s.topic]))[0]
-            if len(found["partitions"]) == 4 or time.monotonic() > deadline:
-                rows = [[p["partition"], p["error_code"], len(p["replicas"])] for p in found["partitions"]]
-                return [found["error_code"], found["is_internal"], sorted(rows)]
+        (found,) = await polled(lambda: s.admin.describe_topics([s.topic]), lambda of: len(of[0]["partitions"]) == 4)
+        rows = [[p["partition"], p["error_code"], len(p["replicas"])] for p in found["partitions"]]
+        return [found["error_code"], found["is_internal"], sorted(rows)]
 
     async def partitions() -> list[int]:
         return errors_of(await s.admin.create_partitions({s.topic: NewPartitions(4)}))

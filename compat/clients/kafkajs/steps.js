@@ -70,7 +70,13 @@ async function adminSteps(admin) {
     (await configs()).map((e) => [e.configName, e.configValue, e.readOnly, e.isDefault, e.configSource]).sort())
   await step('alter-configs', async () => {
     await admin.alterConfigs({ resources: [{ ...resource, configEntries: [{ name: 'retention.ms', value: '86400000' }] }] })
-    return (await configs()).find((e) => e.configName === 'retention.ms').configValue
+    // A broker can respond before every broker has applied the change.
+    let value
+    await until(async () => {
+      value = (await configs()).find((e) => e.configName === 'retention.ms').configValue
+      return value === '86400000'
+    })
+    return value
   })
   await step('alter-configs-bad', () =>
     admin.alterConfigs({ resources: [{ ...resource, configEntries: [{ name: 'retention.ms', value: 'soon' }] }] }))
