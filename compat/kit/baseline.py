@@ -20,15 +20,6 @@ from klamm.system.text_files import decode_text
 _ADDRESSES: Final = "address/"
 _STEPS_MAX: Final = 100_000
 _SAME_OPTIONS: Final = ("against", "short", "quick", "disposable", "strict")
-_CHANGED_SINCE_0_2: Final = (
-    "client_batches.stored_as_kafka_stores_them",
-    "everyday.committed_offsets",
-    "everyday.consumer_group",
-    "everyday.offsets_in_transactions",
-    "everyday.rebalance",
-    "pending_offsets.committed_or_aborted",
-)
-"""The cases whose requests, including setup requests, have changed since klamm 0.2."""
 
 
 def read(path: Path, now: Options) -> Report:
@@ -93,7 +84,7 @@ def compared(before: Report, now: Report) -> Changes:
 
 def _is_due_to_the_kit(old: CaseRow, new: CaseRow, cause: str) -> bool:
     """Return whether an apparent regression may come from changes to the kit since klamm 0.2, not from the server."""
-    if new["case"] in _CHANGED_SINCE_0_2:
+    if new["case"] == "everyday.rebalance" and cause.endswith("/protocolType"):  # klamm 0.2 did not compare it here
         return True
     if not cause:  # everyday.transactions_v2 now runs only if the server has finalized this feature
         return "transaction.version" in new.get("cut", "")

@@ -246,6 +246,15 @@ def test_without_create_topics_topics_are_auto_created(klamm, tmp_path):
     assert klamm.topics() == []
 
 
+def test_without_producer_ids_only_the_idempotent_client_batches_are_skipped(klamm, tmp_path):
+    with relay(klamm, apis.API_VERSIONS, without(apis.INIT_PRODUCER_ID)) as address:
+        _, report = run(tmp_path, address, "client_batches.stored_as_kafka_stores_them")
+    (row,) = report["by_case"]
+    assert (causes(report), row.get("cut"), row["unexplained"]) == ({}, None, 0)
+    # Each batch has six steps. The idempotent ones are the 7th, the 18th to 22nd, and the 28th.
+    assert row["compared_steps"] == [[1, 36], [43, 102], [133, 162], [169, 264]]
+
+
 def test_a_fetch_that_does_not_wait_is_serious(tmp_path):
     with Cluster(config=STRICT | {"klamm.fetch.max.wait.ms": 1}, process=True) as cluster:
         _, report = run(tmp_path, cluster.bootstrap_servers, "everyday.long_poll fetch.waits_for_records")

@@ -14,7 +14,8 @@ from typing import Any
 
 from compat.kit.differential.cases import case
 from compat.kit.differential.cases.produce import patched
-from compat.kit.differential.run import Run, Topic, records_for
+from compat.kit.differential.run import NotServed, Run, SetupFailed, Show, Topic, records_for
+from compat.kit.differential.step import Skipped
 from klamm.kproto import records
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
@@ -34,18 +35,21 @@ def client_batches() -> list[dict[str, Any]]:
 
 @case
 def stored_as_kafka_stores_them(run: Run) -> None:
-    # Idempotent batches come last, because the case ends there if the server lacks InitProducerId.
-    for row in sorted(client_batches(), key=lambda row: _is_idempotent(bytes.fromhex(row["hex"]))):
+    for row in client_batches():
         topic = run.topic()
         note = f"{row['client']}, codec {row['codec']}"
-        data = _as_first_batch(run, bytes.fromhex(row["hex"]))
-        run.ask(ProduceRequest, row["version"], note, **records_for(topic, data))
-        _read_back(run, topic, note)
+        data, show = bytes.fromhex(row["hex"]), None
+        try:
+            data = _as_first_batch(run, data)
+        except (NotServed, SetupFailed):
+            show = _skip_without_producer_id
+        run.ask(ProduceRequest, row["version"], note, show=show, **records_for(topic, data))
+        _read_back(run, topic, note, show)
         first_ms = next(records.batches(data)).base_timestamp
         for at_ms in (-3, first_ms, first_ms + 1, first_ms + 5 * _SECOND_MS):
             wants = [{"name": topic.name, "partitions": [{"partition_index": 0, "timestamp": at_ms}]}]
             when = "the highest timestamp" if at_ms < 0 else f"{at_ms - first_ms} ms after the first record"
-            run.ask(ListOffsetsRequest, 7, f"{note}: {when}", replica_id=-1, isolation_level=0, topics=wants)
+            run.ask(ListOffsetsRequest, 7, f"{note}: {when}", show=show, replica_id=-1, isolation_level=0, topics=wants)
 
 
 @case
@@ -58,20 +62,20 @@ def refused_on_a_compacted_topic(run: Run) -> None:
     _read_back(run, topic, "nothing is stored")
 
 
-def _is_idempotent(data: bytes) -> bool:
-    return next(records.batches(data)).producer_id >= 0
+def _skip_without_producer_id(_: object) -> Skipped:
+    return Skipped("the batch is idempotent, and the server gives out no producer id")
 
 
 def _as_first_batch(run: Run, data: bytes) -> bytes:
     """Give an idempotent batch a producer id from this server and sequence 0, as its client would have done."""
-    if not _is_idempotent(data):
+    if next(records.batches(data)).producer_id < 0:
         return data
     for at, form, value in ((_PRODUCER_ID_AT, ">q", run.producer_id()), (_EPOCH_AT, ">h", 0), (_SEQUENCE_AT, ">i", 0)):
         data = patched(data, at, form, value)
     return data
 
 
-def _read_back(run: Run, topic: Topic, note: str) -> None:
+def _read_back(run: Run, topic: Topic, note: str, show: Show | None = None) -> None:
     wanted = {"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1 << 20}
     wants = [{"topic": topic.name, "topic_id": topic.topic_id, "partitions": [wanted]}]
-    run.ask(FetchRequest, 12, f"{note}: read back", replica_id=-1, max_wait_ms=0, min_bytes=0, topics=wants)
+    run.ask(FetchRequest, 12, f"{note}: read back", show=show, replica_id=-1, max_wait_ms=0, min_bytes=0, topics=wants)
