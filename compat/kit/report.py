@@ -91,7 +91,7 @@ class Score(Counts):
     cases: int
     answers: int
     """The number of responses that were compared and count towards the score."""
-    skipped: int
+    skipped: NotRequired[int]
     not_counted: NotRequired[int]
     api_versions: list[VersionRow]
     by_case: list[CaseRow]

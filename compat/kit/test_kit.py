@@ -89,6 +89,7 @@ def test_a_run_that_was_cut_off_goes_on(tmp_path: Path, capsys: pytest.CaptureFi
     card = tmp_path / "card.json"
     before = {**_report(({"a": 1}, {"a": 1})), "target": "klamm", "against": "kafka", "short": False, "is_part": True,
               "left_out": 0, "unfinished": True}  # fmt: skip
+    before.pop("skipped", None)  # klamm 0.1 did not write it
     card.write_text(json.dumps(before))
     assert main(["compat", "run", "--only", "module.case", "--json", str(card), "--resume"]) == 2  # no such case
     arguments = ["compat", "run", "--only", "api_versions.advertised", "--no-suites", "--json", str(card), "--resume"]

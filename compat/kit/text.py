@@ -398,7 +398,7 @@ def not_counted(report: Report) -> dict[str, list[str]]:
 
 def _skip_lines(report: Report) -> Iterator[str]:
     sections = (
-        (f"skipped: {counted(report['skipped'], 'request')}, and the rest of some cases", skips(report)),
+        (f"skipped: {counted(report.get('skipped', 0), 'request')}, and the rest of some cases", skips(report)),
         (f"not counted: {counted(report.get('not_counted', 0), 'response')}", not_counted(report)),
     )
     for title, by_reason in sections:

@@ -38,6 +38,7 @@ from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.join_group import JoinGroupRequest
 from klamm.kproto.messages.leave_group import LeaveGroupRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
+from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from klamm.presets.certificates import certificates
 from klamm.system import real_time
 from klamm.testing import Cluster, ControlError
@@ -411,6 +412,20 @@ def test_a_missing_acl_is_a_cause_until_that_user_succeeds(clusters):
     admin.create_acls([acl])[acl].result()
     deliver(cluster.client_config | ALICE, "t")
     assert only_cause(cluster) == step
+
+
+def test_an_interrupted_login_is_a_cause_only_if_nothing_else_explains_the_failure(clusters):
+    def interrupted():
+        with pytest.raises(ControlError):
+            cluster.wait(topic="orders", records=1, timeout=0.01)
+        return [each for each in cluster.report()["causes"] if "closed during the SASL login" in each]
+
+    cluster = clusters("scram,acl")
+    with WireClient(cluster.bootstrap_servers) as wire:
+        assert wire.ask(SaslHandshakeRequest(mechanism="SCRAM-SHA-512"), 1, SaslHandshakeResponse).error_code == 0
+    wait_until(interrupted, "the interrupted login in the report")
+    send(cluster, cluster.client_config | {"sasl.password": "mistyped"})
+    assert interrupted() == []
 
 
 def test_a_refused_login_is_a_cause_until_that_user_logs_in(clusters):
