@@ -1,13 +1,13 @@
 """Checks the results of a client library's own tests against lists of expected results.
 
-`tests.allow` lists the tests that must pass on klamm, and only grows. The other lists give a reason after `#` for each
-test:
+`tests.allow` lists the tests that must pass on klamm. Tests are never removed from it. Three other files list the tests
+that may fail, each with a reason after `#`:
 
-- `tests.later`: the feature that klamm does not have yet.
-- `tests.explained`: the known difference that the test shows (docs/reference/differences.md).
-- `tests.unfit`: why the test fails or is flaky on real Kafka too.
+- `tests.later`: the test needs a feature that klamm does not have yet.
+- `tests.explained`: the test shows a known difference (docs/reference/differences.md).
+- `tests.unfit`: the test fails or is flaky on real Kafka too.
 
-Real Kafka must pass all tests but the unfit ones, which shows that the run itself is valid.
+Real Kafka must pass every test that is not in `tests.unfit`. That confirms that the tests are set up correctly.
 """
 
 from __future__ import annotations

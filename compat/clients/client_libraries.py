@@ -1,7 +1,8 @@
-"""The client libraries that run the shared steps of `scenario.py`, for `test_clients.py` and the kit's client table.
+"""Lists the client libraries that run the shared test steps in `scenario.py`.
 
-The folder of each library has a module `client` with `opened(**options)`, a context manager that returns the `Client`.
-If the library is not written in Python, the module also has `is_built(**options)`.
+`test_clients.py` and the compatibility report's table of clients both use this list. Each library has a folder with a
+module `client`, whose context manager `opened(**options)` yields a `scenario.Client`. If the library is not written in
+Python, that module also has `is_built(**options)`.
 """
 
 from __future__ import annotations

@@ -109,12 +109,15 @@ DEFAULTS_VARIABLE = "KLAMM_COMPAT_DEFAULTS"
 
 
 def tuned(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return these settings, which speed a client up, unless `DEFAULTS_VARIABLE` is set."""
+    """Return the given speed-up settings for a client, or {} if the environment variable `DEFAULTS_VARIABLE` is set."""
     return {} if os.environ.get(DEFAULTS_VARIABLE) else dict(settings)
 
 
 def free_name(stem: str) -> str:
-    """Return a unique topic or group name. On a guarded server, it has the run's prefix."""
+    """Return a unique topic or group name.
+
+    On a server with existing data, the name starts with the test run's prefix, because the run may change nothing else.
+    """
     return f"{os.environ.get(PREFIX_VARIABLE, '')}{stem}-{uuid.uuid4().hex[:10]}"
 
 
@@ -213,7 +216,10 @@ def commit(consumer: Consumer) -> list[Fetched]:
 def send(
     producer: Producer, topic: str, records: Sequence[Record], ledger: Ledger, in_flight: Sequence[Record] = ()
 ) -> dict[tuple[int, int], Record]:
-    """Send `records`, and wait for them and the earlier `in_flight` ones. Return all by partition and offset."""
+    """Send `records`, wait for their acknowledgements, and return them by (partition, offset).
+
+    `in_flight` has records that were sent earlier without waiting. They are awaited and returned too.
+    """
     for record in records:
         producer.send(topic, record)
     return ledger.add([*in_flight, *records], producer.flush())
@@ -335,7 +341,10 @@ def group_of_two(client: Client, broker: Broker, *, protocol: str) -> None:
 
 
 def restart_in_the_middle(client: Client, broker: Broker, *, kill: bool) -> None:
-    """Restart the broker under a producer and a consumer. No record or commit may be lost, and no record repeated."""
+    """Restart the broker while a producer and a consumer are active.
+
+    No record or committed offset may be lost, and no record may be duplicated.
+    """
     topic, group, ledger = free_name("restart"), free_name("group"), Ledger()
     client.create_topic(broker.bootstrap, topic, PARTITIONS)
     producer = client.producer(broker.bootstrap, compression="lz4", idempotent=True)

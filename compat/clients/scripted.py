@@ -69,9 +69,9 @@ class Script(NamedTuple):
         return self.folder / "outcomes.json"
 
     def lists(self) -> Lists:
-        """Return the lists that say which steps must pass.
+        """Sort the script's recorded steps into those that must match Kafka and those that may differ.
 
-        Every recorded step must pass, unless a file such as `tests.later` lists it as `script::step`.
+        A step may differ if `tests.later`, `tests.explained` or `tests.unfit` lists it as `script::step`.
         """
         lists = Lists.of(self.folder)
         steps = {self.test(step) for step in self.recorded()}
@@ -105,7 +105,8 @@ class Script(NamedTuple):
     def compare_confined(self, target: Target) -> Result:
         """Run the script through the proxy that protects an existing server's data (`compat/kit/guard/gate.py`).
 
-        Steps in `_NOT_ON_GUARDED` cannot match Kafka there, so their failures are reported as skips.
+        The steps in `_NOT_ON_GUARDED` use invalid names or show the server's own settings, so they may fail there. Such
+        failures are reported as skips.
         """
         result = self.lists().sorted_out(target.name, self.compare(target.bootstrap))
         reasons = {self.test(step): why for step, why in _NOT_ON_GUARDED.items() if self.test(step) in result.failed}
@@ -113,9 +114,10 @@ class Script(NamedTuple):
         return Result(result.passed, failed, {**result.skipped, **reasons})
 
     def suite(self) -> Suite:
-        """Return the script as a suite of the kit. Steps that are allowed to differ are reported as skipped if they do.
+        """Wrap the script as a `Suite` for the compatibility kit.
 
-        If all its steps are in `tests.later`, the script is not run on klamm, where it would only wait for a timeout.
+        If a step differs from Kafka and is allowed to, it is reported as skipped. If `tests.later` lists every step,
+        klamm lacks the feature, so the script is not run there: it would only wait for a timeout.
         """
 
         def run(target: Target) -> Result:

@@ -1,7 +1,8 @@
-"""Client suites: the tests of a client library as part of the compatibility kit.
+"""Defines `Suite`, a client library's tests as the compatibility kit runs them, and finds all suites.
 
-A folder `compat/<client>/` takes part if it has a module `suite.py` with `SUITES`, a list of `Suite`. A suite gets a
-running broker and returns the outcome of each test. Its allow-list names the tests that klamm must pass; it only grows.
+Each client or application folder declares its suites as `SUITES` in its `suite.py`. A suite gets a running broker and
+returns the outcome of each test. Its allow-list is a file that names the tests that klamm must pass. Tests are never
+removed from that file.
 """
 
 from __future__ import annotations
@@ -39,10 +40,10 @@ class Result:
 
 @dataclass(frozen=True)
 class Suite:
-    """The tests of a client.
+    """The tests of one client library.
 
-    `run(target)` uses `target.bootstrap` and must not stop the broker. `allow_list` names the tests that klamm must
-    pass (`read_list`), or is None if it must pass all.
+    `run(target)` runs them against `target.bootstrap`, and must not stop the broker. `allow_list` is the file that
+    lists the tests that klamm must pass. If it is None, klamm must pass all tests.
     """
 
     name: str
@@ -54,7 +55,7 @@ class Suite:
     packages: Sequence[str] = ()
     """Python packages that must be installed."""
     run_confined: Callable[[Target], Result] | None = None
-    """Replaces `run` on a server that holds other people's data.
+    """The function to call instead of `run` on a server whose existing data must not be changed.
 
     It runs only the tests that get all their topic and group names from `scenario.free_name`.
     """
@@ -74,12 +75,12 @@ def version_of(package: str) -> str:
 
 
 class Judgement(NamedTuple):
-    """A result compared with the allow-list."""
+    """How a suite's results differ from its allow-list, the list of tests that must pass."""
 
     lost: dict[str, str]
     """The tests on the allow-list that did not pass, each with the reason."""
     gained: list[str]
-    """Passed tests that are missing from the list."""
+    """The tests that passed, but are not on the allow-list yet."""
 
 
 def read_list(path: Path) -> dict[str, str]:
@@ -127,9 +128,10 @@ def _not_run(target: Target) -> Result:
 
 
 def run_pytest(target: Target, *arguments: str, timeout_s: float = 540) -> Result:
-    """Run pytest against a broker that the kit started, or against the proxy that protects an existing server.
+    """Run pytest against the target's address, and return the outcome of each test.
 
-    Tests that restart their broker (fixture `fresh_target`) are skipped.
+    The target is either a broker that the kit started, or the proxy that protects an existing server's data. Tests that
+    restart their broker (fixture `fresh_target`) are skipped.
     """
     with tempfile.TemporaryDirectory(prefix="compat-suite-") as place:
         report = Path(place) / "report.xml"
@@ -151,7 +153,10 @@ def run_pytest(target: Target, *arguments: str, timeout_s: float = 540) -> Resul
 def pytest_suite(
     folder: str, version: str, needs: Sequence[str] = (), tests: str = "", packages: Sequence[str] = ()
 ) -> Suite:
-    """Return a client's suite: the shared `test_clients.py`, and the files in `folder` that match `tests`."""
+    """Build a `Suite` that runs pytest for one client library.
+
+    It runs the shared `test_clients.py`, and the files in the library's `folder` that match the glob `tests`.
+    """
     paths = [_HERE / "test_clients.py", *sorted((_HERE / folder).glob(tests) if tests else ())]
     return Suite(
         folder,

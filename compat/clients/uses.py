@@ -1,13 +1,13 @@
-"""Runs short scenarios with a real client library, to fill the client table in the kit's report.
+"""Runs short scenarios with a real client library, for the table of clients in the compatibility report.
 
-Each scenario is called a use, and tests one feature, such as producing or consuming in a group.
+Each scenario tests one feature, such as producing or consuming in a group. The code calls a scenario a "use".
 
-`python -m compat.clients.uses ORDER` runs one library's uses in parallel. ORDER is an `Order` as JSON. The process
-prints a line of JSON for each step that a use begins, and one for its outcome. The kit starts one such process for each
-library, so that a library that hangs or crashes cannot take down the run.
+`python -m compat.clients.uses ORDER` runs one library's scenarios in parallel. ORDER is an `Order` as JSON. The process
+prints a JSON line when a scenario begins a step, and one with each scenario's outcome. Each library gets its own
+process, so that a hang or a crash cannot take down the whole run.
 
-The kit creates the topics, and fills the one that the groups read. This keeps the uses independent: for example, a
-consumer can pass although its library's producer fails.
+The kit creates the topics in advance, and writes the records that the consumers read. This keeps the scenarios
+independent: for example, a consumer can pass although its library's producer fails.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ _printing = threading.Lock()
 
 
 class Order(NamedTuple):
-    """The instructions for one library's process."""
+    """The input of a child process that tests one client library: the library, the server and the scenarios to run."""
 
     folder: str
     options: Mapping[str, str]
-    """`folder` and `options` select the `Library`."""
+    """The options for opening the client library in `folder`, such as its version."""
     bootstrap: str
     is_idempotent: bool
     """Whether the library's producer is idempotent by default."""
@@ -60,7 +60,7 @@ class Order(NamedTuple):
 
 
 def sample_records(label: str, timestamp_ms: int) -> list[Record]:
-    """Return three records for each partition except the last, which stays empty as partitions often do."""
+    """Return three records for each partition except the last. That one stays empty, as is common in real topics."""
     return [
         Record(partition, b"key", f"{label} {partition}.{number}".encode(), (("header", b"1"),), timestamp_ms)
         for partition in range(PARTITIONS - 1)

@@ -1,4 +1,5 @@
-"""Starts brokers and clusters of klamm and real Kafka behind one interface, for all other folders.
+"""Starts brokers and clusters of klamm and real Kafka behind one interface, for use by all tests in `compat/`.
 
-Begin with `targets.py` for one broker and `cluster.py` for several. `connection.py` prepares them for a test.
+Begin with `targets.py` for a single broker, and `cluster.py` for a cluster. `connection.py` has helpers for test setup,
+such as creating topics.
 """

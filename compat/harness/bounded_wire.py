@@ -32,7 +32,10 @@ _UNSUPPORTED: Final = struct.pack(">h", errors.UNSUPPORTED_VERSION)
 
 
 class InvalidResponse(ProtocolError):
-    """The server sent bytes that are not the expected response. `kind` is one of the three constants above."""
+    """The server sent bytes that are not a valid response to the request.
+
+    `kind` is MALFORMED, WRONG_CORRELATION_ID or RESPONSE_TO_ACKS_0.
+    """
 
     def __init__(self, kind: str, detail: str) -> None:
         super().__init__(f"{kind}: {detail}")

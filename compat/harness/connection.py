@@ -1,6 +1,7 @@
-"""Test setup and lookups with klamm's client, and `Connection` for tests that must control the exact request.
+"""Helpers that create topics, change settings and look up offsets in tests, on both klamm and Kafka.
 
-These work with both klamm and Kafka. Tests that check records read them with a real client library instead.
+They use klamm's own client. `Connection` is for tests that must control the exact request. Tests that verify records
+read them with a real client library instead.
 """
 
 from __future__ import annotations
@@ -60,7 +61,10 @@ def create_topic(
     replicas: int = -1,
     assignments: Sequence[Sequence[int]] = (),
 ) -> None:
-    """Create a topic and wait until it is served. `assignments` overrides `partitions` and `replicas`."""
+    """Create a topic, and wait until its partition leaders respond.
+
+    `assignments` lists each partition's replicas. If it is given, it overrides `partitions` and `replicas`.
+    """
 
     def create() -> Operation[None]:
         yield from topics.create_topic(
@@ -125,12 +129,15 @@ class Connection:
         self._wire.close()
 
     def ask(self, cls: type[Message], version: int, **values: Any) -> Any:
-        """Send a request and return its response. `fit` builds the request from `values`."""
+        """Send a request and return its response. Fields in `values` that `version` lacks are left out."""
         name = cls.__schema__.name.removesuffix("Request")
         return self._wire.ask(fit(cls, version, **values), version, message_class(f"{name}Response"))
 
     def coordinated(self, kind: int, key: str, cls: type[Message], version: int, **values: Any) -> Any:
-        """Retry a request until this broker coordinates `key`. The first attempt creates the coordinator's topic."""
+        """Send a request to the coordinator of `key`, retrying until this broker is ready to act as that coordinator.
+
+        Each attempt sends FindCoordinator first, which makes a new broker create the coordinator's internal topic.
+        """
 
         def attempt() -> Any:
             self.ask(FindCoordinatorRequest, 6, key_type=kind, coordinator_keys=[key])

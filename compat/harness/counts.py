@@ -1,6 +1,6 @@
-"""An argparse type for options such as `--seeds` and `--rounds`.
+"""An argparse type for counts such as `--seeds` and `--rounds`.
 
-It rejects zero, because a check that never runs would pass.
+It rejects zero, because a run with zero rounds would pass without checking anything.
 """
 
 from __future__ import annotations

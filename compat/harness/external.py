@@ -26,7 +26,10 @@ from klamm.system.calls import SYSTEM
 
 DISPOSABLE_HELP = "allow everything on a running server, also changes to its settings, ACLs, users and other topics"
 _FIRST_LOOK_S = 2.0
-"""The timeout for the advertised addresses at startup. `probe_topics` retries the failed ones with the full timeout."""
+"""The timeout for the first connection to each broker's advertised address.
+
+`probe_topics` later retries the addresses that failed, with the full timeout.
+"""
 
 
 def interrupt_on_signals() -> None:
@@ -69,7 +72,7 @@ class ExternalTarget(Startable):
         self.topics = TopicSetup()
         self.waits = WaitHistory()
         self.setup_versions: dict[tuple[str, int], int] = {}
-        """Maps each (API, version) that has failed in a case's setup to the version to use instead."""
+        """Fallback versions for test setup requests, as {(API, version that failed on this server): version to use}."""
         self.left_behind = ""
         """A message that lists the resources which the cleanup could not delete because the server lacks an API."""
 
@@ -105,14 +108,21 @@ class ExternalTarget(Startable):
                 raise RuntimeError(f"{self.bootstrap} {problem}; no client can work without Metadata") from error
 
     def probe_topics(self, timeout_s: float = TIMEOUT_S, *, prefers_one_replica: bool = True) -> None:
-        """Find out how to create topics. Raises RuntimeError if the server forbids creating or deleting them."""
+        """Create trial topics to learn which request version and topic settings the server accepts.
+
+        Raises RuntimeError if the server forbids creating or deleting topics.
+        """
         with _as_runtime_error(self.bootstrap):
             if self.server.unreachable:
                 self.server.look(timeout_s)
             self.topics = probe(self.server, timeout_s, prefers_one_replica=prefers_one_replica)
 
     def is_there(self, timeout_s: float, *, may_restart: bool = True) -> bool:
-        """Return whether the server responds to ApiVersions within the timeout. `may_restart` allows reconnecting."""
+        """Return whether the server responds to ApiVersions.
+
+        With `may_restart`, keep trying to connect until the timeout, in case the server is restarting. Otherwise try
+        only once.
+        """
         deadline = time.monotonic() + (timeout_s if may_restart else 0)
         while True:
             with (

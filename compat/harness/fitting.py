@@ -1,4 +1,4 @@
-"""Builds a request of a given version from field values that cover all versions."""
+"""Builds a request in any API version from one set of field values, by dropping the fields that the version lacks."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ def _fit_inside(field: Field, version: int, value: Any) -> Any:
 
 
 def is_same_shape(cls: type[Struct], version: int, other: int, values: Mapping[str, Any]) -> bool:
-    """Return whether `values`, which were written for `version`, mean the same request in the version `other`.
+    """Return whether a request written for `version` keeps its meaning if its `values` are sent in version `other`.
 
-    They do not if the API has replaced a field. For example, FindCoordinator has `key` up to version 3 and
-    `coordinator_keys` after it, so a request that sets only one of them cannot cross that boundary.
+    It does not if the API has replaced one of its fields. For example, FindCoordinator has `key` up to v3 and
+    `coordinator_keys` from v4, so a request that sets only `key` cannot be sent as v4.
     """
     fields = [field for field in cls.__schema__.fields if field.array or field.type == "string"]
     loses = any(field.exists_in(version) and not field.exists_in(other) and values.get(field.name) for field in fields)

@@ -1,7 +1,7 @@
 """Downloads the jars of real Kafka and its tools, and those of Java clients and applications.
 
-A set of jars is named after its file in pom/, and is kept in klamm's cache (`klamm/engine/cache.py`). A set with only
-the server, such as "kafka-4.1.2", needs no such file.
+Jars come in named sets, and are kept in klamm's cache (`klamm/engine/cache.py`). Each set is defined by the Maven file
+of the same name in pom/. A set that has only a Kafka server release, such as "kafka-4.1.2", needs no Maven file.
 """
 
 from __future__ import annotations

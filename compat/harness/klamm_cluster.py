@@ -1,6 +1,7 @@
-"""A cluster of klamm nodes on 127.0.0.1 with the layout of `klamm start --brokers`; each node is a target.
+"""Runs a cluster of klamm nodes on 127.0.0.1, laid out as by `klamm start --brokers`.
 
-The profile is `kafka`, so that settings have the same defaults as in a cluster of Kafka.
+Each node can be started and stopped separately. The nodes use klamm's configuration profile `kafka`, so that their
+settings have the same defaults as in Kafka.
 """
 
 from __future__ import annotations

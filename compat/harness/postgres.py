@@ -53,7 +53,10 @@ def _run(command: list[str | Path], **options: Any) -> None:
 
 @contextmanager
 def _data_directory() -> Iterator[tuple[Path, dict[str, Any]]]:
-    """Yield an empty directory, and the arguments with which `subprocess` runs a program as its owner."""
+    """Create an empty directory for PostgreSQL, and delete it afterwards.
+
+    Yield its path, and the `subprocess` keyword arguments that run a program as the directory's owner.
+    """
     directory = Path(tempfile.mkdtemp(prefix="compat-postgres-"))
     as_owner: dict[str, Any] = {"cwd": "/"}
     try:
@@ -70,10 +73,10 @@ def _data_directory() -> Iterator[tuple[Path, dict[str, Any]]]:
 
 @contextmanager
 def postgres() -> Iterator[Postgres]:
-    """Run a server until the `with` block exits, and then delete its data. Raises RuntimeError if it does not start.
+    """Run PostgreSQL until the `with` block exits, and then delete its data. Raises RuntimeError if it does not start.
 
-    If PostgreSQL is missing, `.ci/need` installs Debian's package or names it. The server has a random password,
-    because every user of the machine can reach its port.
+    If PostgreSQL is missing, the script `.ci/need` installs the Debian package, or says which one to install. The
+    server has a random password, because every user of the machine can reach its port.
     """
     programs, port, password = _programs(), free_port(), secrets.token_hex(16)
     # The caller's own PG* variables could lead a client to another server.

@@ -46,7 +46,10 @@ KLAMM_PROFILES = {"klamm": "kafka", "klamm-default": "test"}
 
 
 class PlainKlamm(KlammTarget):
-    """klamm with a controller listener, as Kafka has. With the profile `kafka`, both have the same configuration."""
+    """A klamm process that also has a controller listener, as a Kafka node does.
+
+    The configuration profile `kafka` gives it the same settings as Kafka.
+    """
 
     def __init__(self, overrides: Mapping[str, str], profile: str = "kafka") -> None:
         super().__init__(overrides)
@@ -65,7 +68,7 @@ def names() -> list[str]:
 
 
 def klamm_defaults() -> dict[str, str]:
-    """Return KAFKA_DEFAULTS without `process.roles`, so that klamm sets everything that a single node needs."""
+    """Return KAFKA_DEFAULTS without `process.roles`. If that is unset, klamm configures itself as a single node."""
     return {key: value for key, value in KAFKA_DEFAULTS.items() if key != "process.roles"}
 
 

@@ -25,7 +25,7 @@ class Release:
 
 
 RELEASES: Final[Mapping[str, Release]] = {key: Release(each, f"kafka-{each}") for key, each in VERSIONS.items()}
-"""The releases that `kafka-<key>` starts."""
+"""The Kafka releases that tests can start. For example, the target name `kafka-4.3` selects the key "4.3"."""
 
 
 class ReleaseTarget(KafkaTarget):

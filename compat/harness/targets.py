@@ -141,7 +141,7 @@ class ProcessTarget(ServerProcess, Startable):
         self.data_dir = self.directory / "data"
         self.port = free_port()
         self.users_port = 0
-        """The port of the listener that `compat.kit.users` adds, or 0 if there is none."""
+        """The port of the extra listener for the test users in `compat.kit.users`, or 0 if there is none."""
 
     @property
     def bootstrap(self) -> str:

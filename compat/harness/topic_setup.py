@@ -1,7 +1,7 @@
-"""Finds out how to create topics on a running server, so that they behave like the reference's topics.
+"""Finds out how to create topics on an existing server so that they behave like topics with Kafka's defaults.
 
-A server's owner may choose other topic defaults than Kafka's, such as a short retention. The kit overrides those
-settings on its own topics, and calls them pinned.
+The server's operator may have changed topic defaults, for example to a short retention. The kit overrides such settings
+on the topics that it creates. The code calls these overrides "pinned".
 """
 
 from __future__ import annotations
@@ -52,7 +52,10 @@ class TopicSetup:
     def __init__(self) -> None:
         self.replicas = 1
         self.assignment: list[int] = []
-        """The replicas of every partition on a cluster of several brokers, if it accepts manual assignments."""
+        """The broker ids to assign as the replicas of every partition.
+
+        It is empty if the server has only one broker, or rejects manual assignments.
+        """
         self.pinned: dict[str, str] = {}
         self.auto_created_partitions = 0
         """The partition count of new topics if they must be auto-created. It is 0 if CreateTopics works."""
@@ -60,18 +63,21 @@ class TopicSetup:
         self.has_ids = True
         """Whether Metadata returns topic ids. Without them, clients use only API versions that name topics."""
         self.failure = ""
-        """What went wrong if the server advertises CreateTopics, but does not create a plain topic."""
+        """The error if the server advertises CreateTopics but fails to create a simple topic, or else ""."""
         self.failed_version = 0
         """The CreateTopics version to which `failure` applies."""
         self.is_silent = False
         """Whether CreateTopics times out in every version."""
         self.version = apis.APIS[apis.CREATE_TOPICS].high
-        """The newest CreateTopics version to use. It is below `failed_version` if an older version works."""
+        """The highest CreateTopics version to send. If the newest version fails, this is an older one that works."""
         self.obstacle = ""
         """Why the server cannot create any topic, or "" if it can."""
 
     def fields(self, partitions: int, configs: Mapping[str, str]) -> dict[str, Any]:
-        """Return a topic's fields in CreateTopics. All partitions get one leader, so a request can name several."""
+        """Return the fields of one topic in a CreateTopics request.
+
+        If possible, all partitions get the same leader, so that one Produce or Fetch can cover several of them.
+        """
         rows = [{"name": name, "value": value} for name, value in {**self.pinned, **configs}.items()]
         if not self.assignment:
             counts = {"num_partitions": partitions, "replication_factor": self.replicas}
@@ -81,11 +87,13 @@ class TopicSetup:
 
 
 def probe(server: Server, timeout_s: float, *, prefers_one_replica: bool) -> TopicSetup:
-    """Create a few topics to see what the server accepts. The first one also verifies the advertised addresses.
+    """Create a few trial topics, and return the request version, replicas and settings that the server accepts.
+
+    The first topic also confirms that the brokers' advertised addresses lead to this cluster.
 
     With `prefers_one_replica`, topics get one replica if that is allowed, so that no read depends on replication lag.
-    Otherwise they get the server's default. Raises RuntimeError if the server's owner forbids creating topics, or if a
-    guarded server refuses to delete them.
+    Otherwise they get the server's default. Raises RuntimeError if the server forbids creating topics. It also does so
+    if the server refuses to delete them, unless the server is marked as disposable.
     """
     with Client(server, timeout_s=timeout_s) as client:
         return _Probe(server, client, timeout_s).run(prefers_one_replica)
@@ -195,7 +203,10 @@ class _Probe:
         return row["name"], created.error_code, created.error_message
 
     def _use_unverified_controller(self) -> None:
-        """Let the probe topic be created at the controller's advertised address, which `run` verifies afterwards."""
+        """Allow requests to the controller's advertised address, although it is not yet known to lead to this cluster.
+
+        This lets the trial topic be created there. `run` verifies the address afterwards.
+        """
         server = self._server
         self._unverified_controller |= {server.controller} & (server.unverified - server.unreachable.keys())
         server.unverified -= self._unverified_controller

@@ -29,7 +29,8 @@ class WaitHistory:
     def limit_s(self, what: str, timeout_s: float, in_this_case: Counter[str]) -> float:
         """Return the timeout for the next wait: `timeout_s`, or less if earlier waits have timed out.
 
-        `in_this_case` counts the current test case's timeouts, by `what`.
+        `what` is the wait's failure message, which identifies its kind. `in_this_case` counts the timeouts of each kind
+        in the current test case.
         """
         is_repeated = self.timeouts[what] >= _TIMEOUTS_MAX
         if what not in self._succeeded and (is_repeated or in_this_case[what]):

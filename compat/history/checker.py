@@ -68,7 +68,7 @@ class Checker:
         write.first_read = write.first_read or place
 
     def unread(self) -> list[Write]:
-        """Return the writes that the log must contain (`Ledger.promised`), but that this reader has not found yet."""
+        """Return the writes that the server is obliged to keep, but that this reader has not seen yet."""
         with self._ledger.lock:
             new = self._ledger.promised[self._promises_seen :]
             self._promises_seen += len(new)
@@ -76,7 +76,7 @@ class Checker:
             return self._unread
 
     def ahead(self, writes: Iterable[Write]) -> list[Write]:
-        """Return the given writes that are still unread and whose offsets the reader has not reached yet."""
+        """Return the given writes that this reader may still find, because it has not passed their offsets yet."""
         places = ((each, each.place) for each in writes if each not in self._found)
         return [each for each, at in places if at and (at.offset or 0) >= self.positions.get(at.partition, 0)]
 
@@ -101,8 +101,8 @@ class Checker:
 def check_committed(ledger: Ledger, group: str, promised: Mapping[int, int], stored: Mapping[int, int]) -> None:
     """Report an anomaly for each group offset that the server has lost, invented or taken from an aborted transaction.
 
-    `stored` is what OffsetFetch returned. `promised` is the result of `Ledger.committed`, which must be called before
-    that OffsetFetch is sent. Both map partitions to offsets.
+    `stored` has the offsets that OffsetFetch returned. `promised` has those known to be committed: get them from
+    `Ledger.committed` before sending the OffsetFetch. Both map partitions to offsets.
     """
     with ledger.lock:
         for partition in sorted({*promised, *stored}):

@@ -54,7 +54,8 @@ class Place(NamedTuple):
 class Transaction:
     """A transaction, with its records and offset commits.
 
-    `may_be_visible` becomes true when the producer sends the commit, unless the producer has already been fenced.
+    `may_be_visible` says whether `read_committed` consumers are allowed to see the records. It becomes true when the
+    producer sends the commit, unless the producer has already been fenced.
     """
 
     name: str

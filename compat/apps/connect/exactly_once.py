@@ -20,7 +20,7 @@ from compat.clients.scripted import Outcomes
 _CONVERTER = "org.apache.kafka.connect.storage.StringConverter"
 BOUNDARIES = ("poll", "interval")
 LINES = 20_000
-"""The number of lines in a large transaction. It takes long enough that the worker can be killed before it commits."""
+"""The number of lines in a large transaction. Copying them is slow enough to kill the worker before it commits."""
 
 
 def _settings(bootstrap: str, name: str) -> dict[str, str]:
@@ -82,7 +82,10 @@ class Source:
         self._written += count
 
     def read(self, worker: Worker) -> str:
-        """Wait until all lines written so far have been committed to the topic, and return their count and order."""
+        """Wait until the topic has a committed record for each line of the file.
+
+        Return a summary that says how many lines arrived, and whether they are in order.
+        """
 
         def are_there() -> bool:
             self.lines += [
@@ -105,7 +108,7 @@ class Source:
         self._reader.assign([confluent_kafka.TopicPartition(self.name, 0, 0)])
 
     def await_transaction(self, worker: Worker) -> None:
-        """Wait until a new transaction has begun, by polling for a further record with `read_uncommitted`."""
+        """Wait until the connector begins a new transaction, by polling for a new record with `read_uncommitted`."""
         partition = confluent_kafka.TopicPartition(self.name, 0)
         partition.offset = self._reader.position([partition])[0].offset
         reader = confluent_kafka.Consumer({**self._reader_config, "isolation.level": "read_uncommitted"})
@@ -155,7 +158,7 @@ def _steps(first: Worker, second: Worker, sources: Sequence[Source]) -> Outcomes
     steps: Outcomes = {}
 
     def await_tasks(worker: Worker, *owners: Worker) -> int:
-        """Wait until exactly these workers run the tasks, and return the number of workers."""
+        """Wait until the connectors' tasks run on all of `owners` and on no other worker. Return `len(owners)`."""
         expected = {owner.address for owner in owners}
         worker.await_(f"tasks on {expected}", lambda: _workers_of(worker, sources) == expected)
         return len(expected)
@@ -189,7 +192,10 @@ def _steps(first: Worker, second: Worker, sources: Sequence[Source]) -> Outcomes
 
 
 def _read_again(worker: Worker, source: Source) -> list[str]:
-    """Delete the source offset, so that the connector starts again at the first line."""
+    """Delete the connector's source offset, so that it copies the file again from the first line.
+
+    Return descriptions of the offset after the deletion, and of the lines that were copied again.
+    """
     path = f"/connectors/{source.name}"
     worker.ask("PUT", f"{path}/stop")
     worker.await_("a stopped connector", lambda: worker.ask("GET", f"{path}/status")["connector"]["state"] == "STOPPED")

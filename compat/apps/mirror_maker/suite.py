@@ -1,6 +1,6 @@
 """Defines the MirrorMaker suite, which copies a topic and a group's offsets from klamm to the broker under test.
 
-MirrorMaker is killed and restarted while it copies. The copy must have each record exactly once.
+MirrorMaker is killed and restarted midway. The target topic must still have each record exactly once.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Tests that each step of the word count has the same outcome as on real Kafka.
+"""Tests that each step of a Kafka Streams word count has the same outcome as on real Kafka.
 
-One of the three scripts is left to `python -m compat.scripted`.
+This runs two of the three variants. Run `streams_exactly_once_v2` with `python -m compat.scripted`.
 """
 
 from __future__ import annotations

@@ -78,7 +78,7 @@ def errors_of(response: Any) -> list[int]:
 
 
 async def polled(read: Step, is_done: Callable[[Any], bool]) -> Any:
-    """Repeat `read` until its result shows a change or time runs out, and return the last result.
+    """Call `read` until `is_done` accepts its result or time runs out, and return the last result.
 
     Polling is needed because a broker can respond to an admin request before every broker has applied the change.
     """

@@ -333,7 +333,7 @@ def _rebalances(s: Session, strategy: str) -> list[Any]:
 
 
 def _static_member(s: Session) -> list[Any]:
-    """Restart a static member within its session timeout, which keeps its partitions without a rebalance."""
+    """Restart a static member within its session timeout. It should get its partitions back without a rebalance."""
     outcomes: list[Any] = []
     for _ in range(2):
         consumer = s.consumer("static", group_instance_id="one", session_timeout_ms=10_000)
@@ -421,7 +421,10 @@ def _consumer_protocol(s: Session) -> list[int]:
 
 
 def _offsets_in_a_transaction(s: Session) -> list[Any]:
-    """Commit and abort offsets in transactions as a KIP-848 member, whose epoch the coordinator checks."""
+    """Send a KIP-848 member's offsets in two transactions, committing the first and aborting the second.
+
+    The coordinator checks the member's epoch in these offset commits.
+    """
     consumer, producer = _member(s, "848-tx"), s.producer(transactional_id=f"{s.name}-848-tx")
     try:
         outcomes: list[Any] = [len(messages(consumer, 150 + 52))]

@@ -105,9 +105,9 @@ class Tools:
 
 
 def has_caught_up(run: Callable[..., Run], node_id: int) -> bool:
-    """Return whether the leader considers a controller caught up, which `add-controller` requires.
+    """Return whether a controller has caught up with the quorum leader, which `add-controller` requires.
 
-    `run` runs a tool against the cluster, as `Cli.run` does.
+    `run` is a function like `Cli.run`, which runs one of Kafka's command line tools against the cluster.
     """
     rows = {row[0]: row for row in map(str.split, run("kafka-metadata-quorum", "describe", "--replication").lines)}
     # NodeId DirectoryId LogEndOffset Lag LastFetchTimestamp LastCaughtUpTimestamp Status

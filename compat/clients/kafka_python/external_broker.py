@@ -157,7 +157,10 @@ def client_params(broker: ExternalBroker, client_id: str = "client", **overrides
 
 
 def install(sdist: Path, broker: type[ExternalBroker] = ExternalBroker) -> None:
-    """Make `import test` find kafka-python's folder instead of the standard library's, and replace its fixtures."""
+    """Make `import test` load kafka-python's tests, and replace their `fixtures` module with this plugin's fixtures.
+
+    The name `test` would otherwise refer to the standard library's package.
+    """
     package = types.ModuleType("test")
     package.__path__ = [str(sdist / "test")]
     fixtures = types.ModuleType("test.integration.fixtures")

@@ -3,8 +3,8 @@
     python -m compat.clients.kafka_python.new_consumers                  # 500 of kafka-python, 50 of each other client
     python -m compat.clients.kafka_python.new_consumers --klamm ../other/.venv/bin/klamm
 
-Each consumer has a new group and a new topic with one record, and polls for 50 ms at a time, beside two busy processes.
-The exit status is 1 if any of them reads nothing in 10 s.
+Each consumer has a new group and a new topic with one record, and polls for 50 ms at a time. Two background processes
+keep the CPU busy. The exit status is 1 if any consumer reads nothing in 10 s.
 """
 
 from __future__ import annotations

@@ -8,9 +8,9 @@ from compat.harness.targets import Target
 
 
 def _integration(target: Target) -> Result:
-    """Run kafka-python's integration tests on new brokers, of klamm or Kafka to match the target.
+    """Run kafka-python's integration tests on newly started brokers of the same product as `target` (klamm or Kafka).
 
-    The target itself cannot be used, because the tests need their own settings, listeners and users.
+    `target` itself cannot be used, because the tests need their own settings, listeners and users.
     """
     lists = integration.LISTS
     if target.name not in ("klamm", "kafka"):

@@ -60,9 +60,9 @@ def results(output: str) -> Result:
 
 
 def _why(said: list[str]) -> str:
-    """Extract the failure reason from the end of a test's output.
+    """Extract the failure reason from a Go test's output lines, searching from the end.
 
-    It is either testify's error with the line after it, or a message that has a line number.
+    The reason is either an "Error:" or "panic:" line plus the next line, or a message with a `.go:` source location.
     """
     lines = [line.strip() for line in said]
     for number in reversed(range(len(lines))):

@@ -13,10 +13,10 @@ HERE = Path(__file__).resolve().parent
 
 
 def _functional(target: Target) -> Result:
-    """Run sarama's functional tests on a new cluster, of klamm or Kafka to match the target.
+    """Run sarama's functional tests on a newly started cluster of the same product as `target` (klamm or Kafka).
 
-    The target itself cannot be used, because the tests stop brokers. Tests in `tests.later` are not run on klamm. They
-    need features that it lacks, and waiting for them to time out would take half of the run.
+    `target` itself cannot be used, because the tests stop brokers. On klamm, the tests listed in `tests.later` are
+    skipped: they need features that klamm lacks, and their timeouts would take half of the run.
     """
     lists = functional.LISTS
     names = {name for names in lists for name in names}

@@ -1,4 +1,7 @@
-"""Runs the quick, allow-listed part of sarama's functional tests on five brokers. `functional.py` runs all of them."""
+"""Runs sarama's functional tests on five brokers, but only the quick ones that klamm must pass (`tests.allow`).
+
+`functional.py` runs all of them.
+"""
 
 from __future__ import annotations
 

@@ -49,7 +49,10 @@ def two_members(cli: Cli, other: Cli) -> None:
 
 
 def _warm(cli: Cli, topic: str) -> None:
-    """Make the broker create its internal topics and allocate producer ids, so that no session records that."""
+    """Make the broker create its internal topics and allocate producer ids before the recording starts.
+
+    This keeps the one-time setup out of the recorded sessions.
+    """
     cli.create_topic(topic)
     cli.ok("kafka-console-producer", "--topic", topic, stdin="up\n")
     group = ("--topic", topic, "--group", topic)
@@ -57,7 +60,7 @@ def _warm(cli: Cli, topic: str) -> None:
 
 
 RECORDINGS: dict[str, Callable[..., None]] = {"console-group": console_group, "two-members": two_members}
-"""The function that performs each session. It is called with a separate `Cli` for each of its parameters."""
+"""Maps each session name to the function that runs the session. Each of its parameters gets a separate `Cli`."""
 
 
 def record(name: str) -> Path:

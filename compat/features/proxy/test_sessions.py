@@ -1,4 +1,4 @@
-"""The recorded sessions, sent to the broker under test: every response must equal that of real Kafka."""
+"""Replays recorded client sessions against the broker under test. Every response must equal that of real Kafka."""
 
 from __future__ import annotations
 
