@@ -1,7 +1,8 @@
-"""The score card counts equal, explained and unexplained responses, by API version and by case.
+"""Counts how many responses of two servers are equal or differ, by API version and by test case.
 
-Each response counts once: as unexplained if any of its differences is unexplained, and otherwise as explained if it has
-a difference. The pages in docs/ are generated from the card's JSON, which does not depend on the time or the machine.
+A difference is "explained" if `known.py` lists it. Each response counts once: as equal if it has no differences, as
+explained if all of them are explained, and otherwise as unexplained. The pages in docs/ are generated from these
+counts, which do not depend on the time or the machine.
 """
 
 from __future__ import annotations
@@ -44,10 +45,10 @@ class Card:
     def add(self, name: str, steps: Sequence[Step], differences: Sequence[Difference],
             cut: str = "", skipped: Mapping[str, int] | None = None,
             more: CaseFindings | None = None) -> list[Difference]:  # fmt: skip
-        """Add one case's responses to the totals, and return its unexplained differences.
+        """Add one case's responses to the totals, and return the differences that `known.py` does not explain.
 
-        If the case ended early, `cut` says why. `skipped` counts the skipped steps by reason. The non-empty entries of
-        `more` are added to the case's row.
+        If the case ended early, `cut` says why. `skipped` counts the skipped steps by reason. `more` has extra fields
+        for the case's row in the report; empty ones are left out.
         """
         self.cases += 1
         verdicts = ["equal"] * len(steps)

@@ -1,7 +1,8 @@
-"""Generates random but well-formed requests from a message's schema and a list of random numbers, the draws.
+"""Generates random but well-formed requests from a message's schema.
 
-The same draws give the equivalent request for two brokers that have different ids. They also allow shrinking, because
-zero always selects the simplest value. Requests that would wait, or that Kafka never answers, are not generated.
+Each request is built from a list of random numbers, called draws. Replaying the list builds the equivalent request for
+a second broker, which has different ids. Zero always selects the simplest value, so lowering the numbers minimizes a
+failing request. Requests that would wait, or that Kafka never answers, are not generated.
 """
 
 from __future__ import annotations
@@ -62,9 +63,10 @@ FIXED: dict[str, dict[str, tuple[Any, ...]]] = {
 
 
 _REACH, _ELEMENT = 12, 3
-"""Limits for `smaller`, which guesses which random numbers produced a list element in order to remove it.
+"""Limits for `smaller`, which removes a list element from a request by deleting the random numbers that built it.
 
-The element starts at most `_REACH` numbers after the list's length, and uses at most `_ELEMENT` numbers.
+It has to guess which numbers those are. It assumes that they start at most `_REACH` positions after the number that
+chose the list's length, and that there are at most `_ELEMENT` of them.
 """
 
 
@@ -88,8 +90,8 @@ class Draws:
     def is_left_out(self) -> bool:
         """Decide whether a nullable field is null.
 
-        A random choice is null with a probability of 1 / _NULL_ODDS. A replay repeats the recorded choice, and chooses
-        null when it has run out of choices.
+        When generating a new request, null has a probability of 1 / _NULL_ODDS. When replaying, the recorded choice is
+        used, or null if no recorded choices are left.
         """
         if isinstance(self._source, random.Random):
             number = 0 if self._source.randrange(_NULL_ODDS) == _NULL_ODDS - 1 else 1
@@ -101,10 +103,10 @@ class Draws:
 
 
 def smaller(draws: Sequence[int]) -> Iterator[list[int]]:
-    """Yield simpler variants of `draws`, the random choices that generated a request, to shrink that request.
+    """Yield simpler variants of `draws`, the random choices that generated a request, to minimize that request.
 
-    First delete runs of choices, then lower single choices, then do both at once. The last kind can remove an element
-    from an array: it decrements the choice for the array's length and deletes the choices that built the element.
+    The variants first delete runs of choices, then lower single choices, and finally do both at once. Doing both can
+    remove an array element: it lowers the array's length by one, and deletes the choices that built the element.
     """
     size = max(1, len(draws) // 2)
     while size:
@@ -188,8 +190,8 @@ class Pools:
 def is_ambiguous(name: str, values: dict[str, Any]) -> bool:
     """Return whether to skip a random request because Kafka's response to it cannot be compared.
 
-    Kafka mixes up the items of such a request, never responds, or fails it as a whole. An example is a Produce request
-    that names a partition twice. Each such behaviour has its own case, and an entry in known.py.
+    An example is a Produce request that names a partition twice. For such requests, Kafka mixes up the items, never
+    responds, or fails the whole request. Dedicated test cases cover these behaviours, and known.py lists them.
     """
     topics = values.get("topics") or ()
     if name == "Metadata":

@@ -17,9 +17,10 @@ from klamm.proxy.comparison import ABSENT
 from klamm.proxy.normalize import ZERO_ID
 
 Patterns = str | tuple[str, ...]
-"""A pattern, or several of which one must match.
+"""A wildcard pattern, or a tuple of alternative patterns.
 
-`*` matches any characters. In a struct, `*` stays within one field, and `...` matches the other fields.
+`*` and `...` both match any characters. In a pattern for a struct, which starts with `{` or `[{`, `*` matches only
+within one field, while `...` can span several fields.
 """
 
 
@@ -61,16 +62,20 @@ def _expression(pattern: str) -> re.Pattern[str]:
 
 
 def at(case: Patterns, note: Patterns, *fields: tuple[Patterns, Patterns, Patterns]) -> tuple[Place, ...]:
-    """Return one `Place` for each of `fields`, which are (path, klamm's value, Kafka's value)."""
+    """Build the patterns that match a known difference in the steps that `case` and `note` select.
+
+    Each item of `fields` is (field path, klamm's value, Kafka's value), and gives one `Place`.
+    """
     return tuple(Place(case, note, *field) for field in fields)
 
 
 class Known(NamedTuple):
-    """An intended difference, with its reason and the places where it appears.
+    """An intended difference between klamm and Kafka, with its reason.
 
-    `test` names the test that shows the difference, if no case can. `texts` has the places where both servers send an
-    error message but word it differently. `is_lenient` means that the difference exists only with `klamm.lenient`. For
-    all other differences, `hides` says whether they can hide a bug in a user's application.
+    `places` has the patterns that match it in responses, and `texts` those that match differently worded error
+    messages. If no differential case can show the difference, `test` names a test that does. `is_lenient` means that it
+    exists only with the setting `klamm.lenient`. Otherwise, `hides` is a sentence on whether it can hide a bug in a
+    user's application.
     """
 
     number: int

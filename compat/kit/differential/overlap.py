@@ -1,8 +1,8 @@
-"""Runs cases concurrently, without putting more load on a server than a single case does.
+"""Runs test cases concurrently, without putting more load on a server than a single case does.
 
-Each case has a thread, but the requests to a server take turns: the next one goes out when the previous one has its
-response, or has been pending for `_TURN_S`. A slow server therefore gets no burst of requests, and if a server goes
-down, the first request that it has not answered is known.
+Each case has a thread, but the threads take turns sending. A request goes out only when the previous one has been
+answered, or has been pending for `_TURN_S`. So a slow server gets no burst of requests, and after a crash the kit knows
+which request was the first to go unanswered.
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ class Turns:
         self.queue: deque[object] = deque()
         self._count, self._free_at = 0, 0.0
         self._unanswered: deque[tuple[int, str, str]] = deque()
-        """(sequence number, case, API) of each request that was sent after the last one to get a response."""
+        """The requests sent since the most recent answered one, each as (sequence number, case, API)."""
 
     @contextmanager
     def take(self, case: str, api: str, *, awaits_response: bool = True) -> Iterator[None]:
-        """Wait until this case may send a request.
+        """Wait until it is this case's turn to send a request.
 
-        The `with` block must send exactly one, and raise an exception if it gets no response.
+        The `with` block must send exactly one request, and must raise an exception if the response does not arrive.
         """
         with self._changed:
             self.queue.append(ticket := object())
@@ -72,9 +72,9 @@ class Turns:
                     self._changed.notify_all()
 
     def unanswered_cases(self) -> list[str]:
-        """Return the cases that have sent a request since the last answered one, oldest request first.
+        """Return the case of each request that was sent after the most recent answered one, oldest first.
 
-        If the server has crashed, the first of them is the likely cause.
+        If the server has crashed, the first case in the list is the likely cause.
         """
         return [case for _, case, _ in list(self._unanswered)]
 

@@ -1,9 +1,11 @@
-"""The plan of a run: which API versions the cases send, and under which names.
+"""Decides which API versions the test cases send, and which name prefix their topics and groups get.
 
-Both servers must get the same sequence of requests, because a response depends on the earlier ones. With a live
-reference, the cases therefore loop over the versions that both servers support. A recording has a fixed sequence, with
-all of Kafka's versions. If the tested server lacks one of them, the request goes out in the nearest version that the
-server has, so that its state stays the same as Kafka's. That response is not compared.
+Both servers must get the same sequence of requests, because a response depends on the earlier requests. If the
+reference is a live server, the cases therefore loop over the versions that both servers support.
+
+If the reference is a recording, the sequence is fixed and has all of Kafka's versions. When the tested server lacks one
+of them, the kit sends the nearest supported version instead, to keep the server's state in line with Kafka's. The
+response to such a request is not compared.
 """
 
 from __future__ import annotations
@@ -40,14 +42,14 @@ class Plan(NamedTuple):
     token: str = ""
     """The prefix of all topic and group names, which keeps them apart from those of earlier runs."""
     prefix: str = ""
-    """The name prefix that limits what the run may change, if either server holds other people's data.
+    """The name prefix of the resources that the run may change, or "" if neither server has existing data to protect.
 
-    Requests that would change anything else are skipped on both servers.
+    A request that would change any other resource is skipped on both servers.
     """
     accepted: tuple[Served, Served] | None = None
-    """The versions that the tested server's broker and controller listeners support.
+    """The API versions that the tested server supports, as (on its broker listener, on its controller listener).
 
-    This is set only if the server is compared with a recording.
+    This is None unless the server is compared with a recording.
     """
     timeout_s: float = TIMEOUT_S
     """The time to wait for a response, and for a change to take effect."""
@@ -56,9 +58,9 @@ class Plan(NamedTuple):
     silent_apis: frozenset[str] = frozenset()
     """The APIs that are no longer sent, because they got no response in `SILENCES_MAX` cases in a row."""
     overlap: Overlap | None = None
-    """The scheduler, if other cases or rounds may run at the same time."""
+    """The scheduler that makes concurrent cases take turns sending, or None if nothing runs concurrently."""
     only_round: int | None = None
-    """For a case that repeats in rounds: the only round to run, or None to run them all."""
+    """Some cases repeat with different API versions. This selects one repetition by number, and None runs them all."""
 
     def on_controller(self) -> Plan:
         """Return the plan for requests to a controller listener."""

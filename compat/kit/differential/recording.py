@@ -36,7 +36,7 @@ class Outdated(Exception):
 
 
 class Brokers:
-    """One broker of each kind in `pairs.KINDS`. Each starts when a case first needs it."""
+    """Starts brokers on demand: one for each set of broker settings (`pairs.KINDS`) that the cases need."""
 
     def __init__(self, name: str, stack: ExitStack) -> None:
         self._name, self._stack = name, stack
@@ -121,7 +121,7 @@ def _record_guarded(kafka: Brokers, case: str) -> dict[str, Any]:
 
 
 def _record_kind(kind: str, cases: Sequence[str]) -> bool:
-    """Record the cases for one kind of broker, and return whether all of them completed."""
+    """Record the cases that need the broker settings named `kind`, and return whether all of them completed."""
     is_complete = True
     with brokers("kafka") as kafka, brokers("kafka") as guarded_kafka, ThreadPoolExecutor(1) as pool:
         for case in cases:

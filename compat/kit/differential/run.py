@@ -1,8 +1,10 @@
-"""Runs one case on one broker: manages the connection, records the steps, and provides setup helpers.
+"""Runs one test case on one broker: manages the connection, records the responses, and provides setup helpers.
 
-A step records the normalized response, or how the connection was closed. Setup requests are not recorded and must
-succeed. A `Plan` selects the API versions, from those that both brokers support. If the kit did not start the server,
-requests go through `compat.kit.guard`, and a step that the guard rejects is `Skipped`.
+Each tested request becomes a `Step`, which holds the normalized response or says how the connection was closed. Setup
+requests are not recorded and must succeed. A `Plan` selects the API versions, from those that both brokers support.
+
+If the kit did not start the server, `compat.kit.guard` blocks requests that could change its existing data. Their steps
+are recorded as `Skipped`.
 """
 
 from __future__ import annotations
@@ -71,7 +73,7 @@ _BROKEN_VERSION = frozenset({
 """Errors that suggest a server mishandles an API version, if it returns them for a valid setup request."""
 _OTHER_VERSION_TIMEOUT_S = 1.0
 _RETRY_AFTER_A_TIMEOUT_S = 1.0
-"""The shorter time limit for retrying a transient error, used once one of the case's waits has timed out."""
+"""How long to retry a transient error after an earlier wait in the same case has already timed out."""
 _DENIED = {
     errors.POLICY_VIOLATION: "a policy of the server",
     errors.TOPIC_AUTHORIZATION_FAILED: "the ACLs of the server",
@@ -81,7 +83,7 @@ _DENIED = {
 }
 """Errors caused by the ACLs or policies that a server's operator has set, each with its cause."""
 _NOT_DENIED = {("DeleteRecords", errors.POLICY_VIOLATION), ("Produce", errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)}
-"""Exceptions to `_DENIED`, which Kafka returns even without ACLs or policies.
+"""The (API, error code) pairs that look like a denial (`_DENIED`), but that Kafka returns without ACLs or policies.
 
 They occur for DeleteRecords on a compacted topic, and for a transactional batch without a transactional id.
 """
@@ -161,7 +163,7 @@ class Peer:
         self.timeout_s = before
 
     def send(self, cls: type[Message], version: int, **values: Any) -> int:
-        """Build a request with `fit`, and send it without waiting. Return the number to pass to `receive`."""
+        """Build a request from `values`, and send it without waiting. Return the number to pass to `receive`."""
         sent = self._run.prepare(self._name(cls), cls, version, values, self._plan)
         with self._run.turn(sent.api, awaits_response=False):
             number = self.wire().send(sent.request, sent.version)
@@ -276,16 +278,16 @@ class Run:
         self._peers: list[Peer] = []
         self._topics, self._round = 0, ""
         self.rounds = 0
-        """The number of rounds that have begun."""
+        """How many repetitions of the case, each with different API versions, have begun."""
         self._own_prefix = f"{plan.token}{case}.".replace("[", ".").replace("]", "").replace("/", ".")
         self._topic_names: dict[bytes, str] = {}
         self._looped: set[tuple[str, int]] = set()
         self._fruitless_waits = 0
         """How many of the case's waits have timed out without ending the case."""
         self.missing_api = ""
-        """An API that the case skipped because the server lacks it.
+        """The name of a state-changing API that the case skipped because the server lacks it, or "".
 
-        In the recording, that API changed Kafka's state, so later responses may differ.
+        Kafka did get those requests when it was recorded, so later responses can no longer be compared.
         """
         self.last_sent: Sent | None = None
         self.last_response: Message | Json = None
@@ -348,7 +350,7 @@ class Run:
         return overlap.turns(self.target).take(self.case, api, awaits_response=awaits_response)
 
     def note_response(self, sent: Sent, response: Message | Json) -> None:
-        """Remember the latest exchange, which explains the cause if the case then stops."""
+        """Remember the latest request and its response. If the case then fails, the report shows them as the cause."""
         self.last_sent, self.last_response = sent, response
 
     def record_stop(self, error: Exception) -> None:
@@ -366,9 +368,10 @@ class Run:
             raise CaseEnded  # each of the remaining rounds could take another timeout
 
     def bypass_guard(self, what: str) -> None:
-        """Raise Refused if the server's data is protected by `compat.kit.guard`.
+        """Check that the case may send data that bypasses the guard, which protects an existing server's data.
 
-        Call this before sending anything that the guard cannot check, which is anything but a single request.
+        Call this before sending anything but a single request, because the guard can check only those. Raises Refused
+        if the server is protected, and NotServed if the connection needs TLS or SASL.
         """
         if self.plan.prefix or (self.server is not None and self.server.guard is not None):
             raise Refused(f"the guard cannot check {what}")
@@ -376,10 +379,10 @@ class Run:
             raise NotServed(f"{what} cannot go through TLS or SASL")
 
     def check_allowed(self, response: Message) -> None:
-        """Raise an exception if the response reflects how an existing server is configured, so cannot be compared.
+        """Raise an exception if a response depends on an existing server's configuration, and so cannot be compared.
 
-        For example, its ACLs deny the request. A denied read raises Refused, which skips the step. A denied write or a
-        disabled group protocol raises UnsuitableServer, which ends the case.
+        For example, the server's ACLs may deny the request. A denied read raises Refused, which skips the step. A
+        denied write or a disabled group protocol raises UnsuitableServer, which ends the case.
         """
         api = api_of(response)
         if self.plan.prefix and api in _OF_THE_OWNER:
@@ -457,9 +460,10 @@ class Run:
         return response
 
     def _set_up(self, cls: type[Message], version: int, **values: Any) -> Any:
-        """Send a setup request like `quiet`. If the server mishandles `version`, switch to one that works.
+        """Send an unrecorded setup request. If the server mishandles `version`, switch to a version that works.
 
-        One broken version would otherwise stop nearly all cases. The cases that loop over the API still report it.
+        Without this fallback, one broken version would stop nearly all cases. The cases that test all versions of the
+        API still report the bug.
         """
         key = api_of(cls), version
         chosen = self.target.setup_versions if isinstance(self.target, ExternalTarget) else {key: version}
@@ -506,9 +510,10 @@ class Run:
         return bool(response.topics[0].partitions[0].offset == 0)
 
     def begin_round(self, number: int) -> None:
-        """Start a new round: label the following steps with its number, and restart the numbering of new names.
+        """Start the next repetition ("round") of a case that repeats with different API versions.
 
-        The two servers' steps then line up even if an earlier round ended early on one of them.
+        Later steps are labelled with `number`, and new topic and group names are derived from it. The two servers'
+        steps thus line up even if an earlier round ended early on one of them.
         """
         self.rounds, self._round, self._topics = number, f"{ROUND} {number}", 100 * number
 
@@ -603,10 +608,10 @@ class Run:
         raise SetupFailed(failure)
 
     def patient_attempts(self) -> Iterator[int]:
-        """Yield attempt numbers for a few seconds. Unlike `attempts`, do not raise an exception when time is up.
+        """Yield attempt numbers for a polling loop, for a few seconds at most.
 
-        The next step then records whatever state the server is in. The limit gets shorter with each wait that times
-        out, because a case can have many such waits.
+        Unlike `attempts`, this does not raise an exception on timeout, so the case goes on to record whatever state the
+        server is in. The time limit shrinks as more waits time out, because a case can have many such waits.
         """
         failures = self._fruitless_waits + 2 * len(self._timeouts)
         limit_s = self.plan.timeout_s / (4 if failures < 2 else 40 if failures < 5 else 200)

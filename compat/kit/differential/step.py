@@ -53,7 +53,7 @@ class Step(NamedTuple):
 
     @property
     def request(self) -> str:
-        """The note without the round's number."""
+        """The step's label (`note`) without a suffix such as ", round 2", so that it is the same in each repetition."""
         return self.note.partition(ROUND)[0]
 
 
@@ -62,7 +62,7 @@ class Skipped(NamedTuple):
 
     reason: str
     substitute: Json = None
-    """The actual outcome, if the server lacks the recorded version and the request was sent in another one."""
+    """The response that the server sent, if the request had to use a different API version than in the recording."""
 
 
 def failure_of(error: Exception) -> str:

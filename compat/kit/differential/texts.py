@@ -46,7 +46,10 @@ class TextCard:
         self.used: set[Place] = set()
         self._responses = 0
         self._seen: dict[int | str, Counter[str]] = {"equal": Counter(), "unexplained": Counter()}
-        """Counts the reference server's messages by verdict: "equal", "unexplained" or a known difference's number."""
+        """How often each of the reference server's error messages occurred, grouped by the result of comparing it.
+
+        The keys are "equal", "unexplained", and the numbers of the differences in `known.py`.
+        """
         self._differences: dict[str, list[str]] = {}
 
     def add(self, case: str, left: Sequence[Step], right: Sequence[Step]) -> list[Difference]:
@@ -69,7 +72,10 @@ class TextCard:
         return unexplained
 
     def as_json(self) -> Texts:
-        """Return the counts. A distinct message counts as equal only if it is equal in every response."""
+        """Return the counts for the report.
+
+        `distinct` counts each message text once. `distinct_equal` counts the texts that matched in every response.
+        """
         differing = {words for verdict, seen in self._seen.items() if verdict != "equal" for words in seen}
         explained = {verdict: seen for verdict, seen in self._seen.items() if isinstance(verdict, int)}
         return {

@@ -1,8 +1,8 @@
-"""Helpers for the `everyday` cases, which do what ordinary clients do.
+"""Helpers for the test cases named `everyday.*`, which behave like ordinary client applications.
 
-These cases send only requests that real clients send, and retry transient errors as they do. They accept whatever a
+These cases send only requests that real clients send, and retry transient errors as clients do. They accept whatever a
 client accepts, such as any member id or any placement of transaction markers. They use no admin API except to create
-topics. Most serious findings come from them (`compat/kit/findings/ordinary.py`).
+topics. Most of the serious problems that the kit reports come from these cases (`compat/kit/findings/ordinary.py`).
 """
 
 from __future__ import annotations
@@ -45,7 +45,10 @@ Nearly every server supports these versions.
 
 
 class App:
-    """A simulated application that uses one fixed version of each API. Each round of a case creates a new one."""
+    """A simulated application that uses one fixed version of each API.
+
+    A case creates a new one for each combination of versions that it tests.
+    """
 
     def __init__(self, run: Run, versions: Mapping[type[Message], int]) -> None:
         self.run, self.versions = run, {**_USUAL, **versions}
@@ -117,11 +120,11 @@ class App:
 def everyday(
     *apis: type[Message], highest: Mapping[Any, int] | None = None
 ) -> Callable[[Callable[[App], None]], CaseFunction]:
-    """Register a function as the case `everyday.NAME`.
+    """Return a decorator that registers a function as the test case `everyday.NAME`.
 
     The case calls the function repeatedly with different API versions, until it has covered every version of `apis`.
-    Each call is a round. It has its own topic and group names, and an exception ends only that round. `highest` sets
-    the maximum version for some APIs.
+    Each call, or "round", has its own topic and group names, and an exception ends only that round. `highest` sets the
+    maximum version for some APIs.
     """
 
     def register(function: Callable[[App], None]) -> CaseFunction:

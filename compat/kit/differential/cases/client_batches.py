@@ -67,7 +67,7 @@ def _skip_without_producer_id(_: object) -> Skipped:
 
 
 def _as_first_batch(run: Run, data: bytes) -> bytes:
-    """Give an idempotent batch a producer id from this server and sequence 0, as its client would have done."""
+    """Rewrite a recorded idempotent batch as a new producer's first: a producer id from this server, and sequence 0."""
     if next(records.batches(data)).producer_id < 0:
         return data
     for at, form, value in ((_PRODUCER_ID_AT, ">q", run.producer_id()), (_EPOCH_AT, ">h", 0), (_SEQUENCE_AT, ">i", 0)):

@@ -30,7 +30,7 @@ JOINS, LEAVES, LEAVES_FOR_A_WHILE = 0, -1, -2
 
 
 class Group:
-    """A consumer group with no assignment interval. It tracks each member's epoch and partitions."""
+    """A KIP-848 consumer group that computes assignments without delay. Tracks each member's epoch and partitions."""
 
     def __init__(self, run: Run, version: int) -> None:
         self.run, self.version = run, version

@@ -110,7 +110,10 @@ class _Consumer:
         self._take(self._peer.receive(JoinGroupResponse, version, self._pending, f"{self._name} joins {note}", show))
 
     def _shown(self, answer: Any, members: Sequence[_Consumer]) -> dict[str, Any]:
-        """Return what matters in a response. The leader must get the subscriptions of all members, and others none."""
+        """Reduce a JoinGroup response to the parts that must be the same on every server.
+
+        For example, the leader must get all members' subscriptions, and the other members must get none.
+        """
         subscriptions = sorted(bytes(row.metadata).hex() for row in answer.members)
         expected = sorted(member._join_values()["protocols"][0]["metadata"].hex() for member in members)
         is_right = subscriptions == (expected if answer.leader == answer.member_id else [])

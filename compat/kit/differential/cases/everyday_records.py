@@ -50,9 +50,9 @@ def produce_and_consume(app: App) -> None:
 
 @everyday()
 def long_poll(app: App) -> None:
-    """Check that a fetch waits if there are no records.
+    """Check that a fetch from an empty partition waits before it returns.
 
-    There is no upper bound, because a busy machine can make it wait longer.
+    Only a minimum wait is checked, because a busy machine can delay the response.
     """
     topic = app.run.topic()
     wanted = [

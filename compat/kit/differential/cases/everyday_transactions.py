@@ -29,7 +29,7 @@ _CLASSIC_TRANSACTIONS = {ProduceRequest: 11, AddPartitionsToTxnRequest: 3, EndTx
 
 
 def _only_the_error(answer: Any) -> dict[str, int]:
-    """Leave out the offset, because a server need not store transaction markers as Kafka does."""
+    """Keep only a Produce response's error code. Its offset depends on how the server stores transaction markers."""
     return {"errorCode": answer.responses[0].partition_responses[0].error_code}
 
 
@@ -53,7 +53,7 @@ class _Transactional:
         self._sequence += len(values)
 
     def _shown(self, answer: Any) -> dict[str, Any]:
-        """Return the error code. For a retry, also return whether it got the same offset as the first attempt."""
+        """Reduce a Produce response to its error code. For a retry, also say whether it got the same offset."""
         offset = answer.responses[0].partition_responses[0].base_offset
         before, self._offset = self._offset, offset
         if not self._is_retry:
@@ -61,7 +61,7 @@ class _Transactional:
         return {**_only_the_error(answer), "baseOffset": "<as before>" if offset == before else "<another one>"}
 
     def resend(self, note: str, topic: Topic, *values: bytes) -> None:
-        """Repeat the requests of the latest `send`."""
+        """Repeat the latest `send` with the same sequence numbers, as a producer does after a lost response."""
         self._sequence -= len(values)
         self._is_retry = True
         self.send(note, topic, *values)

@@ -42,9 +42,9 @@ def compressed(run: Run) -> None:
 
 @case
 def by_replicas(run: Run) -> None:
-    """Fetch with unusual replica ids.
+    """Send Fetch, ListOffsets and OffsetForLeaderEpoch with unusual replica ids.
 
-    They are those of a broker that is no follower, the leader itself, a debugging client and a future replica.
+    The ids stand for a broker that is not a follower, the leader itself, a debugging client and a future replica.
     """
     topic = run.topic()
     run.produce(topic, batch(b"a", b"b"))

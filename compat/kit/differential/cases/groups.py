@@ -489,7 +489,10 @@ def pending_member(run: Run) -> None:
 
 @case
 def interrupted_rebalance(run: Run) -> None:
-    """A third member's join aborts a waiting SyncGroup. That member then leaves, which aborts its own JoinGroup."""
+    """A third member joins while the second waits for SyncGroup, and then leaves while its own JoinGroup is pending.
+
+    Both waiting requests must be aborted.
+    """
     group = coordinator(run, run.new_name("group"))
     first, second, third = (Member(run, group, name) for name in ("first", "second", "third"))
     first.enter().sync("assigns", assignments=_assignments(first))
@@ -575,7 +578,10 @@ def other_protocol_type(run: Run) -> None:
 
 @small_groups_case
 def full_group(run: Run) -> None:
-    """During a rebalance, group.max.size counts only members that have rejoined, so even the leader can be rejected."""
+    """Fill a group during a rebalance, so that its leader is rejected when it rejoins late.
+
+    During a rebalance, `group.max.size` counts only the members that have already joined or rejoined.
+    """
 
     def without_leader(answer: Any) -> Any:
         """Omit the new leader, which Kafka picks by the order of a hash table."""

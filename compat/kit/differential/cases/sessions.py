@@ -1,7 +1,7 @@
 """Cases that replay the client sessions which `klamm proxy` recorded on real Kafka (compat/features/proxy).
 
-Each step is one response. Values that depend on the broker are replaced with their counterparts in the recording, so
-that the responses of two brokers can be compared.
+Each response becomes one step of the case. Values that each broker chooses for itself are replaced with the
+corresponding values from the recording, so that the responses of two brokers can be compared.
 """
 
 from __future__ import annotations

@@ -45,7 +45,7 @@ class Sharer:
         self, note: str, *acknowledged: Acknowledged, epoch: int | None = None, partitions: Sequence[int] | None = None,
         show: Show | None = None, **more: Any,
     ) -> Any:  # fmt: skip
-        """Fetch from the session's partitions. By default, the request that opens the session adds partition 0."""
+        """Send ShareFetch for the session's partitions. By default, a new session starts with partition 0."""
         first = 0 if acknowledged else None
         if partitions is None:
             opens = OPENS in (epoch, self.epoch if epoch is None else None)
@@ -103,7 +103,10 @@ class Sharer:
 
 
 def acquired_only(answer: Any) -> Any:
-    """Show only the acquired ranges, for batches whose bytes contain the current time."""
+    """Reduce a ShareFetch response to its acquired offset ranges and their delivery counts.
+
+    Use this if the record bytes cannot be compared, because they contain the current time.
+    """
     partitions = [partition for topic in answer.responses for partition in topic.partitions]
     return [[(r.first_offset, r.last_offset, r.delivery_count) for r in p.acquired_records] for p in partitions]
 
@@ -142,7 +145,10 @@ class Shared:
         return Sharer(self.run, self.group, number, self.topic, self.version)
 
     def stay(self) -> None:
-        """Open an idle member's session, because klamm unloads a group's partitions when it has no members."""
+        """Keep the group non-empty by opening a share session for an idle member.
+
+        klamm unloads a group's partitions when the group has no members.
+        """
         self.member(9).fetch("stays", topics=[])
 
 

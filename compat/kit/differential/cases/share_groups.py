@@ -33,7 +33,7 @@ VERSION = 1
 
 
 class ShareGroup:
-    """A share group with no assignment interval."""
+    """A share group that computes assignments without delay (`share.assignment.interval.ms` is 0)."""
 
     def __init__(self, run: Run) -> None:
         self.run = run
@@ -85,7 +85,7 @@ class ShareGroup:
         self.run.ask(ShareGroupDescribeRequest, VERSION, note, show=show, **groups)
 
     def _shares(self, answer: Any) -> Any:
-        """Show the members without their assignments, and the number of members per partition."""
+        """Reduce a ShareGroupDescribe response to the group's state, members, and member count per partition."""
         group = answer.groups[0]
         topics = [topic for member in group.members for topic in member.assignment.topic_partitions]
         shared = Counter((topic.topic_name, partition) for topic in topics for partition in topic.partitions)

@@ -27,7 +27,7 @@ class ShareState:
         self.run, self.topic = run, topic
         self.group = run.new_name("group")
         self.leader_epoch = 0
-        """The leader epoch for the read after each change. A read with a higher epoch fences older leaders."""
+        """The leader epoch that `read` sends. A read with a higher epoch fences older leaders."""
         for index in range(partitions):
             self._find(index)
 

@@ -209,7 +209,7 @@ def lost_responses(run: Run) -> None:
 
 @case
 def interrupted_moves(run: Run) -> None:
-    """Members leave while another is still giving up tasks. The tasks that it owns then affect the next assignment."""
+    """One member leaves while another is still revoking tasks. The unrevoked tasks affect the next assignment."""
     topic = run.topic(6)
     group, of = Group(run, run.versions(StreamsGroupHeartbeatRequest)[-1]), topology(part(0, topic.name))
     group.join("a joins", "a", of)

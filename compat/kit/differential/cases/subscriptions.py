@@ -116,7 +116,7 @@ def odd_subscriptions(run: Run) -> None:
 
 @case
 def unreadable_subscriptions(run: Run) -> None:
-    """Join with a subscription that has a length beyond its end, or a null in a non-nullable field."""
+    """Join with malformed subscriptions: a length that exceeds the data, or a null in a non-nullable field."""
     if run.plan.prefix:
         raise Refused("on Kafka 3.9, an unreadable subscription leaves a group that cannot be deleted")
     right = subscription([run.topic().name])

@@ -1,5 +1,6 @@
-"""Sends seeded random request sequences from several members to klamm and Kafka, and compares after each step.
+"""Sends the same random request sequences to klamm and Kafka, and compares the responses after each step.
 
-The seed determines all steps. The settings keep timers from firing, and a step ends when both servers have finished all
-of its effects. Sequences run only on servers that they start: `python -m compat.differential.sequences --help`.
+A sequence simulates several clients, such as the members of a group, and a seed determines all its steps. To keep
+results repeatable, the broker settings prevent timers from firing, and each step waits until both servers have fully
+processed it. The tool always starts its own servers: see `python -m compat.differential.sequences --help`.
 """

@@ -145,8 +145,10 @@ class ClassicMember:
         self.sequence.commit(self.name, self.id, self.generation, self.instance)
 
     def leave(self, client: str | None = None) -> None:
-        """Leave the group, or let the admin `client` remove this member. An admin names static members by instance
-        id."""
+        """Send LeaveGroup for this member, either from the member itself or from the admin connection `client`.
+
+        An admin identifies a static member by its instance id alone.
+        """
         member = {"member_id": "" if client and self.instance else self.id, "group_instance_id": self.instance}
         is_syncing = any(one.api == "SyncGroup" for sent in self.sequence.sent.values() for one in sent)
         if is_syncing and (client or not self.id):
@@ -171,7 +173,10 @@ class WithClassicMembers(GroupSequence):
     """The base class of sequences with classic members. It decodes their assignments before comparing them."""
 
     may_lack_leader = True
-    """Whether the group may have no leader, because the leader has left or the group had another type."""
+    """Whether the group may have no leader, so that the two servers may elect different ones in the next rebalance.
+
+    This happens after a member has left, or if the group had another type before.
+    """
 
     def normal(self, api: str, response: Json) -> Json:
         if api == "SyncGroup" and isinstance(response, dict):
@@ -192,9 +197,9 @@ class WithClassicMembers(GroupSequence):
 
     def inspect(self) -> None:
         def described(side: Side) -> Json:
-            """Describe the group, after waiting briefly for a rebalance without members to end.
+            """Send DescribeGroups. If the group is empty but still rebalancing, first wait briefly for that to end.
 
-            A timer of 0 ms ends such a rebalance, unless the group is waiting for a pending member.
+            Such a rebalance ends by a timer of 0 ms, unless the group is waiting for a pending member.
             """
             end = time.monotonic() + _TIMER_S
             while True:

@@ -57,12 +57,13 @@ class Consumer(EpochMember):
 
 
 class ConsumerSequence(WithClassicMembers):
-    """A consumer group whose assignments are reproducible on both servers.
+    """Random requests to a KIP-848 consumer group, set up so that both servers compute the same assignments.
 
-    Assignments depend on the hash order of topic ids and member ids, so that order must be the same on both servers. A
-    sequence therefore uses either one topic that grows, or the two topics in `LASTING`, and members choose their own
-    ids. Static classic members cannot choose theirs, so in their groups all members are static and use the range
-    assignor.
+    Assignments depend on the hash order of topic ids and member ids, so that order must be the same on both servers:
+
+    - A sequence uses either one growing topic, or the two topics in `LASTING`, whose ids hash in a known order.
+    - Members choose their own ids. Static classic members cannot, so in a group that has any, all members are static
+      and use the range assignor.
     """
 
     def begin(self) -> None:
@@ -86,9 +87,9 @@ class ConsumerSequence(WithClassicMembers):
             self.configure_group({"consumer.assignment.interval.ms": 15000})
 
     def assignor(self) -> str | None:
-        """Return the one assignor that this sequence uses, or None.
+        """Return the assignor for a member to request: either this sequence's only assignor, or None for no preference.
 
-        Members never ask for different assignors, because a tie makes Kafka bump the epoch on every heartbeat.
+        Members never request different assignors, because a tie makes Kafka bump the epoch on every heartbeat.
         """
         return self._assignor if self._is_static or self.chance(0.25) else None
 

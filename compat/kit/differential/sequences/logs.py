@@ -39,8 +39,8 @@ def contents(side: Side, data: bytes | None) -> list[Json]:
 class LogSequence(Sequence):
     """A sequence of requests on one compacted topic.
 
-    A partition's records all get the same timestamp until `compact()` advances it by more than segment.ms. That rolls
-    the active segment, so the test controls when the log cleaner has work.
+    The sequence controls when the log cleaner runs. All records of a partition get the same timestamp, so its segment
+    never rolls by itself. `compact()` advances the timestamp by more than `segment.ms`, which forces a roll.
     """
 
     def create_log(self, partitions: int) -> None:

@@ -50,7 +50,11 @@ def play(sides: tuple[Side, Side], kind: str, seed: int) -> Outcome:
 
 
 def play_all(pairs: list[tuple[Side, Side]], kind: str, seeds: Iterable[int]) -> Iterator[tuple[int, Outcome]]:
-    """Run the sequences in parallel, one at a time on each pair of `Side`s. They spend most of their time waiting."""
+    """Run one sequence per seed, and yield (seed, outcome).
+
+    Sequences mostly wait, so they run in parallel. Each item of `pairs` has connections to the two servers, and serves
+    one sequence at a time.
+    """
     free = SimpleQueue[tuple[Side, Side]]()
     for pair in pairs:
         free.put(pair)

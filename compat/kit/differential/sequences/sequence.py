@@ -26,7 +26,7 @@ class Difference(Exception):
 
 
 class Undecided(Exception):
-    """The sequence cannot continue: Kafka's next responses depend on a random member id or on a known bug in Kafka."""
+    """Ends a sequence without a verdict, because Kafka's responses depend on a random member id or a known bug."""
 
 
 class _Sent(NamedTuple):
@@ -58,7 +58,7 @@ class Sequence(ABC):
         """Take one random action, such as a few requests from one member."""
 
     def inspect(self) -> None:  # noqa: B027
-        """Compare the state after a move."""
+        """Compare the two servers' state. This is called after each `move`."""
 
     def end(self) -> None:  # noqa: B027
         """Compare the final state."""
@@ -110,13 +110,19 @@ class Sequence(ABC):
     # Steps
 
     def send(self, client: str, api: str, version: int, then: Then | None = None, **values: Any) -> None:
-        """Send a request to both servers. `then` gets the response, once `settle` has compared it."""
+        """Send a request to both servers without waiting.
+
+        `settle` later compares the responses, and passes the result to the callback `then`.
+        """
         self._await_metadata()
         self.steps.append(f"{client}: {api} v{version} {shown(values)}")
         self.sent[client].append(_Sent(api, [side[client].begin(api, version, **values) for side in self.sides], then))
 
     def settle(self) -> None:
-        """Receive and compare all responses, except those that are waiting for other members on both servers."""
+        """Receive and compare the responses to all pending requests.
+
+        A request stays pending if both servers hold it back until other members act, as with JoinGroup.
+        """
         while client := self._next_client():
             api, receive, then = self.sent[client].popleft()
             response = self.compare(f"{client}: {api}", *(self.normal(api, _received(one)) for one in receive))
@@ -145,7 +151,7 @@ class Sequence(ABC):
         return self.compare(f"{api} v{version} {shown(values)}", *(self.normal(api, one()) for one in responses))
 
     def both(self, step: str, do: Callable[[Side], Json]) -> Json:
-        """Run `do` on both servers and compare its results. It may send a different number of requests to each."""
+        """Call `do` for each server, and compare the results. The two calls may send different numbers of requests."""
         self._await_metadata()
         return self.compare(step, *self.on_both(do))
 

@@ -31,7 +31,7 @@ class Sharer(EpochMember):
         self.held: dict[int, list[int]] = {}
         """The offsets that it has acquired, by partition."""
         self._epochs = Counter[Side]()
-        """The next share session epoch on each server. They can differ, because one may need more fetches."""
+        """The next share session epoch on each server. They can differ, because one server may need more fetches."""
 
     def joining(self) -> dict[str, Any]:
         return {"subscribed_topic_names": [self.sequence.topic]}
@@ -176,7 +176,7 @@ class ShareSequence(LogSequence):
         self._initialized: list[int] = []
         self.has_closed_sessions = self.has_repeated = self._has_deleted = False
         self.is_initializing = False
-        """Whether a heartbeat has just succeeded, which makes the group initialize its new partitions."""
+        """Whether the coordinator may be initializing share partitions, as it does after a successful heartbeat."""
         self.empty_fetches_max = 4
         for _ in range(self.random.randrange(6)):
             self._write(0)
@@ -236,10 +236,10 @@ class ShareSequence(LogSequence):
             member.close_session()
 
     def _delete_records(self, partition: int) -> None:
-        """Delete only whole batches, and only while no member holds records.
+        """Send DeleteRecords at a batch boundary, after closing the share sessions so that no member holds records.
 
-        This avoids two differences: Kafka delivers the deleted part of a batch, and it drops acquired records later
-        than klamm does.
+        This avoids two known differences. Kafka still delivers the deleted part of a partly deleted batch. And if
+        acquired records are deleted, Kafka drops them later than klamm does.
         """
         self._close_sessions()
         self._has_deleted = True
@@ -250,7 +250,10 @@ class ShareSequence(LogSequence):
         )
 
     def _wait_for_records(self, member: Sharer, partition: int) -> None:
-        """Check that a request queued behind a waiting ShareFetch sees the record that ends the wait."""
+        """Pipeline a ListOffsets behind a blocked ShareFetch, and then produce records to unblock the fetch.
+
+        The ListOffsets response must include those records.
+        """
         if not member.fetch(partition, **_ALL) and not self._has_few_locks:
             end, keys = self.offsets(partition).stop, self.keys()
             self.send(member.name, "ShareFetch", 2, **member.fetching(partition, max_wait_ms=2000, **_ALL))
@@ -264,7 +267,10 @@ class ShareSequence(LogSequence):
         return [row for topic in group["topics"] for row in topic["partitions"]]
 
     def await_states(self, side: Side) -> None:
-        """Wait until the share coordinator has served the leader's earlier requests, by queueing more behind them."""
+        """Wait until the share coordinator has handled the partition leader's pending requests.
+
+        This sends DescribeShareGroupOffsets requests, which queue behind them.
+        """
         topics = [{"topic_name": next(iter(LASTING)), "partitions": [0]}]
         for _ in range(2):
             side.call("DescribeShareGroupOffsets", 1, groups=[{"group_id": self.name, "topics": topics}])
@@ -287,9 +293,10 @@ class ShareSequence(LogSequence):
         return super().compare(step, left, right)
 
     def _excuse(self, step: str, left: Json, right: Json) -> None:
-        """Raise Undecided if a known behaviour of Kafka explains the difference.
+        """End the sequence without a verdict (raise Undecided) if a known quirk of Kafka explains the difference.
 
-        Kafka is slower than klamm to move its start offset past offsets without a record, and can get stuck there.
+        The quirk concerns offsets that have no record, as after compaction. Kafka advances the share partition's start
+        offset past them later than klamm does, and sometimes never.
         """
         if self.has_closed_sessions and "acquired" in left and _delivered(left) >= _delivered(right):
             raise Undecided("Kafka delivers less, or nothing, from a stored state with offsets that have no record")

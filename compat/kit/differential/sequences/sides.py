@@ -24,9 +24,10 @@ from klamm.proxy.normalize import Json
 LONG_MS: Final = 600_000
 """A timeout that no sequence reaches."""
 LASTING: Final = {"fixed-3": 3, "fixed-4": 4}
-"""Topics that no sequence changes, with their partition counts.
+"""The topics that all sequences share and none changes, with their partition counts.
 
-Assignments depend on the hash order of topic ids, so on both servers the ids hash in the order listed here.
+Assignments depend on the hash order of topic ids. The setup ensures that on both servers, that order is the one listed
+here.
 """
 _RESPONSE_TIMEOUT_S: Final = 20.0
 _CHOSEN_ID_MAX: Final = 16
@@ -94,9 +95,9 @@ class Side:
     """One server, with a connection for each client of the current sequence."""
 
     def __init__(self, name: str, address: str, marker: str = "") -> None:
-        """Wrap a server.
+        """Store the server's name and address.
 
-        `await_metadata` changes a config of the topic `marker` to see when the broker has caught up.
+        `marker` is a helper topic. `await_metadata` changes its config to detect when the broker has caught up.
         """
         self.name, self.address, self._marker = name, address, marker
         self.topic_ids: dict[str, bytes] = {}
@@ -127,7 +128,10 @@ class Side:
     # Names
 
     def actual(self, value: Any, field: str = "") -> Any:
-        """Replace the stable names in a request with this server's ids. A callable value is called with this `Side`."""
+        """Replace the placeholders in a request, such as "producer#1", with the ids that this server generated.
+
+        If a value is a function, it is called with this `Side` to get the value to send.
+        """
         if isinstance(value, dict):
             return {name: self.actual(inner, name) for name, inner in value.items()}
         if isinstance(value, list):
@@ -195,7 +199,7 @@ class Side:
             ids = [self.topic_ids[name] for name in LASTING]
 
     def for_job(self, number: int) -> Side:
-        """Return another `Side` for this server, so that sequences can run in parallel."""
+        """Return an independent set of connections to the same server, so that sequences can run in parallel."""
         side = Side(self.name, self.address, f"changes-{number}")
         side.topic_ids.update(self.topic_ids)
         side.create_topic(side._marker, 1, {})
@@ -220,7 +224,10 @@ class Side:
         assert not row["error_code"], row
 
     def await_metadata(self) -> None:
-        """Wait until the whole broker has applied all metadata changes so far, by waiting for a later change."""
+        """Wait until the broker has applied all metadata changes made so far.
+
+        This changes a helper topic's config, and waits until that later change is visible.
+        """
         for _ in range(2):  # the first change may be published together with the earlier ones
             self._changes += 1
             self.configure(2, self._marker, {"retention.bytes": self._changes})
@@ -248,7 +255,10 @@ class _Klamm(KlammTarget):
 
 @contextmanager
 def started(jobs: int = 1, klamm: str | None = None) -> Iterator[list[tuple[Side, Side]]]:
-    """Start klamm and Kafka, and yield a pair of `Side`s per job. `klamm` is the command of another installation."""
+    """Start klamm and Kafka, and yield one (klamm, Kafka) pair of `Side` objects for each parallel job.
+
+    To test another klamm installation, pass its command as `klamm`.
+    """
     settings = {name: str(value) for name, value in {**SETTINGS, **_KAFKA_SETTINGS}.items()}
     targets: list[ProcessTarget] = [_Klamm(klamm), _Kafka(settings, heap="1g")]
 

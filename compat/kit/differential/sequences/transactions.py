@@ -15,9 +15,9 @@ from klamm.kproto import errors
 from klamm.proxy.normalize import Json
 
 _VERIFYING: Final = Lock()
-"""Lets only one sequence write transactionally at a time.
+"""A lock that lets only one sequence at a time send transactional writes.
 
-Kafka verifies concurrent writes together, and picks the error codes for all of them by the first request's version.
+Kafka verifies concurrent writes in one batch, and the first request's version then decides the error codes of all.
 """
 
 
@@ -37,9 +37,9 @@ class Producer:
         self._sequences = Counter[int]()
 
     def err(self) -> None:
-        """Decide at random whether the next requests use a wrong producer epoch.
+        """Decide at random whether the producer's next requests use a wrong epoch.
 
-        They all use the same epoch, because klamm verifies pipelined batches together.
+        The choice applies to all requests until the next call, because klamm verifies pipelined batches together.
         """
         self._error = self.sequence.pick({-1: 2, 1: 1}) if self.sequence.chance(self._errs) else 0
 
@@ -48,7 +48,10 @@ class Producer:
         return {"transactional_id": self.transactional_id, "producer_id": self.id, "producer_epoch": max(epoch, 0)}
 
     def _follow(self, response: Json) -> None:
-        """Adopt the producer id and epoch from an InitProducerId or EndTxn response, or sometimes simulate its loss."""
+        """Adopt the producer id and epoch from an InitProducerId or EndTxn response.
+
+        Sometimes the response is ignored instead, to simulate that it was lost.
+        """
         if not response["error_code"] and "producer_epoch" in response and not self.sequence.chance(self._errs):
             self.id, self.epoch = response["producer_id"], response["producer_epoch"]
             self._sequences.clear()
@@ -196,7 +199,10 @@ class TransactionSequence(LogSequence):
         self.both(f"read_committed of partition {partition}", lambda side: self.read(side, partition, start, 1))
 
     def _wait_for_records(self, partition: int) -> None:
-        """Check that a request queued behind a waiting Fetch sees the record that ends the wait."""
+        """Pipeline a ListOffsets behind a blocked Fetch, and then produce records to unblock the fetch.
+
+        The ListOffsets response must include those records.
+        """
         self.send("reader", "Fetch", 12, **self.fetching(partition, self.offsets(partition).stop, wait_ms=LONG_MS))
         self.send("reader", "ListOffsets", 7, **self.listing(partition))
         self.await_groups()
