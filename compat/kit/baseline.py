@@ -83,7 +83,10 @@ def compared(before: Report, now: Report) -> Changes:
 
 
 def _is_due_to_the_kit(old: CaseRow, new: CaseRow, cause: str) -> bool:
-    """Return whether an apparent regression may come from changes to the kit since klamm 0.2, not from the server."""
+    """Return whether an apparent regression may be caused by a change in the kit, rather than in the tested server.
+
+    This can happen if the baseline was written by an older kit, such as that of klamm 0.2.
+    """
     if new["case"] == "everyday.rebalance" and cause.endswith("/protocolType"):  # klamm 0.2 did not compare it here
         return True
     if not cause:  # everyday.transactions_v2 now runs only if the server has finalized this feature
@@ -120,7 +123,10 @@ def _compared_suites(before: Report, now: Report) -> Changes:
 
 
 def _compared_checks(before: Report, now: Report) -> Changes:
-    """Compare the checks of the workload. Those that the baseline has not tested count as new."""
+    """Compare the results of the checks under load with the baseline report.
+
+    A check that the baseline did not run is listed as new, and never as a regression.
+    """
     old_rows, rows = (each["workload"]["checks"] if "workload" in each else [] for each in (before, now))
     earlier = {row["check"]: row for row in old_rows if row["result"] != NOT_TESTED}
     known = {cause for row in earlier.values() for cause in row["causes"]}
@@ -150,7 +156,7 @@ def _numbers(ranges: Sequence[Sequence[int]]) -> set[int]:
 
 
 def _worse_in_case(old: CaseRow, new: CaseRow, advertised: Mapping[str, Sequence[int]]) -> list[Change]:
-    """Return what has got worse in one case. `advertised` has the version ranges of the baseline."""
+    """Return the regressions in one test case. `advertised` has the server's API version ranges in the baseline run."""
     before, now = old.get("causes", {}), new.get("causes", {})
     changes = [
         _change(new["case"], cause, why)
@@ -184,9 +190,10 @@ def _why_worse(before: CauseInCase | None, now: CauseInCase) -> str:
 def _was_out_of_sight(
     old: CaseRow, before: CauseInCase | None, now: CauseInCase, advertised: Mapping[str, Sequence[int]]
 ) -> bool:
-    """Return whether a difference newly appears only in steps or API versions that the baseline could not compare.
+    """Return whether a difference is new only because the baseline run did not test those steps or API versions.
 
-    That is no regression. For example, fixing one bug lets a case reach later steps, which may show other bugs.
+    Such a difference is not a regression. For example, fixing one bug lets a case reach later steps, which may show
+    other bugs.
     """
     before = before or {"grade": "", "responses": 0, "steps": [], "versions": []}
     added = {(api, version) for api, version, _ in now["versions"]} - {(row[0], row[1]) for row in before["versions"]}

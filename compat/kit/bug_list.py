@@ -1,8 +1,9 @@
 """The bugs that `injected_bugs.py` can inject into klamm to test the kit. Each patches a handler or its helpers.
 
-`FAULTS` check that the comparison with a live Kafka notices a wrong response. `BUGS` measure how well the kit finds,
-groups and grades mistakes that are typical of Kafka-compatible servers. They were chosen and graded without looking at
-the kit's cases or grading rules. If the kit gets one wrong, fix the kit and leave the bug as it is.
+The entries of `FAULTS` check that the comparison with a live Kafka notices a wrong response. Those of `BUGS` are
+typical mistakes of Kafka-compatible servers, and measure how well the kit finds them, groups them and rates their
+severity. They were chosen and rated without looking at the kit's cases or rules. If the kit misses or misjudges one,
+fix the kit and leave the bug as it is.
 """
 
 from __future__ import annotations
@@ -107,7 +108,7 @@ def _wrong_order(response: Any) -> None:
 def _counts_topics(response: Any) -> None:
     """Set a wrong error code on the last topic, but only if the response has two or more topics.
 
-    This tests that the kit, when it minimizes a failing random request, stops at two topics.
+    This tests how the kit minimizes a failing random request: the result must still have two topics.
     """
     if len(response.topics) > 1:
         response.topics[-1].error_code = errors.TOPIC_AUTHORIZATION_FAILED
@@ -236,7 +237,10 @@ def _null_metadata_for_no_offset(response: Any) -> None:
 def _zero_operations(
     describe: Callable[..., Work[Any]], topic: Any, cluster: Any, version: int, listener: str, operations: bool
 ) -> Work[Any]:
-    """Set a topic's authorized operations to 0 if they were not requested, before Metadata caches the entry."""
+    """Inject a bug: Metadata reports a topic's authorized operations as 0 if the client did not ask for them.
+
+    The value is changed before the handler caches the topic's entry.
+    """
     described = yield from describe(topic, cluster, version, listener, operations)
     if version >= 8 and not operations:
         described.topic_authorized_operations = 0

@@ -27,7 +27,7 @@ from klamm.proxy.normalize import NormalizedNames
 Steps = tuple[list[Step], str]
 """A case's recorded steps on one server, and why the case ended early ("" if it did not)."""
 _WITH_WAITING_ROUNDS: Final = ("everyday.rebalance",)
-"""The cases whose rounds (repetitions with other API versions) run concurrently to save time.
+"""The cases that run their repetitions with different API versions ("rounds") concurrently, to save time.
 
 With Kafka's defaults, each round waits three seconds for its new group to form.
 """
@@ -53,7 +53,7 @@ class CaseResult(NamedTuple):
 
     @property
     def broken(self) -> str:
-        """The exception that stopped the case on the reference, or "". Cases are written to succeed there."""
+        """The exception that stopped the case on the reference server, or "". No case is expected to fail there."""
         return next((step.note for step in self.right if step.api == STOPPED), "")
 
 
@@ -109,9 +109,10 @@ def _on_both(
 
 
 def as_reference(steps: list[Step], cut: str, *, has_all_versions: bool = True) -> Steps:
-    """Return the reference's steps, treating an exception as an early end if the case lacked a prerequisite.
+    """Return the reference server's steps in a case, and the reason if the case ended early.
 
-    That applies if an earlier step was skipped, or if the tested server lacks some of the reference's API versions.
+    An exception in the case normally stays as its last step. It counts as an early end instead if an earlier step was
+    skipped, or if the tested server lacks some of the reference's API versions. Either can make a correct case fail.
     """
     before = list(takewhile(lambda step: step.api != STOPPED, steps))
     if len(before) < len(steps):
@@ -157,7 +158,10 @@ def _steps_of_overlapping_rounds(target: OwnedTarget, name: str, function: CaseF
 
 
 def _renumbered(steps: list[Step], earlier_steps: int, own: NormalizedNames, shared: NormalizedNames) -> list[Step]:
-    """Renumber a round's steps and id placeholders, such as `<member 1>`, to continue from the earlier rounds."""
+    """Renumber the steps of one repetition of a case, so that they continue from the earlier repetitions.
+
+    Placeholders for generated ids, such as `<member 1>`, are renumbered too.
+    """
     new_names = shared.adopt(own)
     renumbered = []
     for step in steps:

@@ -33,7 +33,7 @@ from compat.kit.report import CaseFindings, CaseResults, CauseInCase, ClientRow,
 from klamm.kproto.release import KAFKA_VERSION
 
 _SLOW_S: Final = 3.0
-"""A case that takes longer than this is assumed to be mostly waiting, so its rerun can overlap with others."""
+"""The duration above which a case is assumed to be mostly waiting. Such cases are rerun concurrently."""
 
 
 class RandomRequests(NamedTuple):
@@ -45,7 +45,7 @@ class RandomRequests(NamedTuple):
 
 
 def is_klamm_against_kafka(wanted: pairs.PairSpec) -> bool:
-    """Return whether klamm's documented differences apply."""
+    """Return whether this run compares klamm with Kafka, so that klamm's documented differences are expected."""
     return wanted.left in KLAMM_PROFILES and not wanted.has_address and wanted.right.startswith(("kafka", RECORDED))
 
 
@@ -60,7 +60,7 @@ def reference_name(name: str) -> str:
 def allowances_for(wanted: pairs.PairSpec, pair: pairs.Pair) -> Allowances | None:
     """Return the rules for which differences are allowed, or None if the responses must match exactly.
 
-    They must with `--strict`, and if the kit configures both servers alike.
+    An exact match is required with `--strict`, and when the kit gives both servers the same configuration.
     """
     is_identical = {wanted.left, wanted.right} <= {*KLAMM_PROFILES, "kafka", RECORDED}
     return None if is_identical or wanted.is_strict else Allowances(pair)
@@ -178,9 +178,9 @@ class CaseLoop:
         allowances: Allowances | None,
         show: Callable[[CaseResult], None],
     ) -> None:
-        """Run a group of cases and record their results in order.
+        """Run the named cases, and record their results in the order of `names`.
 
-        Cases that may overlap run concurrently first. The others then run one at a time.
+        The cases that are independent of each other run first, concurrently. The others then run one at a time.
         """
         firsts = runner.run([name for name in names if case_order.may_overlap(name)], show)
         confirmed = self._confirm_slow_ones(runner, [firsts[name] for name in names if name in firsts], allowances)
@@ -208,7 +208,7 @@ class CaseLoop:
     def _confirm_slow_ones(
         self, runner: CaseRunner, firsts: Sequence[Attempt], allowances: Allowances | None
     ) -> dict[str, set[str]]:
-        """Rerun the slow cases that found a new problem, to confirm it. Return the cause ids of each rerun, by case.
+        """Rerun the slow cases that found a new problem, to confirm it. Return the ids of the problems in each rerun.
 
         These cases mostly wait, so they run concurrently. Each stops after the last step that showed a new problem.
         """
@@ -241,9 +241,9 @@ class CaseLoop:
         return bool(differences) and all(explanation(one, self._known) for one in differences)
 
     def _confirmed(self, runs: Sequence[CaseResult], allowances: Allowances | None) -> tuple[CaseResult, Verdict]:
-        """Pick one of a case's two runs, and return it with its verdict.
+        """Given two runs of the same case, choose the one to report, and return it with its verdict.
 
-        A new difference that timing could explain counts only if both runs show it.
+        If timing could explain a new difference, that difference counts only if both runs show it.
         """
         first, second = ({one.cause: one for one in self._judge(ran, allowances).findings} for ran in runs)
 
@@ -281,9 +281,10 @@ class CaseLoop:
 
 
 def _has_uncompared_substitute(ran: CaseResult) -> bool:
-    """Return whether some request was never compared because the kit sent it in a substitute API version.
+    """Return whether one of the case's requests was sent only in fallback API versions, and so was never compared.
 
-    Only APIs that were compared in other steps count.
+    The kit falls back to another version if the server lacks the recorded one. A request is ignored here if no request
+    of its API was compared in the case.
     """
     steps = ran.all_steps[0]
     substitutes = {(step.api, step.request) for step in steps if getattr(step.outcome, "substitute", None) is not None}
@@ -293,7 +294,10 @@ def _has_uncompared_substitute(ran: CaseResult) -> bool:
 
 
 def _break_all_clients(clients: Iterable[ClientRow], cause: str) -> None:
-    """Mark every client as broken by `cause` in the report's client table, except where it lacks an API anyway."""
+    """Add the problem `cause` to every cell of the report's client table, and mark the cell as broken.
+
+    A cell keeps its verdict if the server lacks an API that the client needs for it.
+    """
     for cell in (cell for client in clients for cell in client["uses"].values()):
         cell["causes"] = [cause, *cell["causes"]]
         if not cell["missing"]:

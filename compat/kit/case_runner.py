@@ -21,14 +21,14 @@ from compat.kit.pairs import Pair
 
 
 class Outage(NamedTuple):
-    """The tested server has gone down during `case`, and has not come back. `others` were running at that time too."""
+    """A lasting outage of the tested server. It began during `case`, while the cases in `others` were also running."""
 
     case: str
     others: Sequence[str]
 
 
 class Attempt(NamedTuple):
-    """The result of running a case once, and the state that is needed to repeat it with the same timeouts."""
+    """The result of one run of a case, with the state needed to rerun it with the same timeouts."""
 
     result: CaseResult
     silent_apis: frozenset[str]
@@ -55,9 +55,10 @@ class CaseRunner:
         self.outage: Outage | None = None
 
     def run(self, names: Sequence[str], on_result: Callable[[CaseResult], None]) -> dict[str, Attempt]:
-        """Run the named cases concurrently, and return an `Attempt` for each.
+        """Run the named cases concurrently, and return their results by case name.
 
-        If the server goes down, the interrupted cases are left out, except the one that `outage` blames.
+        If the server goes down, the result includes the case that probably caused that (`outage.case`), but none of the
+        other interrupted cases.
         """
         silent = frozenset(api for api, count in self._silences.items() if count >= SILENCES_MAX)
         timeouts = self._waits.timeouts.copy()
@@ -85,9 +86,10 @@ class CaseRunner:
         return results
 
     def count_silences(self, result: CaseResult) -> None:
-        """Track, for each API, how many cases in a row have ended because it got no response.
+        """Count, for each API, the consecutive cases that ended because the server did not respond to that API.
 
-        Any other outcome resets the API's count. At `SILENCES_MAX`, later cases no longer send that API.
+        Any other outcome of a request resets its API's count. Once the count reaches `SILENCES_MAX`, later cases no
+        longer send that API.
         """
         steps = [step for step in result.all_steps[0] if not isinstance(step.outcome, Skipped)]
         for step in steps if isinstance(self._pair.left, ExternalTarget) else ():

@@ -47,7 +47,7 @@ LEFT_OUT_OF_SHORT = (
     "configs.incremental_broker", "configs.alter_configs", "subscriptions.unreadable_subscriptions",
     "sessions.two-members",
 )  # fmt: skip
-"""The slow cases. `--short` runs all others, except those that need a broker with special settings."""
+"""The slow cases, which `--short` skips. It also skips the cases that need a broker with special settings."""
 QUICK = (
     "everyday.*", "api_versions.*", "produce.success", "produce.acks", "produce.bad_records", "produce.idempotence",
     "produce.sizes", "produce.timestamps", "produce.compacted", "produce.several_codecs_read_back", "fetch.offsets",
@@ -219,12 +219,18 @@ def _chosen(options: argparse.Namespace) -> tuple[dict[str, CaseFunction], list[
 
 
 def _chosen_checks(patterns: Sequence[str]) -> list[str]:
-    """Return the workload checks that `--only` selects. Unlike cases, they do not match a substring like `groups`."""
+    """Return the checks under load that `--only` selects.
+
+    A pattern such as `groups` selects cases by substring, but it does not select checks that way.
+    """
     return _named(CHECKS, [f"{pattern}*" if pattern.startswith("load") else pattern for pattern in patterns])
 
 
 def _has_few_versions(options: argparse.Namespace) -> bool:
-    """Return whether a run with a live reference sends only the lowest and the highest version of each API."""
+    """Return whether `--short` or `--quick` is set.
+
+    Both send only the lowest and the highest version of each API, unless the reference is a recording.
+    """
     return bool(options.short or options.quick)
 
 
@@ -342,7 +348,10 @@ def _report(
 
 
 def _unfinished(options: argparse.Namespace, same: Options) -> Report | None:
-    """Return the report that --resume continues, or None. Raises ValueError if its run had other options."""
+    """Load the unfinished report that `--resume` should continue, or return None if there is none.
+
+    Raises ValueError if that report was made with different options.
+    """
     if not options.resume or not options.json.exists():
         return None
     found: Report = json.loads(options.json.read_text())

@@ -15,7 +15,7 @@ from klamm import native
 from klamm.cli.main import main as klamm_main
 
 NO_BUG: Final = "none"
-"""The bug name for a control run. It injects nothing, but disables the fast paths as every other run does."""
+"""The name to pass for a control run without a bug. klamm's fast paths are still disabled, as in runs with a bug."""
 
 
 class BuggyKlamm(PlainKlamm):

@@ -1,10 +1,11 @@
-"""Runs the installed client libraries against the tested server, to verify the verdicts predicted for them.
+"""Runs the installed client libraries against the tested server, to confirm whether each of them works with it.
 
-A *use* is a scenario from `compat/clients/uses.py`, such as producing or consuming in a group. Each library runs its
-uses in its own process. It connects through the guard, a proxy that protects the server's existing data.
+Until then, the report only predicts this from the differences in responses. Each library runs the scenarios in
+`compat/clients/uses.py`, such as producing or consuming in a group. The code calls a scenario a "use". Each library has
+its own process, and connects through a proxy that protects the server's existing data.
 
-The results go into the report's client table. Each library also gets a row in `suites`, so that the exit status,
-baselines and JUnit treat a failed use like a failed test of a client suite.
+The results go into the report's client table. Each library also gets a row in `report["suites"]`, so that a failed
+scenario affects the exit status, baselines and JUnit output like any other failed client test.
 """
 
 from __future__ import annotations
@@ -61,9 +62,9 @@ _EXTENSION_S: Final = 4.0
 The total never exceeds twice `TIMEOUT_S`.
 """
 SUITE_SUFFIX: Final = " uses"
-"""A library's row in `suites` has the client's name with this suffix."""
+"""The suffix that is added to a client library's name to label its row in `report["suites"]`."""
 AFTER_LIBRARIES: Final = ", after the client libraries"
-"""Appended to the key in `report["broken"]` if the cleanup after the library runs fails."""
+"""The suffix for an error's key in `report["broken"]`, if the cleanup failed after the client libraries had run."""
 _SETUP_TIMEOUT_S: Final = 3.0
 _DETAIL_CHARACTERS_MAX: Final = 300
 _SERVER_FAILURES: Final = (RuntimeError, OSError, ProtocolError, KafkaError, NotServed, Refused, IndexError)
@@ -84,10 +85,10 @@ def add_to(
     note: Callable[[str], None],
     is_skipped: Callable[[str], bool] = lambda suite: False,
 ) -> None:
-    """Run the libraries, and add their results to the report's `clients` and `suites`.
+    """Run the client libraries against the tested server, and add the results to the report's `clients` and `suites`.
 
-    A library is left out if `is_skipped` is true for the name of its client suite. For an external server, this also
-    checks whether it accepts the SCRAM login of librdkafka before 2.6.1.
+    `is_skipped` gets the name of a library's suite, and returns True to skip that library. If the server was given by
+    address, this also checks whether it accepts the nonstandard SCRAM login of librdkafka before 2.6.1.
     """
     if "clients" not in report or any(cause["id"] == OUTAGE for cause in report["causes"]):
         return

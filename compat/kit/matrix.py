@@ -111,9 +111,10 @@ def _features_of_uses(client: Mapping[str, Any], advertised: Ranges) -> dict[str
 
 
 def add_failed_check(report: Report, feature: Feature, causes: Sequence[str], *, concerns_clients: bool) -> None:
-    """Downgrade the verdicts that depend on `feature`, because its workload check did not pass.
+    """Update the report's feature and client tables after a feature's check under load did not pass.
 
-    They become "broken" if the check found `causes`, and "not tested" if it did not finish.
+    The cells that depend on `feature` become "broken" if the check found bugs, whose ids are in `causes`. If the check
+    merely did not finish, they become "not tested".
     """
     cells: list[Cell] = [row for row in report["features"] if row["feature"] == feature.name]
     for row in report["clients"] if concerns_clients else ():
@@ -155,7 +156,10 @@ class Matrix:
         It includes only the steps whose requests real clients send.
         """
         self._succeeded: set[tuple[str, int, tuple[str, str]]] = set()
-        """The (API, version, request) of each step that real clients send and that had no serious finding."""
+        """The requests that real clients also send, and whose responses had no serious difference.
+
+        Each is stored as (API, version, (case, step label)).
+        """
 
     def add(self, case: str, verdict: Verdict) -> None:
         feature = feature_of(case)
@@ -206,7 +210,10 @@ class Matrix:
         return {"client": name, "version": client["version"], "uses": cells}
 
     def _use(self, name: str, features: Sequence[Feature], unused_apis: Sequence[str], advertised: Ranges) -> UseCell:
-        """Predict whether a scenario works with a client, from the serious findings in the versions it would pick."""
+        """Predict whether a scenario, such as producing, works with the client library `name`.
+
+        The prediction rests on the serious differences found in the API versions that this client would negotiate.
+        """
         client = clients()[name]
         picked = negotiated(client["versions"], advertised)
         if client["versions"]["ApiVersions"][1] <= advertised.get("ApiVersions", (0, 0))[1]:
@@ -243,10 +250,10 @@ class Matrix:
         return finding.version in (version, self._stand_in(finding, version))
 
     def _stand_in(self, finding: _Seen, version: int) -> int:
-        """Return the tested version that best predicts how the server handles a finding's request in `version`.
+        """Among the versions in which a finding's request was tested, return the best predictor for `version`.
 
-        This is the nearest version with the same encoding, because many bugs affect only flexible versions. A setup
-        request is tested in only one version, so for it the versions of the API's other requests are candidates too.
+        This is the nearest version with the same encoding, because many bugs affect only flexible versions. Setup
+        requests are sent in just one version, so for them, every tested version of the same API is a candidate.
         """
         is_setup = finding.request[1] == SETUP
         compared = {finding.version} | {
@@ -262,10 +269,11 @@ class Matrix:
 
 
 def add_run(cell: UseCell, run: LibraryRun) -> None:
-    """Store the result of running a real library in its client table cell, and correct the predicted verdict.
+    """Store the result of running a real client library in its table cell, and correct the predicted verdict.
 
-    A passing run clears only the causes that would have made it fail. A bug in retries, for example, still counts. A
-    timeout never marks the cell as broken, because the server or this machine may just be slow.
+    If the run passed, the bugs that should have made it fail are removed from the cell. Other bugs stay, such as one
+    that affects only retries. A timeout never marks the cell as broken, because the server or this machine may just be
+    slow.
     """
     cell["run"] = run.copy()
     cell.setdefault("predicted", cell["verdict"])  # a resumed report of klamm 0.2 lacks it

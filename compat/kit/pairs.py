@@ -44,8 +44,11 @@ KINDS: Final[Mapping[str, Mapping[str, str]]] = {
     "guarded": {**SETTINGS, **users.SETTINGS},
     "small_groups": {**SETTINGS, "group.max.size": "4"},
 }
-"""The settings of each kind of special broker: one applies retention several times a second, one has an authorizer, and
-one limits the size of classic groups. Clients of their default listener have all permissions."""
+"""The special broker settings that some cases need, by name.
+
+"lively" applies retention several times a second, "guarded" has an authorizer, and "small_groups" limits the size of
+classic groups. On all of these brokers, clients of the default listener have all permissions.
+"""
 
 _TOPIC_IDS_SINCE: Final = {
     apis.PRODUCE: 13, apis.FETCH: 13, apis.OFFSET_COMMIT: 10, apis.OFFSET_FETCH: 10, apis.TXN_OFFSET_COMMIT: 6,
@@ -65,9 +68,10 @@ class Pair(NamedTuple):
     timeout_s: float = TIMEOUT_S
 
     def plan(self, *, is_short: bool = False, is_first: bool = True) -> Plan:
-        """Return the plan for one pass over the cases.
+        """Return the API versions and the name prefix to use for one pass over the test cases.
 
-        Each pass gets a new prefix for topic and group names, except the first pass on newly started servers.
+        Each pass gets a new prefix for topic and group names, so that it cannot collide with existing ones. The first
+        pass on newly started servers needs no new prefix.
         """
         external = _external(self.left, self.right)
         prefix = next((target.server.guard.prefix for target in external if target.server.guard), "")
@@ -143,7 +147,10 @@ def serves(target: Reference, listener: str = "") -> Served:
 
 
 def pair_of(left: OwnedTarget, right: Reference, timeout_s: float = TIMEOUT_S) -> Pair:
-    """Ask two running servers what they support. Raises RuntimeError if the owner of one forbids new topics."""
+    """Query two running servers' API versions, and return them as a `Pair`.
+
+    Raises RuntimeError if either server forbids creating topics.
+    """
     guarded = [target.server for target in _external(left, right) if target.server.guard]
     if len(guarded) == 2 and guarded[0].guard:
         guarded[1].guard = Guard(guarded[0].guard.prefix)  # both get the same names
@@ -157,7 +164,10 @@ def pair_of(left: OwnedTarget, right: Reference, timeout_s: float = TIMEOUT_S) -
 def running(
     wanted: PairSpec, settings: Mapping[str, str] = SETTINGS, ends: dict[str, str] | None = None
 ) -> Iterator[Pair]:
-    """Start both servers, and remove them afterwards. Shutdown errors are added to `ends`, if it is given."""
+    """Start both servers for the duration of a `with` block, and remove them afterwards.
+
+    A shutdown error is stored in the dict `ends` if that is given, and is raised otherwise.
+    """
     left = wanted.make(wanted.left, settings)
     try:
         right = RecordedKafka() if wanted.right == RECORDED else wanted.make(wanted.right, settings)
@@ -172,7 +182,7 @@ def running(
 def started(
     left: OwnedTarget, right: Reference, ends: dict[str, str] | None = None, timeout_s: float = TIMEOUT_S
 ) -> Iterator[Pair]:
-    """Like `running`, for two targets that exist but have not been started."""
+    """Start two targets that have already been created, and remove them after the `with` block, as `running` does."""
     targets = [left] if isinstance(right, RecordedKafka) else [left, right]
     with ExitStack() as stack:
         for target in reversed(targets):

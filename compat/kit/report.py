@@ -206,7 +206,10 @@ class UseCell(Cell, total=False):
 
     predicted: str
     refutable: list[str]
-    """The causes that would make the real library's run fail. If the run passes, they are removed."""
+    """The ids of the problems that should make the real client library fail in this scenario.
+
+    If the library passes anyway, they are removed from `causes`.
+    """
     tolerated: list[str]
     """The ids of the serious causes that occur in this scenario, but that this client tolerates."""
     run: LibraryRun

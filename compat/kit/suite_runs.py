@@ -109,7 +109,10 @@ def _why_not_run(suite: Suite, broker: OwnedTarget, is_guarded: bool) -> str:
 
 
 def either(first: Result, second: Result) -> Result:
-    """Merge two runs of a suite. A test passes if it passed in either, because some pass only once per broker."""
+    """Merge the results of a suite's first run and its retry. A test passes if it passed in either run.
+
+    The retry alone is not enough, because some tests pass only the first time that they run on a broker.
+    """
     if BADLY in first.failed:
         return second
     passed_later = set(second.passed) & first.failed.keys()

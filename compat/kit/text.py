@@ -179,7 +179,7 @@ def _baseline_lines(report: Report) -> Iterator[str]:
 
 
 def new_in_baseline(report: Report) -> list[str]:
-    """Return a line for each check that is new since the baseline."""
+    """Return a line for each check that this run has, but the baseline report does not."""
     return [f"{row['case']} ({row['why']})" for row in report["baseline"].get("new", ())]
 
 
@@ -358,9 +358,10 @@ def _random_lines(report: Report) -> Iterator[str]:
 
 
 def not_passed(row: SuiteRow) -> dict[str, list[str]]:
-    """Return the tests that pass only on the reference and are expected to fail here, grouped by reason.
+    """Return a suite's expected failures on the tested server, grouped by reason.
 
-    compat/clients/allow_list.py reports such a test as skipped, with the text `reason [observed outcome]`.
+    compat/clients/allow_list.py reports an expected failure as a skip, with the text `reason [observed outcome]`. Tests
+    that were also skipped on the reference are left out.
     """
     by_reason: dict[str, list[str]] = {}
     others = row.get("against", _NO_TESTS)["skipped"]

@@ -111,7 +111,7 @@ class Allowances:
     def __init__(self, pair: Pair) -> None:
         external = [target for target in (pair.left, pair.right) if isinstance(target, ExternalTarget)]
         self.causes: set[str] = set()
-        """The ids of the bugs found in earlier cases. Some of them explain mismatches in later cases."""
+        """The ids of the server bugs found in earlier cases. A mismatch that merely follows from one may be allowed."""
         self._pinned = {name for target in external for name in target.topics.pinned}
         self._has_other_brokers = any(target.server.brokers.keys() != {1} for target in external)
         self._is_cluster = any(len(target.server.brokers) > 1 for target in external)
@@ -256,7 +256,10 @@ def _of_field(mismatch: Mismatch) -> str:
 
 
 def _is_about_an_error(step: Step, mismatch: Mismatch) -> bool:
-    """Return whether error codes differ. Cases with several share members record a heartbeat as [error code, ...]."""
+    """Return whether the mismatch is in an error code.
+
+    Some cases record a ShareGroupHeartbeat response as a list. Its first item is then the error code.
+    """
     ours, theirs = mismatch.target, mismatch.reference
     if step.api == "ShareGroupHeartbeat" and not mismatch.path and isinstance(ours, list) and isinstance(theirs, list):
         return ours[:1] != theirs[:1]

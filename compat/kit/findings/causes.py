@@ -67,7 +67,7 @@ class Causes:
         }
 
     def add_about_topics(self, target: object) -> None:
-        """Add a cause if CreateTopics is missing or does not work. This does not change the response counts."""
+        """Report a problem if the server lacks CreateTopics, or if that API fails. No response count changes."""
         if isinstance(target, ExternalTarget) and target.topics.failure:
             failed, working = target.topics.failed_version, target.topics.version
             effect = "Applications and tools cannot create their topics."
@@ -266,7 +266,10 @@ def _order(findings: list[Finding]) -> tuple[int, bool, int, int, str]:
 
 
 def _is_part_of(findings: list[Finding], others: list[Finding]) -> bool:
-    """Return whether `findings` are only a side effect of `others`, as a wrong end offset is of a lost record."""
+    """Return whether `findings` are only a side effect of `others`.
+
+    For example, a wrong end offset is a side effect of a lost record.
+    """
     one, other = _example(findings), _example(others)
     if one.mismatch.kind == other.mismatch.kind == Kind.ERROR and other.mismatch.reference == errors.NONE:
         # A server that fails valid requests with an error also sends it where Kafka has another one.

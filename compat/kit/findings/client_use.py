@@ -101,20 +101,26 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
 NOT_NULL: Final[Mapping[tuple[str, str], str]] = {
     ("Fetch", "records"): "kafka-python's consumer raises TypeError, and librdkafka fails to parse the response.",
 }
-"""The API and name of each nullable field in which some client cannot handle null, with the effect."""
+"""The nullable fields in which null breaks some client, as {(API, field): what happens in the client}."""
 
 MAY_BE_NULL: Final = ("protocolType", "protocolName")
 """Fields of SyncGroup that clients check only if they are not null."""
 
 TOLERATED_BY_ALL: Final = ("Fetch/value/waitsForRecords", "OffsetCommit/accepts/ILLEGAL_GENERATION")
-"""Causes that are graded serious but break no client. They waste CPU, or repeat records after a rebalance."""
+"""The ids of problems that the report rates as serious, although no client fails because of them.
+
+They only waste CPU, or make consumers repeat records after a rebalance.
+"""
 
 INFORMATIVE: Final = frozenset({
     "errorMessage", "acknowledgeErrorMessage", "message", "statusDetail", "statusMessage", "throttleTimeMs",
     "authorizedOperations", "clusterAuthorizedOperations", "topicAuthorizedOperations",
     "clientId", "clientHost", "rack", "rackId", "clusterId",
 })  # fmt: skip
-"""Fields that clients only display. In an API without an entry in FIELDS, all other fields are assumed to matter."""
+"""Fields that clients only display, and never act on.
+
+If `FIELDS` has no entry for an API, clients are assumed to act on all of its fields except these.
+"""
 
 ONLY_READ_COMMITTED: Final = ("lastStableOffset", "abortedTransactions", "producerId", "firstOffset")
 """The fields of Fetch that a read_uncommitted consumer ignores."""

@@ -1,8 +1,8 @@
-"""Decides which steps of a case count towards the score, and which of their differences are findings.
+"""Decides which steps of a test case count towards the score, and which of their differences are reported.
 
-Once a write has had different effects on the two servers, every later response about the same topic, group or
-transactional id may differ too. Such a later step counts only if its responses are equal anyway, or if it sends a
-request that is invalid in every state.
+Once a write has had different effects on the two servers, later responses about the same topic, group or transactional
+id may differ as a mere consequence. Such a later step is therefore left out of the score. It still counts if the two
+responses are equal anyway, or if its request is invalid in every state.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ FOLLOWS: Final = "it follows from an earlier difference in the case"
 NOT_REPEATED: Final = "the difference appeared in only one of two runs of the case"
 _OTHER_STEP: Final = "the case takes other steps than on the reference"
 GOES_ON: Final = "the case goes on"
-"""The placeholder for the reference's outcome, if the case stopped only on the tested server."""
+"""The text shown as the reference server's result when a case stopped early only on the tested server."""
 
 _INVALID_IN_ANY_STATE: Final = frozenset({
     errors.CORRUPT_MESSAGE, errors.INVALID_RECORD, errors.INVALID_REQUEST, errors.INVALID_TOPIC_EXCEPTION,
@@ -42,7 +42,10 @@ _INVALID_IN_ANY_STATE: Final = frozenset({
 _STATE_FIELDS: Final = ("producerEpoch", "sessionId", "memberEpoch", "generationId", "leader", "numPartitions")
 """Fields in which a difference shows that the two servers' states have diverged, even if clients accept any value."""
 _BUMPS_EPOCH_SINCE: Final = 5
-"""The first EndTxn version that also bumps the producer epoch. Older versions cannot be sent in its place."""
+"""The first EndTxn version that also bumps the producer epoch.
+
+If the kit has to fall back from such a version to an older one, the server's state no longer matches the recording.
+"""
 
 
 class Finding(NamedTuple):
@@ -85,9 +88,9 @@ class Finding(NamedTuple):
 
     @property
     def is_beyond_timing(self) -> bool:
-        """Whether the finding is of a kind that is independent of timing, such as a malformed response.
+        """Whether timing cannot explain this finding, as with a malformed response.
 
-        Such a finding counts even if a second run does not reproduce it.
+        Such a finding is reported even if a second run does not reproduce it.
         """
         if self.mismatch.kind == Kind.FAILURE:
             return self.mismatch.target in (MALFORMED, WRONG_CORRELATION_ID, RESPONSE_TO_ACKS_0)
@@ -115,11 +118,11 @@ def judge(
     is_known: Callable[[Step, Step], bool] = lambda target, reference: False,
     is_repeated: Callable[[Finding], bool] = lambda finding: True,
 ) -> Verdict:
-    """Compare the two servers' steps in a case, and return the findings and the steps that count.
+    """Compare the two servers' responses in a case, and return the differences to report and the steps to score.
 
-    `allowances` has the harmless differences to ignore. If it is None, every difference counts. `is_known` selects the
-    steps whose differences are documented: they count, but yield no findings. A step is left out if `is_repeated`
-    returns False for one of its findings.
+    `allowances` decides which differences are harmless. If it is None, every difference counts. If `is_known` returns
+    True for a step, its differences are documented ones: the step is scored, but they are not reported. If
+    `is_repeated` returns False for a difference, a second run did not reproduce it, and its step is left out.
     """
     targets, references = result.all_steps
     responses = ([step for step in steps if step.api != STOPPED] for steps in (targets, references))
@@ -144,14 +147,14 @@ def judge(
 def _parted_by_substitutes(
     targets: Sequence[Step], parting_writes: Sequence[tuple[Step, str]]
 ) -> dict[int, dict[str, str]]:
-    """Infer which topics and groups have diverged because of requests whose responses were not compared.
+    """Find the topics and groups whose state must differ between the servers, although no compared response shows it.
 
-    The result maps a step number to {name: reason}.
+    If the server lacks the recorded version of a request, the kit sends a substitute version and cannot compare the
+    response. Suppose that a server supports only JoinGroup v5, and that its v5 join is found to have a different effect
+    than on Kafka. The joins recorded as v6 to v9 are also sent as v5, so their groups must differ from Kafka's too.
 
-    If a server lacks the recorded version of a request, the kit sends another version, a substitute, and cannot compare
-    the response. Suppose that a server supports only JoinGroup v5, and that the v5 join has a different effect than on
-    Kafka. The joins for v6 to v9 are also sent as v5, so their groups must have diverged as well. Names that the
-    compared request uses too are left out, so that its own finding is still reported.
+    Returns {step number: {topic or group name: reason}}. Names that the compared request (here, the v5 join) also uses
+    are left out, so that its own difference is still reported.
     """
     compared = {
         (step.api, step.version, step.request): (step.sent.names, reason)
@@ -237,7 +240,7 @@ class _Judge:
             self._weigh(target, reference, mismatches(target.outcome, reference.outcome, self._variables, request))
 
     def add_stop(self, stop: Step) -> None:
-        """Add a step for the request after which the case could not go on."""
+        """Record that the case stopped early on the tested server, and blame the last request that it sent."""
         api, version = (stop.sent.api, stop.sent.version) if stop.sent else ("ApiVersions", 0)
         target = stop._replace(api=api, version=version, note=SETUP)
         if reason := self._excuse_for_a_stop or self._why_parted(target):
@@ -254,7 +257,7 @@ class _Judge:
         self._weigh(target, Step(api, version, SETUP, GOES_ON), [mismatch])
 
     def check_same_steps(self, targets: Sequence[Step], references: Sequence[Step]) -> None:
-        """Add a finding if the case took other steps on the tested server, and no difference explains that."""
+        """Report a finding if the case sent different requests to the two servers, and nothing else explains why."""
         verdict = self.verdict
         is_explained = any(one.grade != Grade.COSMETIC or one.mismatch.kind == Kind.ERROR for one in verdict.findings)
         if is_explained or verdict.skipped or verdict.allowed or verdict.not_counted.keys() - {_OTHER_STEP}:

@@ -57,7 +57,10 @@ class Mismatch(NamedTuple):
 
     @property
     def is_in_assignment(self) -> bool:
-        """Return whether the mismatch is in a server-side assignment. Classic groups assign on the client."""
+        """Return whether the mismatch is in a partition assignment that the server computed.
+
+        That excludes classic groups, whose assignments a client computes.
+        """
         return self.path.startswith(_ASSIGNMENTS) and not isinstance(self.reference, str)
 
 
@@ -75,7 +78,10 @@ class Variables:
         self._equal: list[Json] = []
 
     def add_equal(self, value: Json) -> None:
-        """Remember a value that was equal on both servers, so that each placeholder in it is paired with itself."""
+        """Remember a value that was equal on both servers.
+
+        A placeholder in it, such as `<producer 3>`, can then no longer match a different one on the other server.
+        """
         self._equal.append(value)
 
     def _pair(self, target: str, reference: str) -> None:

@@ -40,7 +40,10 @@ NOTES: Final[Mapping[str, str]] = {
     "topics.create_partitions": "three",
     "topics.delete": "one",
 }
-"""The steps whose requests real clients send. In an `everyday` case that is not listed, that is true of every step."""
+"""Selects the steps whose requests real clients also send, as {case name: regex for the step's description}.
+
+If a case named `everyday.*` is not listed, all of its steps are selected.
+"""
 
 _OPTIONAL: Final[Mapping[str, str]] = {
     "everyday.produce_and_consume": "the offset for a time .*|a gzip batch|a batch that exceeds .*|beyond the end",
@@ -87,7 +90,10 @@ def is_sent_by_default(client: str, case: str, note: str) -> bool:
 
 
 def is_occasional(case: str, note: str) -> bool:
-    """Return whether a short, undisturbed run of a client library can pass without sending such a request."""
+    """Return whether clients send this request only in special situations, such as a retry.
+
+    A short test run of a client library can then pass without ever sending it.
+    """
     return _is_listed(_OCCASIONAL, case, note)
 
 

@@ -1,5 +1,6 @@
-"""Protects a server that the kit did not start: a run changes only what has its prefix, and removes that afterwards.
+"""Protects the existing data on a server that the kit did not start.
 
-`rules.py` decides about each request. `client.py` is the only client that sends requests to such a server; cases use it
-directly, and client libraries through the proxy of `gate.py`. `cleanup.py` removes what a run has created.
+A test run may change only resources whose names start with its unique prefix, and it deletes them afterwards.
+`rules.py` decides whether a request is allowed. `client.py` sends all requests to such a server: test cases call it
+directly, and client libraries reach it through the proxy in `gate.py`. `cleanup.py` deletes the run's resources.
 """

@@ -26,7 +26,7 @@ TIMEOUT_S: Final = 90.0
 _PAUSE_S: Final = 0.3
 _FAILURES_MAX: Final = 10
 _FAILING_S_MAX: Final = 8.0
-"""The cleanup gives up on an API after at least two consecutive failures, once it has been failing this long."""
+"""The cleanup gives up on an API that has kept failing for this long, and at least twice in a row."""
 _COORDINATOR_S_MAX: Final = 20.0
 """How long a coordinator may be unavailable, for example after a restart."""
 _COORDINATOR_AGAIN_S_MAX: Final = 1.0
@@ -45,9 +45,9 @@ _EXPECTED: Final = {
 }  # fmt: skip
 """Error codes that do not suggest that the API is broken."""
 _LISTINGS: Final = ("DescribeAcls", "DescribeClientQuotas", "ListGroups", "ListTransactions")
-"""The listing APIs. CLUSTER_AUTHORIZATION_FAILED from one of them does not count as a failure."""
+"""The APIs that list resources. For these, CLUSTER_AUTHORIZATION_FAILED does not count as a cleanup failure."""
 _waited_in_vain: set[tuple[str, str]] = set()
-"""The (bootstrap address, API) pairs whose coordinator has stayed unavailable in a cleanup of this process."""
+"""The (bootstrap address, API) pairs for which an earlier cleanup timed out waiting for a coordinator."""
 
 
 class _Missing(Exception):
@@ -117,7 +117,7 @@ class _Cleanup:
         self._unavailable_since: dict[str, float] = {}
         self._working_versions: dict[str, int] = {}
         self._abandoned: dict[str, str] = {}
-        """The resources that a broken API prevents from being removed, each with the reason."""
+        """The resources that the cleanup gave up on because an API keeps failing, each with the error."""
         self.kept: dict[str, str] = {}
         """The resources that cannot be removed, each with the API that the server lacks."""
 

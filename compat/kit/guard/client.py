@@ -1,8 +1,11 @@
 """The client for a server that the kit did not start.
 
-It passes each request through the guard, and sends it to the right broker at that broker's advertised address.
-An advertised address can lead to another server: containers often advertise localhost:9092 and share a fixed cluster
-id. So unless some broker advertises the given address, the kit only reads Metadata there until `Server.verify` has run.
+It checks each request against the rules that protect the server's existing data (`rules.py`), and then sends it to the
+right broker at that broker's advertised address.
+
+An advertised address can lead to a different server. Containers often advertise localhost:9092, and many share one
+cluster id, so comparing ids does not help. The kit therefore sends only Metadata requests to an advertised address
+until `Server.verify` has confirmed it. This check is skipped if a broker advertises the bootstrap address itself.
 """
 
 from __future__ import annotations
@@ -61,9 +64,9 @@ class UnsuitableServer(RuntimeError):
 
 
 class Server:
-    """The state that all clients of one server share: its address, its brokers and its `Guard`.
+    """The state that all clients of one server share: its address, its brokers, and the `Guard` that protects its data.
 
-    The guard is None if the server is marked as disposable, so that its data needs no protection.
+    `guard` is None if the user has marked the server as disposable.
     """
 
     def __init__(self, bootstrap: str, guard: Guard | None, access: Access = OPEN) -> None:
@@ -84,7 +87,10 @@ class Server:
         self.places: dict[tuple[Any, ...], int] = {}
         """The cached leader of each (topic, partition), and the cached coordinator of each (key type, key)."""
         self.session_brokers: dict[tuple[int, bool], int] = {}
-        """The broker of each thread's latest Fetch (False) and ShareFetch (True), for requests without partitions."""
+        """The broker that holds each thread's fetch session, keyed by (thread, whether it is a share session).
+
+        A Fetch or ShareFetch that names no partitions is sent to that broker.
+        """
 
     def look(self, timeout_s: float = TIMEOUT_S) -> None:
         """Find the brokers, and connect to each advertised address that is new or has failed before.
@@ -113,9 +119,10 @@ class Server:
         self.controller = cluster.controller_id
 
     def verify(self, topic: str, timeout_s: float) -> None:
-        """Accept the advertised addresses that list the new topic `topic`, once the bootstrap address lists it too.
+        """Confirm that the advertised addresses lead to this cluster, by looking for a newly created topic at each.
 
-        An address that still lacks it after the timeout counts as unreachable, if the bootstrap address lists it.
+        An address is confirmed once both it and the bootstrap address list `topic`. If only the bootstrap address lists
+        the topic after the timeout, the advertised address is marked as unreachable.
         """
         # A single broker does not have to wait for the news from another one.
         deadline = time.monotonic() + (timeout_s if len(self.brokers) > 1 else min(timeout_s, FIRST_RESPONSE_TIMEOUT_S))

@@ -34,10 +34,13 @@ _TIMEOUT_S: Final = 330.0
 
 @contextmanager
 def gated(target: Target, *, needs_probe: bool = True) -> Iterator[tuple[Target, list[str]]]:
-    """Yield the target that client libraries should use, and a list that collects the reasons for refused requests.
+    """Put a proxy in front of an existing server, if one is needed to protect its data or to log in.
 
-    Within the block, `scenario.free_name` uses the run's prefix, also in child processes. A target's further gates can
-    pass `needs_probe=False` to reuse what its first gate has found out about creating topics.
+    Yield the target that client libraries should connect to, and a list that collects the reasons for refused requests.
+    Within the block, `scenario.free_name` returns names with the run's prefix, also in child processes.
+
+    This first creates trial topics to learn what the server accepts. Pass `needs_probe=False` to reuse the result of an
+    earlier call for the same target.
     """
     if not isinstance(target, ExternalTarget) or _is_safe_without_gate(target):
         yield target, []
@@ -61,7 +64,10 @@ def gated(target: Target, *, needs_probe: bool = True) -> Iterator[tuple[Target,
 
 
 def _is_safe_without_gate(target: ExternalTarget) -> bool:
-    """Return whether clients need neither guard nor credentials, and no advertised address leads to another server."""
+    """Return whether client libraries may connect to the server directly, without the proxy.
+
+    They may if the server is disposable, needs no TLS or SASL, and advertises no address that could lead elsewhere.
+    """
     if target.server.guard is not None or target.access != OPEN:
         return False
     if target.server.unverified or target.server.unreachable:

@@ -22,15 +22,19 @@ SETTINGS: Final[Mapping[str, str]] = {
     "log.initial.task.delay.ms": "100",
     "transaction.max.timeout.ms": str(_DAY_MS),  # the open transaction must outlast a slow run
 }
-"""The server's settings. If a run removed the dynamic `log.retention.ms`, old records would be gone within a second."""
+"""The settings for the server under test.
+
+Retention runs twice a second, so that the old records vanish at once if a kit run wrongly removes the dynamic
+`log.retention.ms` that protects them.
+"""
 TOPICS: Final = ("ledger", "orders", "kit-foo", "kit-0123456789ab-0-other", "no.such.topic", "t", "collide.with_it")
 GROUPS: Final = ("shop", "g", "a", "any", "no.such.group", "kit-foo")
-"""The ids of the existing user's groups. Most of them also appear in cases, to provoke collisions."""
+"""The ids of the simulated user's groups. Test cases use most of these ids too, so a gap in the guard would show."""
 _TOPIC, _BROKER, _LOGGERS, _METRICS, _GROUP = 2, 4, 8, 16, 32
 
 
 class Owner:
-    """The existing user's client. Its requests are not checked by the guard."""
+    """A client that acts as the server's existing user. Unlike the kit's clients, it may change anything."""
 
     def __init__(self, bootstrap: str) -> None:
         self._server = Server(bootstrap, None)

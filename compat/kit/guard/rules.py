@@ -69,7 +69,10 @@ def as_list(value: Any) -> Sequence[Any]:
 
 
 class Guard:
-    """The rules for one run on one server, and the ids that the server has given to that run."""
+    """Decides whether a request is safe to send, meaning that it changes only resources of the current test run.
+
+    It recognizes them by the run's name prefix, and by the ids that the server has issued to the run.
+    """
 
     def __init__(self, prefix: str) -> None:
         self.prefix = prefix
@@ -77,11 +80,11 @@ class Guard:
         """Set when the cleanup begins. All requests are then refused, so that they create nothing new."""
         self.has_written = False
         self.allows_topics = True
-        """False unless the server is known to delete topics. Requests that could create one are then refused."""
+        """Whether requests may create topics. It is False if the kit cannot confirm that it can delete them again."""
         self.group_configs: set[tuple[str, str]] = set()
         """The (group, key) of each setting that the run has changed. Not every server can list them."""
         self.share_states: set[tuple[str, bytes, int]] = set()
-        """(group, topic id, partition) of share state that requests wrote directly, not through the group."""
+        """The (group, topic id, partition) of each share state that the run wrote directly to the share coordinator."""
         self.transactional_ids: set[str] = set()
         self.groups: set[str] = set()
         """The groups that the run may have created. The cleanup uses them if the server lacks ListGroups."""
@@ -330,4 +333,7 @@ _RULES: Final[Mapping[str, Callable[[Guard, Any, int], None]]] = {
     "AlterClientQuotas": Guard._alter_quotas,
     "PushTelemetry": lambda guard, request, version: None,  # a client's own metrics, which the server has asked for
 }
-"""The check for each API. APIs for users, tokens, feature levels, brokers and controllers have none."""
+"""Maps each API to the method that checks its requests.
+
+The APIs that change users, tokens, feature levels, brokers or controllers have no entry, so they are always refused.
+"""

@@ -40,7 +40,10 @@ class _ClassicMember(Worker):
         self._partitions: Sequence[int] = ()
         self._size, self._joined_s = 0, 0.0
         self._last_heartbeat: Event | None = None
-        """The last successful heartbeat since joining. Only heartbeats are certain to extend the session."""
+        """This member's last successful heartbeat since it joined.
+
+        The session timeout is measured from it, because a server need not extend the session for other requests.
+        """
 
     def _call(self, api: str, **fields: Any) -> Any:
         """Send a request to the group coordinator with this member's ids, without retrying."""
@@ -205,7 +208,10 @@ class Death(Enum):
 
 
 class DyingMember(_ClassicMember, SingleTask):
-    """A member that joins first, and disconnects without LeaveGroup at the moment that `death` specifies."""
+    """A member that simulates a crash: it joins a new group, and later disconnects without sending LeaveGroup.
+
+    `death` says at which moment it disconnects.
+    """
 
     def __init__(self, scene: Scene, death: Death) -> None:
         name = f"dying-{death.name.lower().replace('_', '-')}"
@@ -288,10 +294,10 @@ class Survivor(_ClassicMember, SingleTask):
         return at_s > self._schedule.load_ended_s + self._patience_s
 
     def _has_waited_in_vain(self, until_s: float) -> bool:
-        """Return whether the coordinator should have removed the dead member by `until_s`.
+        """Return whether the coordinator should have removed the dead member by the time `until_s`.
 
-        That requires a responsive server, and a session timeout plus `--timeout` without a rebalance or a coordinator
-        change.
+        That is so if the session timeout plus `--timeout` has passed without a rebalance or a coordinator change, and
+        the server responds promptly.
         """
         is_steady = max(self._connections.disturbed_s, self._joined_s) < until_s - self._patience_s
         return self._is_overdue(until_s) and is_steady and self._is_server_quick()

@@ -23,7 +23,7 @@ _NEWEST: Final = {
     "Metadata": 12, "FindCoordinator": 3, "OffsetFetch": 7, "OffsetCommit": 9, "AddPartitionsToTxn": 3,
     "InitProducerId": 5, "EndTxn": 4, "TxnOffsetCommit": 4,
 }  # fmt: skip
-"""The highest versions to send by default. Later ones have a different layout, or use KIP-890 transactions."""
+"""The highest version of each API to send by default. Later versions change the layout or use KIP-890 transactions."""
 _OLD_CLIENT: Final = {"Produce": 7, "Fetch": 11, "JoinGroup": 5, "SyncGroup": 3, "Heartbeat": 3, "OffsetCommit": 7}
 """The highest versions that a client with `is_old` sends. It imitates a library without flexible versions."""
 _WITHOUT_TOPIC_IDS: Final = {"Produce": 12, "Fetch": 12}

@@ -21,9 +21,9 @@ _REVOKE_HEARTBEATS: Final = 3
 
 
 class ConsumerMember(Worker):
-    """A KIP-848 member that commits after each heartbeat, releases revoked partitions late, and sometimes leaves.
+    """A KIP-848 group member. It commits after each heartbeat, is slow to give up partitions, and sometimes leaves.
 
-    One round lasts until the member owns a partition and has committed an offset for it.
+    Each call to `round` runs until the member owns a partition and has committed an offset for it.
     """
 
     rounds_needed = 2

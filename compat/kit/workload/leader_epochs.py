@@ -17,7 +17,10 @@ _EARLIEST: Final = -2
 
 
 class EpochObserver(Producer):
-    """Writes before and after the restart, and then compares the server's epochs with those of the stored batches."""
+    """A producer that writes before and after the server restart, and then checks the leader epochs.
+
+    The epochs that the server reports must be consistent with those in the stored batches.
+    """
 
     rounds_needed = 1
 
@@ -71,7 +74,10 @@ class EpochObserver(Producer):
                 self._ledger.report(Kind.WRONG_LEADER_EPOCH, [*history, listed].copy)
 
     def _check_end(self, partition: int, epoch: int, end: int, history: list[Event]) -> None:
-        """Check that OffsetForLeaderEpoch returns at least `end`. Consumers take less to mean log truncation."""
+        """Check that OffsetForLeaderEpoch returns an end offset of at least `end` for `epoch`.
+
+        A lower offset would make consumers conclude that the log has been truncated.
+        """
         if self._context.supports("OffsetForLeaderEpoch", 2):
             topics = [{"topic": self._topic.name, "partitions": [{"partition": partition, "leader_epoch": epoch}]}]
             row = (

@@ -43,8 +43,8 @@ class CheckRun:
 class Outcome:
     """The result of a workload run.
 
-    `restarted` is the number of brokers that the `--restart` command restarted. If the command failed, or a check
-    could not be completed after it, `restart_error` says why.
+    `restarted` is the number of brokers that the `--restart` command restarted. `restart_error` has the reason if that
+    command failed, or if a check could not be completed after the restart.
     """
 
     checks: dict[str, CheckRun] = field(default_factory=dict)
@@ -131,10 +131,10 @@ def _obstacle(check: Check, context: Context) -> str:
 
 
 def _await_rounds(workers: Sequence[Worker], schedule: Schedule, at_least_s: float) -> None:
-    """Wait until each client has completed another `rounds_needed` rounds, and `at_least_s` has passed.
+    """Wait until each client has done `rounds_needed` more iterations of its work, and `at_least_s` has passed.
 
-    If clients stall or are too slow, stop waiting and put the reason into their `gap`, which marks the check as
-    incomplete.
+    If clients stall or are too slow, stop waiting. Their `gap` attribute then gets the reason, which marks their check
+    as incomplete.
     """
     goals = {worker: worker.rounds + worker.rounds_needed for worker in workers}
     began_s = progressed_s = time.monotonic()

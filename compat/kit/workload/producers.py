@@ -18,9 +18,9 @@ IN_FLIGHT_MAX: Final = 5
 RECORDS_MAX: Final = 20_000
 """The producers of a topic stop at this number of records, which take about 4 MB."""
 _NEW_IDS_MAX: Final = 2_000
-"""The most producer ids to request when looking for a reused id.
+"""The most producer ids to request after a restart, to see whether the server issues an old id again.
 
-The test cases that run earlier use fewer than this.
+This is enough to pass all the ids that the test cases used before the workload began.
 """
 _ALL: Final = -1
 _STORED: Final = (errors.NONE, errors.DUPLICATE_SEQUENCE_NUMBER)
@@ -71,10 +71,9 @@ class Producer(Worker):
             raise failure
 
     def _is_full(self) -> bool:
-        """Return whether the topic has reached the record limit for the current phase.
+        """Return whether the producers should pause because they have sent their share of `RECORDS_MAX` for now.
 
-        The limit is 40% of `RECORDS_MAX` before a restart and 70% during it, so that producers can still write
-        afterwards.
+        They may send 40% of it before a server restart, and up to 70% during it. The rest is saved for afterwards.
         """
         schedule = self._schedule
         share = 0.7 if schedule.is_restarting else 0.4 if schedule.has_restart and schedule.restart_ended_s < 0 else 1
@@ -181,9 +180,9 @@ class Producer(Worker):
 class IdempotentProducer(Producer):
     """An idempotent producer that resends all its in-flight batches, and periodically takes a new producer id.
 
-    All producers of a check share `ids`, which collects the (id, epoch) pairs issued so far to detect reuse. With
-    `waits`, the producer waits for the server restart and then resends batches that were already acknowledged, as if
-    the responses had been lost.
+    `ids` is shared by all producers of a check. It collects the (producer id, epoch) pairs that the server has issued,
+    to detect one that is issued twice. With `waits`, the producer waits for the server restart and then resends batches
+    that were already acknowledged, as if the responses had been lost.
     """
 
     def __init__(
@@ -228,10 +227,10 @@ class IdempotentProducer(Producer):
         self._deliver(batches)
 
     def finish(self) -> None:
-        """Check whether the restart reset the server's producer id counter.
+        """Check that the server does not reuse producer ids after a restart.
 
-        If a new id is slightly lower than the first id issued before the restart, keep requesting ids to see whether
-        the server issues that one again.
+        If a new id is slightly lower than the first id that this check got, the server's counter may have been reset.
+        In that case, keep requesting ids to see whether that first id is issued again.
         """
         if self.holds_across_restart and self._schedule.has_restart and self._ids:
             first_id, began_s = next(iter(self._ids.copy()))[0], time.monotonic()

@@ -184,7 +184,11 @@ class Reader(Worker):
             self._schedule.pause(0.05)
 
     def _check_blocked(self, write: Write) -> None:
-        """Report an unreadable record below the high watermark, unless an earlier transaction may still be open."""
+        """Report an anomaly for a record that is below the high watermark, but that this consumer cannot read.
+
+        If an earlier transaction in the partition may still be open, that explains it. The check is then only marked as
+        incomplete.
+        """
         with self._ledger.lock:
             unended = (each for one in self._ledger.transactions if not one.is_ended for each in one.writes)
             if any(each.partition == write.partition and _offset(each) < _offset(write) for each in unended):

@@ -34,7 +34,10 @@ class Schedule:
         self.load_is_over.set()
 
     def is_overdue(self, since_s: float) -> bool:
-        """Return whether the timeout has elapsed since `since_s`. A server restart suspends it and then resets it."""
+        """Return whether the timeout has elapsed since `since_s`.
+
+        It never expires during a server restart, and it starts again when the restart ends.
+        """
         return not self.is_restarting and time.monotonic() > max(since_s, self.restart_ended_s) + self.timeout_s
 
     def has_restarted_since(self, since_s: float) -> bool:

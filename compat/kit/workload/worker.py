@@ -63,7 +63,7 @@ class Worker(threading.Thread, ABC):
 
     @property
     def is_broken_by_restart(self) -> bool:
-        """Whether the client could not do its part, because an API that had worked before the restart keeps failing."""
+        """Whether the client could not finish because an API that worked before the server restart now fails."""
         failure = self.last_failure
         if not self.gap or failure is None or failure.time_s < self._schedule.restart_ended_s:
             return False
