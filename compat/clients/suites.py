@@ -156,6 +156,7 @@ def pytest_suite(
     """Build a `Suite` that runs pytest for one client library.
 
     It runs the shared `test_clients.py`, and the files in the library's `folder` that match the glob `tests`.
+    Its allow-list is `pytest.allow` in that folder.
     """
     paths = [_HERE / "test_clients.py", *sorted((_HERE / folder).glob(tests) if tests else ())]
     return Suite(

@@ -86,7 +86,7 @@ class KafkaCluster(ClusterTarget):
     `overrides` has settings for all nodes, and `node_overrides` has settings by node id. `log_dirs` is the number of
     log directories per node. `places` has the locations of nodes that are not on 127.0.0.1. The last
     `spare_controllers` controllers are not initial voters. With `static_voters`, the settings list the voters, as
-    before KIP-853.
+    before KIP-853. The brokers have the ids 1, 2, and so on.
     """
 
     name: ClassVar[str] = "kafka"

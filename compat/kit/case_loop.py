@@ -210,7 +210,8 @@ class CaseLoop:
     ) -> dict[str, set[str]]:
         """Rerun the slow cases that found a new problem, to confirm it. Return the ids of the problems in each rerun.
 
-        These cases mostly wait, so they run concurrently. Each stops after the last step that showed a new problem.
+        These cases mostly wait, so they run concurrently. Each stops once it has passed the first step of every
+        new problem.
         """
         last_steps: dict[str, int] = {}
         causes: set[tuple[str, Grade]] = set()

@@ -2,7 +2,7 @@
 
 Until then, the report only predicts this from the differences in responses. Each library runs the scenarios in
 `compat/clients/uses.py`, such as producing or consuming in a group. The code calls a scenario a "use". Each library has
-its own process, and connects through a proxy that protects the server's existing data.
+its own process. If the server has other data or needs a login, the library connects through `guard/gate.py`.
 
 The results go into the report's client table. Each library also gets a row in `report["suites"]`, so that a failed
 scenario affects the exit status, baselines and JUnit output like any other failed client test.

@@ -147,7 +147,7 @@ class Pools:
             "member_id": ("", "no-such-member"),
         }  # fmt: skip
         self._config_names = keys
-        # Kafka fails a Fetch that has the zero topic id and another unknown id. The case fetch.zero_id tests that.
+        # Kafka fails a Fetch in which another unknown id follows the zero topic id. See the case fetch.zero_id.
         self._ids = ids[:-1] if api == "Fetch" else ids
         self._batches = (batch(b"r", key=b"k"), batch(b"r"), batch(b"r", b"s", key=b"k", compression=1), b"", b"x")
 

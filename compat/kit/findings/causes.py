@@ -156,7 +156,7 @@ class Causes:
             yield cause_row(f"address/{api}", grade, summary, effect, example, self._rerun + only)
 
     def add_wording(self, difference: Difference) -> None:
-        """Report that error messages are worded differently. All such differences share a single cause."""
+        """Add one cause for all differently worded error messages. This does not change the response counts."""
         if all(row["id"] != WORDING for row in self._of_the_server):
             case, number, api, version, note, path, ours, theirs = difference
             example: Example = {"case": case, "step": number, "api": api, "version": version, "request": note}

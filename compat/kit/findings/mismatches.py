@@ -57,7 +57,7 @@ class Mismatch(NamedTuple):
 
     @property
     def is_in_assignment(self) -> bool:
-        """Return whether the mismatch is in a partition assignment that the server computed.
+        """Whether the mismatch is in a partition assignment that the server computed.
 
         That excludes classic groups, whose assignments a client computes.
         """

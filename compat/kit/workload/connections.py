@@ -97,7 +97,7 @@ class Connections:
     """
 
     def __init__(self, context: Context, name: str, topic: Topic, *, is_old: bool = False, wait_s: float = 0) -> None:
-        """Set up without connecting. `wait_s` extends the timeout for requests that block, such as JoinGroup."""
+        """Set up without connecting. `wait_s` is added to every timeout, for clients that send JoinGroup."""
         self._context, self._name, self._topic = context, name, topic
         self.timeout_s = context.schedule.timeout_s + wait_s
         self._newest = _NEWEST | ({} if any(topic.topic_id) else _WITHOUT_TOPIC_IDS) | (_OLD_CLIENT if is_old else {})

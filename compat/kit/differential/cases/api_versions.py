@@ -50,7 +50,10 @@ def consistent(run: Run) -> None:
 
 @case
 def too_new(run: Run) -> None:
-    """Send an ApiVersions version that is too new. The server must reject it with a v0 response (KIP-511)."""
+    """Open a connection with the newest ApiVersions version, as clients do, and another with a future version.
+
+    A server that lacks the version must reject it with a v0 response (KIP-511).
+    """
     request = ApiVersionsRequest(client_software_name="compat", client_software_version="1.0")
     for note, version in (("the newest version that clients send", APIS[API_VERSIONS].high), ("a future version", 99)):
         with connect(run.target.bootstrap, run.plan.timeout_s, "compat", run.access) as wire:

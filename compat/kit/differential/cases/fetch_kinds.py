@@ -27,7 +27,7 @@ def _ask(run: Run, version: int, note: str, topic: Topic | None, **more: Any) ->
 
 @case
 def compressed(run: Run) -> None:
-    """Fetch versions that predate zstd get an error for zstd data (KIP-110), but can read all other codecs."""
+    """Fetch each codec in every version. Kafka 4.4 returns zstd data even to versions that predate it (KIP-110)."""
     codecs = {"gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
     topics = {name: run.topic() for name in codecs}
     for name, topic in topics.items():
@@ -73,7 +73,7 @@ def by_replicas(run: Run) -> None:
 
 @case
 def sessions_of_names_and_ids(run: Run) -> None:
-    """A session identifies topics either by name or by id. A request that uses the other form ends the session."""
+    """A session identifies topics by name or by id. A request in the other form is rejected, but the session stays."""
     topic = run.topic()
     run.produce(topic, batch(b"a"))
     for begun, then in ((NAMES_END, IDS_BEGIN), (IDS_BEGIN, NAMES_END)):
@@ -85,7 +85,10 @@ def sessions_of_names_and_ids(run: Run) -> None:
 
 @case
 def sessions_whose_topic_is_replaced(run: Run) -> None:
-    """Delete a topic and create it again. Sessions that use its name continue, but those that use its id do not."""
+    """Delete a topic and create it again.
+
+    A session that uses the topic's name finds the new topic. A session that uses its id gets INCONSISTENT_TOPIC_ID.
+    """
     for version in run.versions(FetchRequest, low=7):
         topic = run.topic()
         run.produce(topic, batch(b"a"))

@@ -21,7 +21,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest
 
 PRODUCE = 10
-"""The last Produce version in which the leader does not add the partition to the transaction itself."""
+"""A Produce version below 12, so that the leader does not add the partition to the transaction itself."""
 _VERIFY = "transaction.partition.verification.enable"
 _BROKER = 4
 
