@@ -85,9 +85,10 @@ def compared(before: Report, now: Report) -> Changes:
 def _is_due_to_the_kit(old: CaseRow, new: CaseRow, cause: str) -> bool:
     """Return whether an apparent regression may be caused by a change in the kit, rather than in the tested server.
 
-    This can happen if the baseline was written by an older kit, such as that of klamm 0.2.
+    This is called only for a baseline that klamm 0.2 wrote.
     """
-    if new["case"] == "everyday.rebalance" and cause.endswith("/protocolType"):  # klamm 0.2 did not compare it here
+    # In this case, klamm 0.2 did not compare JoinGroup's protocol type.
+    if new["case"] == "everyday.rebalance" and cause == "JoinGroup/value/protocolType":
         return True
     if not cause:  # everyday.transactions_v2 now runs only if the server has finalized this feature
         return "transaction.version" in new.get("cut", "")

@@ -360,6 +360,7 @@ NO_FEATURE = {"equal": 0, "unexplained": 0, "cut": "only if the server has final
         ("a.b", OLD | {"y": ("serious", 3, 3, "Produce", 9)}, {}, "worse"),
         ("everyday.rebalance", OLD | {"y": ("serious", 3, 3, "Produce", 9)}, {}, "worse"),
         ("everyday.rebalance", OLD | {"JoinGroup/value/protocolType": ("serious", 3, 3, "Produce", 9)}, {}, "new"),
+        ("everyday.rebalance", OLD | {"SyncGroup/value/protocolType": ("serious", 3, 3, "Produce", 9)}, {}, "worse"),
         ("everyday.transactions_v2", {}, NO_FEATURE, "new"),
         ("everyday.transactions_v2", {}, NO_FEATURE | {"cut": "the server did not respond"}, "worse"),
     ],
