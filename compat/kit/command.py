@@ -348,7 +348,7 @@ def _report(
 
 
 def _unfinished(options: argparse.Namespace, same: Options) -> Report | None:
-    """Load the unfinished report that `--resume` should continue, or return None if there is none.
+    """Load the `--json` report that `--resume` should continue. Return None without `--resume`, or if there is no file.
 
     Raises ValueError if that report was made with different options.
     """

@@ -147,7 +147,7 @@ def serves(target: Reference, listener: str = "") -> Served:
 
 
 def pair_of(left: OwnedTarget, right: Reference, timeout_s: float = TIMEOUT_S) -> Pair:
-    """Query two running servers' API versions, and return them as a `Pair`.
+    """Build a `Pair` from two running servers, by querying their API versions.
 
     Raises RuntimeError if either server forbids creating topics.
     """

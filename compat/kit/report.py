@@ -34,7 +34,7 @@ class CauseInCase(TypedDict):
     responses: int
     steps: NumberRanges
     versions: list[list[Any]]
-    """Rows of [API, version, grade]."""
+    """The API versions in which the cause appears, as rows of [API name, version, severity such as "serious"]."""
 
 
 class CaseFindings(TypedDict, total=False):

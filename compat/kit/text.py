@@ -179,7 +179,7 @@ def _baseline_lines(report: Report) -> Iterator[str]:
 
 
 def new_in_baseline(report: Report) -> list[str]:
-    """Return a line for each check that this run has, but the baseline report does not."""
+    """Return a line for each result that the baseline cannot judge, such as a check that it did not run."""
     return [f"{row['case']} ({row['why']})" for row in report["baseline"].get("new", ())]
 
 

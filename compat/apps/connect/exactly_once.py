@@ -20,7 +20,7 @@ from compat.clients.scripted import Outcomes
 _CONVERTER = "org.apache.kafka.connect.storage.StringConverter"
 BOUNDARIES = ("poll", "interval")
 LINES = 20_000
-"""The number of lines in a large transaction. Copying them is slow enough to kill the worker before it commits."""
+"""The number of lines in a large transaction. It is high so that the test can kill the worker before the commit."""
 
 
 def _settings(bootstrap: str, name: str) -> dict[str, str]:

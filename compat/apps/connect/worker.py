@@ -85,7 +85,7 @@ class ConnectProcess:
 
 
 class Worker(ConnectProcess):
-    """A Connect worker with a REST API. `connectors` has the properties of a standalone worker's connectors."""
+    """A Connect worker with a REST API. In standalone mode, `connectors` has the configuration of each connector."""
 
     def __init__(
         self, main: str, folder: Path, settings: Mapping[str, str], connectors: Sequence[Mapping[str, str]] = ()

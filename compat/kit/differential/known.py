@@ -648,5 +648,8 @@ KNOWN: Sequence[Known] = (
 
 
 def explanation(found: Difference, known: Sequence[Known] = KNOWN) -> tuple[int, Place] | None:
-    """Return the number and the matching place of the entry that explains a difference, or None."""
+    """Look up `found` among the intended differences between klamm and Kafka.
+
+    Return the number of the first entry that matches, and its matching pattern. Return None if no entry matches.
+    """
     return next(((entry.number, place) for entry in known for place in entry.places if place.holds(found)), None)

@@ -18,13 +18,16 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 
 _TURN_S: Final = 0.05
-"""A request that takes longer than this is probably waiting, as a JoinGroup does for other members."""
+"""How long an unanswered request keeps other cases from sending.
+
+A request that takes longer is probably waiting, as a JoinGroup does for other members.
+"""
 _MAY_WAIT: Final = ("JoinGroup", "SyncGroup", "Fetch", "ShareFetch")
 """APIs that can block by design, so a late response does not suggest that the server has crashed."""
 _IDLE_S: Final = 0.15
 """A case that has recorded no step for this long counts as waiting."""
 _BUSY_MAX: Final = 3
-"""The maximum number of active cases, not counting those that are waiting.
+"""No new case starts while this many are busy. A case is busy if it has recorded a step within `_IDLE_S`.
 
 With more than one, the kit can process a response while the server handles the next request.
 """

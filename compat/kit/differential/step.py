@@ -62,7 +62,7 @@ class Skipped(NamedTuple):
 
     reason: str
     substitute: Json = None
-    """The response that the server sent, if the request had to use a different API version than in the recording."""
+    """The server's response or failure, if the request had to use a different API version than in the recording."""
 
 
 def failure_of(error: Exception) -> str:

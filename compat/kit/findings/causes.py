@@ -67,7 +67,7 @@ class Causes:
         }
 
     def add_about_topics(self, target: object) -> None:
-        """Report a problem if the server lacks CreateTopics, or if that API fails. No response count changes."""
+        """Report a problem if CreateTopics is missing or fails. This does not change the response counts."""
         if isinstance(target, ExternalTarget) and target.topics.failure:
             failed, working = target.topics.failed_version, target.topics.version
             effect = "Applications and tools cannot create their topics."

@@ -257,7 +257,10 @@ class _Judge:
         self._weigh(target, Step(api, version, SETUP, GOES_ON), [mismatch])
 
     def check_same_steps(self, targets: Sequence[Step], references: Sequence[Step]) -> None:
-        """Report a finding if the case sent different requests to the two servers, and nothing else explains why."""
+        """Report a finding if the case recorded different steps on the two servers, for no known reason.
+
+        A case can branch on a response, so another finding or a skipped step in the case counts as a reason.
+        """
         verdict = self.verdict
         is_explained = any(one.grade != Grade.COSMETIC or one.mismatch.kind == Kind.ERROR for one in verdict.findings)
         if is_explained or verdict.skipped or verdict.allowed or verdict.not_counted.keys() - {_OTHER_STEP}:
@@ -368,7 +371,7 @@ def _is_state(mismatch: Mismatch) -> bool:
 
 
 def _parts_states(mismatch: Mismatch, grade: Grade) -> bool:
-    """Return whether a mismatch in the response to a write shows that the write had different effects."""
+    """Return whether this mismatch in a write's response shows that the two servers now have different state."""
     if mismatch.kind == Kind.ERROR:
         return (
             errors.NONE in (mismatch.target, mismatch.reference) and mismatch.target != errors.DUPLICATE_SEQUENCE_NUMBER

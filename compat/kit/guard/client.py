@@ -6,6 +6,7 @@ right broker at that broker's advertised address.
 An advertised address can lead to a different server. Containers often advertise localhost:9092, and many share one
 cluster id, so comparing ids does not help. The kit therefore sends only Metadata requests to an advertised address
 until `Server.verify` has confirmed it. This check is skipped if a broker advertises the bootstrap address itself.
+The one exception is the first trial topic, which may have to be created at the controller's unconfirmed address.
 """
 
 from __future__ import annotations

@@ -34,7 +34,7 @@ _TIMEOUT_S: Final = 330.0
 
 @contextmanager
 def gated(target: Target, *, needs_probe: bool = True) -> Iterator[tuple[Target, list[str]]]:
-    """Put a proxy in front of an existing server, if one is needed to protect its data or to log in.
+    """Put a proxy in front of an existing server, unless `_is_safe_without_gate` allows direct connections.
 
     Yield the target that client libraries should connect to, and a list that collects the reasons for refused requests.
     Within the block, `scenario.free_name` returns names with the run's prefix, also in child processes.

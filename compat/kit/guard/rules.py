@@ -333,7 +333,7 @@ _RULES: Final[Mapping[str, Callable[[Guard, Any, int], None]]] = {
     "AlterClientQuotas": Guard._alter_quotas,
     "PushTelemetry": lambda guard, request, version: None,  # a client's own metrics, which the server has asked for
 }
-"""Maps each API to the method that checks its requests.
+"""Maps each API that can change something to the method that checks its requests. Those in `READS` need no check.
 
 The APIs that change users, tokens, feature levels, brokers or controllers have no entry, so they are always refused.
 """

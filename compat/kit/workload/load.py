@@ -32,7 +32,11 @@ NO_RESTART: Final = "pass --restart COMMAND to test this"
 
 @dataclass
 class CheckRun:
-    """The state of one check. `ledger` is None if it never started. If it could not be completed, `gap` says why."""
+    """The state of one check under load.
+
+    `ledger` records what the check's clients wrote and read, and is None if the check never started. `gap` says why the
+    check could not be completed, or is empty.
+    """
 
     ledger: Ledger | None = None
     workers: Sequence[Worker] = ()

@@ -109,7 +109,7 @@ class LogReader:
             positions[partition] = max(positions[partition], batch.next_offset)
 
     def last_fetch(self, write: Write) -> Event:
-        """Return a history event that says at which offset the reader is stuck in the partition of `write`."""
+        """Return a line for an anomaly report: the offset at which this reader is stuck in `write`'s partition."""
         partition = write.partition or 0
         mode = "read_committed" if self._is_committed else "read_uncommitted"
         return now(

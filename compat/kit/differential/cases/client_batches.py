@@ -42,7 +42,7 @@ def stored_as_kafka_stores_them(run: Run) -> None:
         try:
             data = _as_first_batch(run, data)
         except (NotServed, SetupFailed):
-            show = _skip_without_producer_id
+            show = _skip_without_producer_id  # send the requests anyway, so that later steps keep their numbers
         run.ask(ProduceRequest, row["version"], note, show=show, **records_for(topic, data))
         _read_back(run, topic, note, show)
         first_ms = next(records.batches(data)).base_timestamp

@@ -178,7 +178,7 @@ def produced(run: Run) -> None:
 
 @case
 def two_producers_in_a_request(run: Run) -> None:
-    """All batches in a request must belong to the same transaction."""
+    """Send transactional batches with different producer ids or epochs in one Produce request. Kafka rejects both."""
     topic = run.topic(2)
     one, two = begin(run), begin(run)
     for version in run.versions(ProduceRequest):

@@ -85,7 +85,7 @@ class ShareGroup:
         self.run.ask(ShareGroupDescribeRequest, VERSION, note, show=show, **groups)
 
     def _shares(self, answer: Any) -> Any:
-        """Reduce a ShareGroupDescribe response to the group's state, members, and member count per partition."""
+        """Reduce a ShareGroupDescribe response: a member count per partition replaces the members' assignments."""
         group = answer.groups[0]
         topics = [topic for member in group.members for topic in member.assignment.topic_partitions]
         shared = Counter((topic.topic_name, partition) for topic in topics for partition in topic.partitions)

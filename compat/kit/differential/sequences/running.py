@@ -38,7 +38,11 @@ class Outcome(NamedTuple):
 
 
 def play(sides: tuple[Side, Side], kind: str, seed: int) -> Outcome:
-    """Run one sequence. The servers must not have run the same kind and seed before."""
+    """Send the random requests that `seed` generates to both servers, and compare the responses.
+
+    `kind` is a key of `KINDS`, such as "share". Topic and group names are derived from `kind` and `seed`, so each
+    combination can run only once on the same servers.
+    """
     sequence = KINDS[kind](sides, f"{kind}-{seed}", seed)
     try:
         sequence.play()

@@ -181,7 +181,10 @@ class Sequence(ABC):
     # Topics
 
     def change(self, step: str, do: Callable[[Side], object]) -> None:
-        """Change metadata on both servers."""
+        """Call `do` for each server to change its metadata, for example to create a topic. `step` is the text to log.
+
+        The next request waits until both brokers have applied the change.
+        """
         self.steps.append(step)
         self.on_both(do)
         self._has_changed = True

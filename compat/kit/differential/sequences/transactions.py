@@ -1,4 +1,4 @@
-"""Transactions with records and offsets, by producers that fence each other and repeat requests."""
+"""Generates random transactions with records and offset commits. The producers fence each other and repeat requests."""
 
 from __future__ import annotations
 
