@@ -51,7 +51,7 @@ class Kind(Enum):
     STUCK_MEMBER = "A dead member stays in its group.", "No other member gets its partitions."
     REJECTED_REQUEST = (
         "The server rejects a valid request under load, with an error that clients do not retry.",
-        "The client fails, or loses its transaction or its place in the group.",
+        "The client fails, stores duplicates, or loses its transaction or its place in the group.",
     )
     WRONG_LEADER_EPOCH = (
         "A leader epoch contradicts the log after the restart.",

@@ -90,7 +90,7 @@ def test_a_group_that_no_client_would_join_that_way_yields_nothing_serious(join_
 def test_a_forgotten_batch_breaks_only_producers_with_several_in_flight():
     row = ("Produce", 7, "a retry of batch 2 of 6", {"errorCode": errors.OUT_OF_ORDER_SEQUENCE_NUMBER}, FINE)
     shown = cells("transactions", ("everyday.five_batches_in_flight", row))
-    assert with_verdict("broken", shown) == {"java", "librdkafka", "kafka-python", "franz-go"}
+    assert with_verdict("broken", shown) == {"java", "librdkafka", "franz-go"}
 
 
 def test_a_recorded_batch_concerns_only_its_own_client():

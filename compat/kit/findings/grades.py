@@ -74,6 +74,8 @@ def _of_error(grade: Grade, target: int, reference: int) -> tuple[Grade, str]:
         return grade, "The client is told that a request has succeeded although it must be rejected."
     if errors.info(target).retriable or target in TRANSIENT:
         return grade, "Clients retry this error until they time out."
+    if reference == errors.NONE and target == errors.OUT_OF_ORDER_SEQUENCE_NUMBER:
+        return grade, "An idempotent producer fails, or sends its records again and stores duplicates."
     if reference == errors.NONE:
         return grade, "The application gets an error."
     return Grade.UNUSUAL, "The application gets another kind of error."
