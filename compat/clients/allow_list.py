@@ -53,7 +53,10 @@ class Lists(NamedTuple):
         return self.later.get(test) or self.explained.get(test) or self.unfit.get(test) or ""
 
     def sorted_out(self, target: str, result: Result) -> Result:
-        """Return the result with failures changed to skips for the tests that need not pass on `target`."""
+        """Return a copy of `result` in which a failed test counts as skipped if it is not required to pass.
+
+        `target` is "klamm" or "kafka", and determines which tests are required.
+        """
         known = {name for name in result.failed if name not in self.required(target)}
         return Result(
             result.passed,

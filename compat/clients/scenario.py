@@ -89,11 +89,11 @@ class Consumer(Protocol):
 
 
 class Client(Protocol):
-    """One client library."""
+    """The interface that each client library's adapter implements, so that the same tests can run with all of them."""
 
     @property
     def null_headers(self) -> bool:
-        """Whether it can send a header whose value is null."""
+        """Whether the client library can send a record header whose value is null."""
 
     def create_topic(self, bootstrap: str, topic: str, partitions: int) -> None: ...
     def producer(
@@ -105,11 +105,14 @@ class Client(Protocol):
 
 
 DEFAULTS_VARIABLE = "KLAMM_COMPAT_DEFAULTS"
-"""If this variable is set, the adapters keep their libraries' default intervals, timeouts and backoffs."""
+"""The environment variable that makes tests keep each client library's default intervals, timeouts and backoffs."""
 
 
 def tuned(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the given speed-up settings for a client, or {} if the environment variable `DEFAULTS_VARIABLE` is set."""
+    """Return `settings`, which shorten a client's intervals and timeouts to make tests faster.
+
+    Return {} instead if KLAMM_COMPAT_DEFAULTS is set, so that the client library keeps its defaults.
+    """
     return {} if os.environ.get(DEFAULTS_VARIABLE) else dict(settings)
 
 
@@ -153,12 +156,15 @@ def make_records(client: Client, count: int, seed: int = 1) -> list[Record]:
 
 @dataclass
 class Ledger:
-    """The acknowledged records by partition and offset. Every read is compared with them."""
+    """Remembers the records that the broker has acknowledged, so that tests can compare later reads with them."""
 
     acknowledged: dict[tuple[int, int], Record] = field(default_factory=dict)
 
     def add(self, sent: Sequence[Record], acks: Sequence[Fetched]) -> dict[tuple[int, int], Record]:
-        """Add acknowledgements. Each sent record must have one, at its partition's next offset."""
+        """Store the newly acknowledged records, and return them by (partition, offset).
+
+        Asserts that every record in `sent` was acknowledged, with consecutive offsets in the order of sending.
+        """
         batch = {(ack.record.partition, ack.offset): ack.record for ack in acks}
         assert len(batch) == len(acks), "two records were acknowledged at one offset"
         assert not batch.keys() & self.acknowledged.keys(), "an offset was acknowledged again"
@@ -269,7 +275,7 @@ class Member(threading.Thread):
 
 
 def round_trip(client: Client, broker: Broker, *, compression: str, idempotent: bool) -> None:
-    """Create a topic, produce, and read all of it by assignment."""
+    """Produce records to a new topic, and check that a consumer without a group reads them back unchanged."""
     topic, ledger, records = free_name("round-trip"), Ledger(), make_records(client, 80)
     client.create_topic(broker.bootstrap, topic, PARTITIONS)
     producer = client.producer(broker.bootstrap, compression=compression, idempotent=idempotent)
@@ -296,7 +302,7 @@ def group_of_two(client: Client, broker: Broker, *, protocol: str) -> None:
     members = [first]
 
     def phase(seed: int) -> None:
-        """Produce while the group is stable, and wait until its members have read and committed those records."""
+        """Produce a set of records, and check that the current members read each once and commit their offsets."""
         before = [len(member.records) for member in members]
         expected = send(producer, topic, make_records(client, 60, seed), ledger)
 

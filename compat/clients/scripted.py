@@ -39,7 +39,10 @@ _NOT_ON_GUARDED = {
 
 
 class Script(NamedTuple):
-    """A script of client calls. `run(bootstrap, name)` runs all steps; `name` is a unique prefix for its resources."""
+    """A fixed series of calls to a client library, whose outcomes are compared with those on real Kafka.
+
+    `run(bootstrap, name)` makes the calls. `name` is a unique prefix for the topics and groups that they use.
+    """
 
     name: str
     version: str
@@ -48,7 +51,7 @@ class Script(NamedTuple):
     needs: Sequence[str] = ()
     packages: Sequence[str] = ()
     is_confined: bool = False
-    """Whether the script changes only resources whose names have its prefix.
+    """Whether the script changes only topics and groups whose names start with the prefix that it is given.
 
     Only such a script may run on a server that holds other people's data.
     """
@@ -103,10 +106,10 @@ class Script(NamedTuple):
         return Result([self.test(step) for step in seen if self.test(step) not in failed], failed)
 
     def compare_confined(self, target: Target) -> Result:
-        """Run the script through the proxy that protects an existing server's data (`compat/kit/guard/gate.py`).
+        """Run the script on a server whose existing data is protected by the kit's proxy (`kit/guard/gate.py`).
 
-        The steps in `_NOT_ON_GUARDED` use invalid names or show the server's own settings, so they may fail there. Such
-        failures are reported as skips.
+        The steps in `_NOT_ON_GUARDED` may fail on such a server, because they use invalid names or depend on its
+        settings. Their failures are reported as skips.
         """
         result = self.lists().sorted_out(target.name, self.compare(target.bootstrap))
         reasons = {self.test(step): why for step, why in _NOT_ON_GUARDED.items() if self.test(step) in result.failed}
@@ -165,13 +168,16 @@ def print_outcomes(outcomes: Outcomes) -> None:
 
 
 def all_scripts() -> dict[str, Script]:
-    """Return all scripts by name. Each folder lists its own as `SCRIPTS` in its `suite.py`."""
+    """Return all client scripts by name, collected from the `SCRIPTS` list in each folder's `suite.py`."""
     modules = [importlib.import_module(module) for module in suite_modules().values()]
     return {script.name: script for module in modules for script in getattr(module, "SCRIPTS", ())}
 
 
 def check(script: Script, target: Target) -> int:
-    """Run a script and print the result, retrying once if steps differ. Return 1 if a required step still differs."""
+    """Run a client script, print how its outcomes compare with Kafka's, and return an exit status.
+
+    If a step that must match Kafka differs, the script runs once more. The status is 1 if the step still differs.
+    """
 
     def run(names: Collection[str] | None) -> Result:
         result = script.compare(target.bootstrap)

@@ -105,7 +105,7 @@ def judge(suite: Suite, result: Result) -> Judgement:
 
 
 def suite_modules() -> dict[str, str]:
-    """Return the module name of each folder's `suite.py`."""
+    """Find each client and application folder that has a `suite.py`, and return {folder name: module name}."""
     paths = sorted(_HERE.parent.glob("*/*/suite.py"), key=lambda path: path.parent.name)
     return {path.parent.name: f"compat.{path.parts[-3]}.{path.parent.name}.suite" for path in paths}
 

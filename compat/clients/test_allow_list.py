@@ -1,4 +1,4 @@
-"""Tests how allow-lists and scripts judge results: which tests must pass, which may differ, and which are retried."""
+"""Tests the rules for client test results: which tests must pass, which may fail, and which are retried."""
 
 from __future__ import annotations
 

@@ -36,11 +36,11 @@ FAILED: Final = "failed"
 TIMED_OUT: Final = "timed out"
 NOT_RUN: Final = "not run"
 TIMEOUT_STATUS: Final = 124
-"""The exit status of a process that has run out of time."""
+"""The exit status with which this process ends itself when it runs out of time."""
 
 _ALL_PARTITIONS: Final = frozenset(range(PARTITIONS))
 _ORPHAN_S: Final = 60.0
-"""The process exits after this time even if the kit is no longer there to kill it."""
+"""This process exits by itself after this many seconds, in case its parent has died and cannot kill it."""
 _printing = threading.Lock()
 
 
@@ -54,7 +54,7 @@ class Order(NamedTuple):
     is_idempotent: bool
     """Whether the library's producer is idempotent by default."""
     topics: Mapping[str, str]
-    """The scenarios to run, each mapped to its topic."""
+    """Maps the name of each scenario to run, such as producing, to the topic that it uses."""
     timestamp_ms: int
     """The timestamp of all records."""
 

@@ -24,7 +24,10 @@ WRONG_CORRELATION_ID: Final = "wrong correlation id"
 RESPONSE_TO_ACKS_0: Final = "response to acks=0"
 
 RESPONSE_BYTES_MAX: Final = 8 << 20
-"""The limit for a response, and for its records after decompression. No case expects more than a few megabytes."""
+"""The maximum size of a response, and of its records after decompression.
+
+No test case expects more than a few megabytes.
+"""
 METADATA_BYTES_MAX: Final = 64 << 20
 """The limit for a Metadata response, which can list all topics of a large cluster."""
 RECORDS_MAX: Final = 100_000
@@ -43,7 +46,10 @@ class InvalidResponse(ProtocolError):
 
 
 class BoundedWire(WireClient):
-    """A `WireClient` whose timeout applies to a whole response. Raises OSError or InvalidResponse."""
+    """A Kafka connection that limits the size of each response, and the total time that it may take to arrive.
+
+    Its methods raise OSError or InvalidResponse.
+    """
 
     def __init__(self, address: str, timeout_s: float, client_id: str, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(address, timeout_s, client_id, tls)
@@ -72,7 +78,7 @@ class BoundedWire(WireClient):
         return decoded
 
     def versions(self) -> Mapping[int, tuple[int, int]]:
-        """Return the server's version range for each API key. It asks in version 0, which every server supports."""
+        """Return the server's version range for each API key, using ApiVersions v0, which every server supports."""
         if self._versions is None:
             response = self.ask(ApiVersionsRequest(), 0, ApiVersionsResponse)
             if response.error_code:

@@ -35,7 +35,7 @@ HERE = NodeLocation()
 
 
 class NodeTarget(ProcessTarget):
-    """One node of a cluster. `bootstrap` is its client listener; a controller has only `controller_port`."""
+    """One node of a cluster. Clients connect to `bootstrap`. A dedicated controller has only `controller_port`."""
 
     place: NodeLocation
     node_id: int
@@ -57,7 +57,7 @@ class NodeTarget(ProcessTarget):
 
     @abstractmethod
     def _write_listeners(self) -> None:
-        """Write the node's current addresses to its settings."""
+        """Update the listener settings in the node's configuration to match its current addresses."""
 
     @abstractmethod
     def set(self, settings: Mapping[str, str]) -> None:
@@ -91,7 +91,11 @@ class NodeTarget(ProcessTarget):
 
 
 class ClusterTarget(ABC):
-    """A cluster of nodes. `directory` must be empty. By default it is a temporary one, which `remove` deletes."""
+    """The base class of klamm and Kafka test clusters.
+
+    The nodes keep their files in `directory`, which must be empty. By default it is a temporary directory, which
+    `remove` deletes.
+    """
 
     name: ClassVar[str]
 

@@ -37,7 +37,7 @@ OF_GROUP, OF_TRANSACTION, OF_SHARE = 0, 1, 2
 UNCOMMITTED, COMMITTED = 0, 1
 """Isolation levels."""
 WHOLE = 64 << 20
-"""A fetch size that is larger than any test's segments."""
+"""The default `max_bytes` for a fetch. It is large enough to read a whole log segment in any test."""
 _RETRIED = (
     errors.COORDINATOR_LOAD_IN_PROGRESS,
     errors.COORDINATOR_NOT_AVAILABLE,
@@ -47,7 +47,7 @@ _RETRIED = (
 
 
 def run_operation(bootstrap: str, operation: Operation[R]) -> R:
-    """Run an operation of `klamm.client` on new connections. Raises KafkaError."""
+    """Connect to `bootstrap` with klamm's client, run `operation`, and return its result. Raises KafkaError."""
     with Client(bootstrap.split(","), time, timeout_s=TIMEOUT_S, client_id="compat") as client:
         return client.run(operation)
 
@@ -81,7 +81,7 @@ def create_topic(
 
 
 def await_leaders(bootstrap: str) -> dict[str, topics.Topic]:
-    """Wait until a newly started broker knows its topics and all have leaders. Return the topics by name."""
+    """Wait until a newly started broker lists its topics, and all their leaders respond. Return the topics by name."""
     known = wait_until(lambda: run_operation(bootstrap, topics.list_topics()), "topics", timeout_s=TIMEOUT_S)
     run_operation(bootstrap, _await_leaders([topic.name for topic in known]))
     return {topic.name: topic for topic in run_operation(bootstrap, topics.list_topics())}
@@ -106,14 +106,14 @@ class Offset(NamedTuple):
 
 
 class Produced(NamedTuple):
-    """The result for a produced batch. `error` is a name, NONE if the batch was accepted."""
+    """The broker's response to one produced batch. `error` is the error's name, or "NONE" if the batch was accepted."""
 
     error: str
     base_offset: int
 
 
 class Connection:
-    """Raw requests to one node. Unless a method says so, nothing is retried."""
+    """A connection that sends raw Kafka requests to one node. Requests are not retried unless a method says so."""
 
     def __init__(self, bootstrap: str, timeout_s: float = TIMEOUT_S) -> None:
         self.bootstrap = bootstrap
@@ -186,7 +186,7 @@ class Connection:
 
 
 def _first_error(response: Any) -> int:
-    """Return a response's top-level error code, or that of its first item if it has none."""
+    """Return a response's top-level error code. If it has no such field, return that of its first topic or item."""
     while not hasattr(response, "error_code"):
         lists = [getattr(response, field.name) for field in type(response).__schema__.fields if field.array]
         response = next(items[0] for items in lists if items)

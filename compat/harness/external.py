@@ -1,6 +1,6 @@
-"""A target for a server that is already running.
+"""Lets tests use a server that is already running, in place of a broker that they start themselves.
 
-Tests cannot stop it or read its files, and `compat.kit.guard` protects its data.
+Tests cannot stop such a server or read its files, and `compat.kit.guard` protects its existing data.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def _as_runtime_error(bootstrap: str) -> Iterator[None]:
 
 
 class ExternalTarget(Startable):
-    """A target for the running server at `bootstrap` ("host:port").
+    """An already running server at `bootstrap` ("host:port"), with the same interface as a broker that tests start.
 
     Unless the server is marked as disposable, `compat.kit.guard` rejects requests that could change existing data.
     """
@@ -72,7 +72,10 @@ class ExternalTarget(Startable):
         self.topics = TopicSetup()
         self.waits = WaitHistory()
         self.setup_versions: dict[tuple[str, int], int] = {}
-        """Fallback versions for test setup requests, as {(API, version that failed on this server): version to use}."""
+        """The API version to use for test setup when the usual one has failed on this server.
+
+        The format is {(API name, failed version): replacement version}.
+        """
         self.left_behind = ""
         """A message that lists the resources which the cleanup could not delete because the server lacks an API."""
 

@@ -25,7 +25,7 @@ HEAP: Final = "384m"
 
 
 class KafkaNode(NodeTarget, KafkaTarget):
-    """One node of a cluster. `bootstrap` is its client listener; a controller has only `controller_port`."""
+    """One node of a Kafka cluster. Clients use `bootstrap`. A dedicated controller has only `controller_port`."""
 
     def __init__(
         self, node_id: int, roles: str, directory: Path, heap: str, jvm_options: Sequence[str], place: NodeLocation

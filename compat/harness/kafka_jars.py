@@ -27,7 +27,7 @@ OLD_CLIENTS = "kafka-clients-2.8.2"
 
 
 def jars(name: str) -> list[Path]:
-    """Return the jars of a set, such as "kafka-clients-2.8.2". They are downloaded on first use and cached."""
+    """Return the paths of the jars for `name`, such as "kafka-clients-2.8.2". They are downloaded on first use."""
     pom = POMS / f"{name}.xml"
     if pom.is_file():
         return resolved(name, pom.read_bytes())
@@ -38,7 +38,7 @@ def jars(name: str) -> list[Path]:
 
 
 def classpath(name: str, *before: Path) -> str:
-    """Return the `-cp` argument for the set `name`, preceded by the folders in `before`."""
+    """Return a Java classpath with the folders in `before`, followed by the jars that `jars(name)` returns."""
     return os.pathsep.join(str(path) for path in [*before, *jars(name)])
 
 

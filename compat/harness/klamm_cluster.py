@@ -173,6 +173,6 @@ def _formatted(node: LocalNode, directory: Path, settings: Mapping[str, str]) ->
 
 
 def _format(settings_file: str) -> None:
-    """Format a node that is not an initial voter."""
+    """Format a node's log directories so that it joins an existing quorum instead of being an initial voter."""
     config = BrokerConfig.load(profile=PROFILE, properties=parse_properties(Path(settings_file).read_text()))
     format_directories(config, RealDisk(), cluster_id=CLUSTER_ID, is_standalone=False)

@@ -1,4 +1,4 @@
-"""Ports for nodes that the tests start."""
+"""Reserves free TCP ports for the brokers and controllers that tests start."""
 
 from __future__ import annotations
 

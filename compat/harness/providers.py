@@ -1,4 +1,4 @@
-"""Creates a target by name, as a process, a container, or a connection to a running server.
+"""Creates the server to test from its name: a process, a container, or a connection to a running server.
 
 The names are `klamm`, `kafka` (the newest release), `kafka-4.3` and the other releases in `releases.py`, or HOST:PORT.
 Kafka runs from its jars if Java is installed, and otherwise in a container. If neither is possible, the error says what
@@ -24,7 +24,7 @@ PROVIDERS: Final = ("auto", "jars", "containers")
 
 
 class OwnedTarget(Target, Protocol):
-    """A target that can delete its files."""
+    """The interface of a broker that the kit manages. It extends `Target` with cleanup and access to the log."""
 
     @property
     def node_id(self) -> int:
@@ -32,7 +32,7 @@ class OwnedTarget(Target, Protocol):
 
     @property
     def controller_port(self) -> int:
-        """The port of its controller listener on 127.0.0.1."""
+        """The port of the broker's controller listener on 127.0.0.1."""
 
     def remove(self) -> None:
         """Kill the target if it is running, and delete its files."""
@@ -42,7 +42,7 @@ class OwnedTarget(Target, Protocol):
 
 
 KLAMM_PROFILES = {"klamm": "kafka", "klamm-default": "test"}
-"""Maps each target name for klamm to the configuration profile that it starts with."""
+"""Maps the server names "klamm" and "klamm-default" to the configuration profile with which klamm is started."""
 
 
 class PlainKlamm(KlammTarget):
@@ -68,7 +68,10 @@ def names() -> list[str]:
 
 
 def klamm_defaults() -> dict[str, str]:
-    """Return KAFKA_DEFAULTS without `process.roles`. If that is unset, klamm configures itself as a single node."""
+    """Return the broker settings that the tests use for Kafka, so that klamm can be started with the same ones.
+
+    `process.roles` is left out, because klamm then configures itself as a single node.
+    """
     return {key: value for key, value in KAFKA_DEFAULTS.items() if key != "process.roles"}
 
 
@@ -76,7 +79,10 @@ def make(
     name: str, settings: Mapping[str, str], provider: str = "auto", access: Access | None = None, *,
     is_disposable: bool = False,
 ) -> OwnedTarget:  # fmt: skip
-    """Create a target without starting it. `access` and `is_disposable` apply only to HOST:PORT."""
+    """Create the server that `name` selects, such as "klamm", "kafka-4.3" or HOST:PORT, without starting it.
+
+    `access` (TLS and SASL) and `is_disposable` apply only to HOST:PORT.
+    """
     if ":" in name:
         return ExternalTarget(name, access, is_disposable=is_disposable)
     if name in KLAMM_PROFILES:

@@ -1,4 +1,4 @@
-"""Releases of real Kafka as targets, from their jars or in a container."""
+"""Runs a chosen release of Apache Kafka for tests, from its jars or in a container."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from klamm.engine.releases import VERSIONS, has_dynamic_quorum, numbers_of
 
 @dataclass(frozen=True)
 class Release:
-    """A release of Kafka and its set of jars (kafka_jars.py)."""
+    """A Kafka release. `jars` is the name to pass to `kafka_jars.jars` to download it."""
 
     version: str
     jars: str

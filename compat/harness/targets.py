@@ -29,7 +29,7 @@ from klamm.engine.process import STOP_TIMEOUT_S as STOP_TIMEOUT_S
 from klamm.engine.process import answers_api_versions as answers_api_versions
 
 PYTHON = os.environ.get("KLAMM_PYTHON") or sys.executable
-"""The Python that runs klamm."""
+"""The Python interpreter with which tests start klamm."""
 
 CLUSTER_ID = KafkaProcess.cluster_id
 """The cluster id of all nodes that are formatted here, so that klamm and Kafka nodes can form one cluster."""
@@ -94,7 +94,10 @@ class Target(Protocol):
 
 
 class Startable(ABC):
-    """Adds `restart` and `with` to a target. After a `with` block, its files are deleted unless the block raised."""
+    """A base class that gives a broker `restart` and makes it a context manager.
+
+    When the `with` block exits, the broker's files are deleted, unless the block raised an exception.
+    """
 
     @abstractmethod
     def start(self) -> None: ...
@@ -130,7 +133,7 @@ class Startable(ABC):
 
 
 class ProcessTarget(ServerProcess, Startable):
-    """A target that is one child process."""
+    """A broker under test that runs as one child process."""
 
     host = "127.0.0.1"
     node_id = int(KAFKA_DEFAULTS["node.id"])
@@ -159,7 +162,7 @@ class KlammTarget(ProcessTarget):
 
     name = "klamm"
     tree = kafka_jars.ROOT
-    """The working directory. `python -m` looks there first, so a checkout need not be installed."""
+    """The working directory of the klamm process. `python -m klamm` imports from there, so no install is needed."""
     environment: Mapping[str, str] | None = None
 
     def __init__(self, overrides: Mapping[str, str] | None = None, python: str = PYTHON,

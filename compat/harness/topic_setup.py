@@ -33,11 +33,11 @@ KAFKA_TOPIC_DEFAULTS: Final[Mapping[str, str]] = {
 }
 """The topic settings that affect responses to Produce, Fetch or ListOffsets, with their values in Kafka."""
 _KEEP_FOREVER: Final = {"retention.ms": "-1"}
-"""Set on every topic, because the test records have timestamps from 2020 and retention would delete them."""
+"""The config that disables retention on test topics. Their records are dated 2020, and would otherwise be deleted."""
 _DENIED: Final = (errors.POLICY_VIOLATION, errors.TOPIC_AUTHORIZATION_FAILED, errors.CLUSTER_AUTHORIZATION_FAILED)
 _FAILURES: Final = (OSError, ProtocolError, KafkaError, IndexError)
 _TIMED_OUT: Final = "timed out"
-"""The message of a socket's TimeoutError."""
+"""The text of a socket's TimeoutError, used to tell timeouts from other failures."""
 _ATTEMPTS: Final = 3
 _OTHER_VERSION_TIMEOUT_S: Final = 3.0
 """The shorter timeout for trying an API's older versions after its newest version has failed."""
@@ -58,14 +58,14 @@ class TopicSetup:
         """
         self.pinned: dict[str, str] = {}
         self.auto_created_partitions = 0
-        """The partition count of new topics if they must be auto-created. It is 0 if CreateTopics works."""
+        """The partition count of auto-created topics, if the kit has to rely on auto-creation, or else 0."""
         self.lacks_create_topics = False
         self.has_ids = True
-        """Whether Metadata returns topic ids. Without them, clients use only API versions that name topics."""
+        """Whether Metadata returns topic ids. If not, only API versions that identify topics by name can be used."""
         self.failure = ""
         """The error if the server advertises CreateTopics but fails to create a simple topic, or else ""."""
         self.failed_version = 0
-        """The CreateTopics version to which `failure` applies."""
+        """The CreateTopics version in which the error in `self.failure` occurred."""
         self.is_silent = False
         """Whether CreateTopics times out in every version."""
         self.version = apis.APIS[apis.CREATE_TOPICS].high
@@ -100,7 +100,7 @@ def probe(server: Server, timeout_s: float, *, prefers_one_replica: bool) -> Top
 
 
 def creation_failure(server: Server, setup: TopicSetup, version: int, timeout_s: float) -> str:
-    """Create a topic with one partition in one CreateTopics version. Return what went wrong, or ""."""
+    """Try to create a one-partition topic with this CreateTopics version. Return the error, or "" on success."""
     row = {"name": _new_name(server), **setup.fields(1, {})}
     return _failure_of(server, timeout_s, "CreateTopics", version, topics=[row], timeout_ms=30000)
 
@@ -110,7 +110,7 @@ def _new_name(server: Server) -> str:
 
 
 def _failure_of(server: Server, timeout_s: float, api: str, version: int, /, **values: Any) -> str:
-    """Send CreateTopics or DeleteTopics for one topic on a new connection. Return what went wrong, or ""."""
+    """Send CreateTopics or DeleteTopics on a new connection. Return the error as text, or "" on success."""
     try:
         with Client(server, timeout_s=timeout_s) as client:
             response = client.call(api, version, **values)
@@ -160,7 +160,10 @@ class _Probe:
         return range(min(high, apis.APIS[key].high), max(low, apis.APIS[key].low) - 1, -1)
 
     def _find_older_version(self) -> str:
-        """Switch to the newest CreateTopics version that works. Return the name of a new topic, or ""."""
+        """Try the older CreateTopics versions after the newest has failed, and keep the highest one that works.
+
+        Return the name of a topic that was created with that version, or "" if none works.
+        """
         setup, versions = self._setup, self._versions(apis.CREATE_TOPICS)
         setup.failed_version, setup.replicas = max(versions, default=0), 1
         timeout_s = min(self._timeout_s, _OTHER_VERSION_TIMEOUT_S)
@@ -212,7 +215,10 @@ class _Probe:
         server.unverified -= self._unverified_controller
 
     def _find_replicas(self, prefers_one: bool) -> str:
-        """Find a replication factor that the server accepts. Return the name of the new topic, or ""."""
+        """Try to create a topic with different replication factors, and keep the first that the server accepts.
+
+        Return the topic's name, or "" if every attempt failed. Raises RuntimeError if the server denied permission.
+        """
         refusal, most = "", min(3, max(len(self._server.brokers), 1))
         for replicas in dict.fromkeys((1, -1, most) if prefers_one else (-1, most, 1)):
             self._setup.replicas = replicas

@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Final
 
 HOPELESS_S: Final = 4.0
-"""The reduced timeout for a wait that will probably fail.
+"""The shorter timeout that is used for a wait if earlier waits on the same server have timed out.
 
 It is still longer than Kafka's default `group.initial.rebalance.delay.ms` of 3 s.
 """
@@ -23,7 +23,7 @@ class WaitHistory:
 
     def __init__(self) -> None:
         self.timeouts: Counter[str] = Counter()
-        """For each kind of wait, how many have timed out since the last one that succeeded."""
+        """The number of consecutive timeouts for each condition that tests wait for, keyed by its failure message."""
         self._succeeded: set[str] = set()
 
     def limit_s(self, what: str, timeout_s: float, in_this_case: Counter[str]) -> float:

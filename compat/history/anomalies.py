@@ -1,4 +1,4 @@
-"""The ways in which a server can break a guarantee, and the events that show it."""
+"""Defines anomalies: violations of Kafka's guarantees, such as a lost record, with the events that led to them."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class Kind(Enum):
 
 
 class Event(NamedTuple):
-    """One timestamped line in the history of an anomaly. `time_s` is a value of `time.monotonic()`."""
+    """One event in the report of a broken guarantee, such as a send or a read. `time_s` is from `time.monotonic()`."""
 
     time_s: float
     text: str
@@ -78,5 +78,5 @@ class Anomaly(NamedTuple):
     history: Sequence[Event]
 
     def lines(self, start_s: float) -> list[str]:
-        """Format the history as one line per event, with times relative to `start_s`."""
+        """Return one line of text for each event that led to this anomaly, with times relative to `start_s`."""
         return [f"{each.time_s - start_s:.3f} s: {each.text}" for each in self.history]

@@ -11,7 +11,10 @@ from compat.history.ledger import Ledger, Place, Write, now, parse_value
 
 
 class Checker:
-    """Checks one reader's pass over a topic, from offset 0. The reader must leave out aborted records."""
+    """Compares the records that one consumer reads from a topic with those that the producers have sent.
+
+    The consumer must start at offset 0, and must leave out aborted records.
+    """
 
     def __init__(self, ledger: Ledger, reader: str) -> None:
         self._ledger, self._reader = ledger, reader
@@ -19,7 +22,7 @@ class Checker:
         """The next offset to read in each partition."""
         self._found: dict[Write, Place] = {}
         self._latest: dict[tuple[str, int], Write] = {}
-        """The last acknowledged record that was read, by producer and partition."""
+        """The latest acknowledged record read from each (producer, partition), used to detect reordered records."""
         self._unread: list[Write] = []
         self._promises_seen = 0
 
@@ -68,7 +71,7 @@ class Checker:
         write.first_read = write.first_read or place
 
     def unread(self) -> list[Write]:
-        """Return the writes that the server is obliged to keep, but that this reader has not seen yet."""
+        """Return the records that must be in the log, such as acknowledged ones, but have not been read yet."""
         with self._ledger.lock:
             new = self._ledger.promised[self._promises_seen :]
             self._promises_seen += len(new)
@@ -76,12 +79,15 @@ class Checker:
             return self._unread
 
     def ahead(self, writes: Iterable[Write]) -> list[Write]:
-        """Return the given writes that this reader may still find, because it has not passed their offsets yet."""
+        """Return those of `writes` that this consumer may still read, because it has not passed their offsets yet."""
         places = ((each, each.place) for each in writes if each not in self._found)
         return [each for each, at in places if at and (at.offset or 0) >= self.positions.get(at.partition, 0)]
 
     def check_found(self, writes: Sequence[Write]) -> None:
-        """Report an anomaly for each given write that the reader has not found. Call this after the last fetch."""
+        """Report each of `writes` that the consumer has not read as lost. Call this after the last fetch.
+
+        If the consumer did read another record of the same transaction, report a partial transaction instead.
+        """
         with self._ledger.lock:
             for write in (each for each in writes if each not in self._found):
                 siblings = write.transaction.writes if write.transaction else ()

@@ -19,7 +19,7 @@ from compat.history.anomalies import Anomaly, Event, Kind
 VALUE_SIZE_BYTES: Final = 200
 _VIOLATIONS_MAX: Final = 50
 _EXAMPLES_MAX: Final = 3
-"""How many anomalies of each kind are kept with their history."""
+"""How many examples of each kind of anomaly, such as a lost record, are kept in full. Further ones are only counted."""
 
 
 def make_value(producer: str, number: int) -> bytes:
@@ -42,7 +42,10 @@ def now(text: str) -> Event:
 
 
 class Place(NamedTuple):
-    """Where and when a record was acknowledged or read. `reader` is empty for an acknowledgement."""
+    """The partition, offset and time at which a record was acknowledged or read.
+
+    `reader` names the consumer that read it, and is empty for an acknowledgement.
+    """
 
     partition: int
     offset: int | None
@@ -70,7 +73,7 @@ class Transaction:
 
 @dataclass(slots=True, eq=False)
 class Write:
-    """A record that a producer has sent. `partition` is None if only the client library knows it."""
+    """A record that a producer has sent. `partition` is None if the client library chooses the partition."""
 
     producer: str
     number: int
@@ -105,7 +108,7 @@ class Write:
 
 @dataclass(eq=False)
 class Commit:
-    """An offset that a client has asked the server to store."""
+    """One attempt by a client to commit a group's offset for a partition."""
 
     group: str
     partition: int

@@ -122,7 +122,7 @@ class Source:
         self._reader.close()
 
     def offset(self, worker: Worker) -> str:
-        """Describe the source offset that Connect has committed."""
+        """Return the source's committed position in its file, as text, or "at the end" if it equals the file size."""
         found = worker.ask("GET", f"/connectors/{self.name}/offsets")["offsets"]
         position = found[0]["offset"]["position"] if found else 0
         return "at the end" if position == self._file.stat().st_size else f"{position}"

@@ -17,7 +17,10 @@ SOURCE, SINK = "file-source", "file-sink"
 
 
 class Copy:
-    """A worker with a source and a sink connector. Its files stay in `folder` across restarts."""
+    """A standalone Connect worker that copies a file into a topic, and from there into a second file.
+
+    The worker's files stay in `folder` across restarts.
+    """
 
     def __init__(self, folder: Path, bootstrap: str, topic: str) -> None:
         self.input, self.output = folder / "in.txt", folder / "out.txt"

@@ -56,7 +56,10 @@ class ConnectProcess:
         return self._log.read_text()[-4000:]
 
     def await_(self, what: str, condition: Callable[[], object]) -> None:
-        """Wait for a condition. Raises RuntimeError if the process exits first."""
+        """Poll `condition` until it is true. Raises RuntimeError if the process exits first.
+
+        `what` describes the condition in error messages.
+        """
 
         def holds() -> bool:
             if self._process is None or self._process.poll() is not None:
@@ -122,7 +125,10 @@ def _properties(path: Path, settings: Mapping[str, str]) -> str:
 
 
 def line(number: int) -> str:
-    """Return a numbered line for a source's file. README.md explains why it must be ASCII."""
+    """Return a numbered line for the file that a source connector reads.
+
+    The line must be ASCII, because FileStreamSource counts its offset in characters, but skips bytes after a restart.
+    """
     return f"line {number}"
 
 

@@ -34,7 +34,7 @@ def _faststream(bootstrap: str, name: str) -> Outcomes:
 
 
 def _faust(bootstrap: str, name: str) -> Outcomes:
-    """Run the application twice. The second run restores its table from the changelog."""
+    """Run the Faust smoke test twice, so that the second run has to restore its table from the changelog topic."""
     with tempfile.TemporaryDirectory(prefix="compat-faust-") as folder:
         lives = (_program("faust", bootstrap, name, f"{folder}/{first}", first) for first in ("0", "30"))
         return {step: outcome for life in lives for step, outcome in life.items()}

@@ -23,7 +23,7 @@ HERE = Path(__file__).resolve().parent
 VERSION = "4.3.1"
 PARTITIONS = 2
 FIRST, ALL = 100, 20_000
-"""The number of records that the group reads before mirroring starts, and the total number."""
+"""How many records the consumer group reads before mirroring starts, and how many are produced in all."""
 TIMESTAMP_MS = 1_700_000_000_000
 
 

@@ -25,11 +25,17 @@ EXCLUDED = (
     "ObservationIntegrationTests",
 )
 _SERVER_OBJECTS = re.compile(r"^.*(\bBrokerServer\b|\bbroker\.config\(\)).*\n", re.MULTILINE)
-"""The lines of KafkaStreamsTests that read settings from Kafka's server objects, which klamm cannot offer."""
+"""Matches the lines to remove from KafkaStreamsTests, because they use Kafka's in-process broker objects.
+
+klamm runs in a separate process, so it has no such objects.
+"""
 
 
 def prepare(clone: str, project: Path) -> list[str]:
-    """Write a Maven project with the release's tests, and return the classes that use the embedded broker."""
+    """Copy spring-kafka's tests from the git repository `clone` into a new Maven project in `project`.
+
+    Return the names of the test classes that use the embedded broker.
+    """
     folders = [f"{module}/src/test" for module in MODULES]
     archive = subprocess.run(["git", "-C", clone, "archive", f"v{RELEASE}", *folders], check=True, capture_output=True)
     subprocess.run(["tar", "x", "--strip-components=1", "-C", project], input=archive.stdout, check=True)

@@ -24,7 +24,7 @@ def _partitions(topic: str) -> list[TopicPartition]:
 
 
 class _Loop:
-    """An event loop on a daemon thread; `run` waits for a coroutine there."""
+    """An asyncio event loop in a daemon thread, so that synchronous code can run coroutines and wait for them."""
 
     def __init__(self) -> None:
         self._loop = asyncio.new_event_loop()

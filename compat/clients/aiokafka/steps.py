@@ -42,7 +42,7 @@ async def outcomes(steps: dict[str, Step]) -> Outcomes:
 
 
 class Session:
-    """The admin client and resource names for one run. It also creates the run's producers and consumers."""
+    """The state that the script's steps share: an admin client and a topic name. It creates producers and consumers."""
 
     def __init__(self, bootstrap: str, name: str, admin: AIOKafkaAdminClient) -> None:
         self.bootstrap = bootstrap
@@ -242,7 +242,10 @@ async def read_steps(s: Session) -> Outcomes:
 
 
 async def shares(consumers: Sequence[AIOKafkaConsumer], wanted: Sequence[int]) -> list[int]:
-    """Poll until the members have the partition counts in `wanted` or time runs out. Return the actual counts."""
+    """Poll the consumers until each owns as many partitions as `wanted` lists for it, or until the timeout.
+
+    Return the number of partitions that each consumer then owns.
+    """
     deadline = time.monotonic() + TIMEOUT_S / 2
     while True:
         await asyncio.gather(*(consumer.getmany(timeout_ms=50) for consumer in consumers))
@@ -368,7 +371,7 @@ async def _run(bootstrap: str, name: str) -> Outcomes:
 
 
 def run(bootstrap: str, name: str) -> Outcomes:
-    """Run all steps in order."""
+    """Run the script against the broker at `bootstrap`, and return each step's outcome by step name."""
     return asyncio.run(_run(bootstrap, name))
 
 

@@ -1,4 +1,4 @@
-"""Defines the kit's aiokafka suites: the shared scenario and the script in `steps.py`."""
+"""Defines the aiokafka test suites: the tests that all client libraries run, and the aiokafka script in `steps.py`."""
 
 from __future__ import annotations
 

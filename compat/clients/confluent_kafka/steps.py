@@ -45,7 +45,7 @@ def digest(values: Iterable[object]) -> str:
 
 
 class Session:
-    """The admin client and resource names for one run. It also creates the run's producers and consumers."""
+    """The state that the script's steps share: an admin client and a topic name. It creates producers and consumers."""
 
     def __init__(self, bootstrap: str, name: str) -> None:
         self.bootstrap = bootstrap
@@ -212,7 +212,7 @@ def produce_steps(s: Session) -> Outcomes:
 
 
 def _shown(s: Session, found: Iterable[Any]) -> list[list[Any]]:
-    """Return each message's fields, sorted by partition and offset."""
+    """Return one row per message, sorted: partition, offset, key, value, headers and relative timestamp."""
     return sorted(
         [m.partition(), m.offset(), str(m.key()), str(m.value()), str(m.headers()), m.timestamp()[1] - s.began_ms]
         for m in found
@@ -304,7 +304,10 @@ def _max_timestamp(s: Session) -> list[int]:
 
 
 def _joined(consumers: Sequence[confluent_kafka.Consumer], shares: Sequence[int]) -> list[int]:
-    """Poll until the members have the partition counts in `shares` or time runs out. Return the actual counts."""
+    """Poll the consumers until each owns as many partitions as `shares` lists for it, or until the timeout.
+
+    Return the number of partitions that each consumer then owns.
+    """
     deadline = time.monotonic() + TIMEOUT_S
     while True:
         for consumer in consumers:
@@ -469,7 +472,7 @@ def end_steps(s: Session) -> Outcomes:
 
 
 def run(bootstrap: str, name: str) -> Outcomes:
-    """Run all steps in order."""
+    """Run the script against the broker at `bootstrap`, and return each step's outcome by step name."""
     session = Session(bootstrap, name)
     parts = (admin_steps, produce_steps, read_steps, group_steps, end_steps)
     return {step: outcome for part in parts for step, outcome in part(session).items()}

@@ -1,4 +1,4 @@
-"""Defines the kit's confluent-kafka suites: the shared scenario and the script in `steps.py`."""
+"""Defines the confluent-kafka test suites: the tests that all client libraries run, and the script in `steps.py`."""
 
 from __future__ import annotations
 

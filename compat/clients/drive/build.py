@@ -81,7 +81,7 @@ def node_package_path(source: Path) -> Path:
 
 
 def node_package(source: Path) -> Path:
-    """Return a folder with the `.js` files of `source`, and the `node_modules` that its package-lock.json lists."""
+    """Install the Node program in `source` into the cache with `npm ci`, unless it is there, and return its folder."""
     place = node_package_path(source)
     with cache_lock(f"node-{source.name}"):
         if not place.exists():

@@ -30,7 +30,10 @@ class ProgramError(RuntimeError):
 
 
 class Program:
-    """A running client program. Its standard error is kept for error messages."""
+    """A child process that runs a client library written in Go or Node, and takes commands as lines of JSON.
+
+    Its standard error is kept for error messages.
+    """
 
     def __init__(self, command: Sequence[str], directory: Path | None = None) -> None:
         self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 - closed with the program
@@ -199,7 +202,10 @@ class _Consumer:
 
 
 class DrivenClient:
-    """Adapts a program to the scenario's `Client`. `options` are passed to every operation that creates a client."""
+    """Implements `scenario.Client` by sending commands to a child process that runs the client library.
+
+    `options` are added to every command that creates a client.
+    """
 
     null_headers = True
 

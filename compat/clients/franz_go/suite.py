@@ -1,4 +1,4 @@
-"""Defines the kit's franz-go suite: the shared scenario and the calls of its admin client, kadm."""
+"""Defines the franz-go test suite: the tests that all client libraries run, plus tests of its admin client, kadm."""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ def _topic(client: DrivenClient, bootstrap: str, records: int) -> str:
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_records_are_copied_once(target: scenario.Broker, client: DrivenClient, protocol: str) -> None:
-    """Two members consume, process and produce in transactions; each aborts its first one."""
+    """Two group members copy a topic in transactions, and abort some. Each record must be committed exactly once."""
     source, copy, group = (
         _topic(client, target.bootstrap, RECORDS),
         scenario.free_name("copy"),

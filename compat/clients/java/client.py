@@ -38,7 +38,7 @@ class JavaError(RuntimeError):
 
 
 class Driver:
-    """Sends calls from any thread to the JVM, one per line. A reader thread delivers the responses."""
+    """Runs Kafka's Java clients in a JVM, and forwards method calls to them over its standard input. Thread-safe."""
 
     def __init__(self, jar_set: str, directory: Path) -> None:
         self._jvm = Jvm("ScenarioClient", jar_set, directory)
@@ -50,7 +50,7 @@ class Driver:
         self._reader.start()
 
     def call(self, name: str, verb: str, *arguments: object) -> Any:
-        """Call a method of the object `name`, and return its result. Raises JavaError."""
+        """Call the operation `verb` on the Java client `name`, and return its result. Raises JavaError if it throws."""
         answer: Future[Any] = Future()
         number = next(self._ids)
         with self._lock:
@@ -64,7 +64,7 @@ class Driver:
             raise TimeoutError(f"no answer of {name} to {verb}:\n{self._jvm.log_tail()}") from None
 
     def tell(self, name: str, verb: str, *arguments: object) -> None:
-        """Send a call that has no response."""
+        """Call the operation `verb` on the Java client `name`, without waiting for a result."""
         self._jvm.write("\t".join(["", name, verb, *map(str, arguments)]))
 
     def object(self, kind: str, settings: dict[str, str]) -> JavaObject:
@@ -180,7 +180,7 @@ class Consumer(JavaObject):
 
 
 class Client:
-    """The Java clients of one version."""
+    """Creates producers, consumers and admin clients from one version of Kafka's Java client library."""
 
     null_headers = True
 

@@ -13,7 +13,7 @@ from compat.harness.targets import Target
 
 @pytest.fixture(scope="module", params=JARS)
 def client(request: pytest.FixtureRequest) -> Iterator[Client]:
-    """Kafka's Java clients, in each version."""
+    """Kafka's Java client library. A test that uses this fixture runs once for each tested version of the library."""
     with opened(request.param) as running:
         yield running
 

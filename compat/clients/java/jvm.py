@@ -49,7 +49,7 @@ def compiled(program: str, jar_set: str, sources: Path = SOURCES) -> Path:
 
 
 class Jvm:
-    """A running program from `src/`. Its standard error goes to `log_file`."""
+    """A child process that runs one of the Java programs in `src/`. Its standard error goes to `log_file`."""
 
     def __init__(self, program: str, jar_set: str, directory: Path, sources: Path = SOURCES) -> None:
         self.log_file = directory / f"{program}-{jar_set}.log"

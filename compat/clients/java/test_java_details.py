@@ -1,6 +1,4 @@
-"""Tests Java client features beyond the shared scenario: static members, asynchronous commits, offsets by time,
-seeking.
-"""
+"""Tests further features of the Java clients: static members, asynchronous commits, timestamp lookups and seeking."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Tests describing, upgrading, downgrading and disabling features with kafka-features.
 
-Each test restores the levels.
+Each test restores the original feature levels afterwards.
 """
 
 from __future__ import annotations

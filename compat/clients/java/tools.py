@@ -66,7 +66,7 @@ class Run:
 
 
 class Tools:
-    """The JVM in which the tools run, one at a time."""
+    """A JVM that runs Kafka's command line tools one at a time, which avoids starting a new JVM for each."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -115,7 +115,7 @@ def has_caught_up(run: Callable[..., Run], node_id: int) -> bool:
 
 
 class Cli:
-    """Runs the tools against one broker."""
+    """Runs Kafka's command line tools with `--bootstrap-server` set to one broker."""
 
     def __init__(self, tools: Tools, bootstrap: str) -> None:
         self.tools = tools

@@ -37,7 +37,7 @@ _MODULE = "org.apache.kafka.common.security"
 
 
 class ExternalBroker:
-    """Replaces kafka-python's broker fixture with a target that speaks PLAINTEXT, SASL_PLAINTEXT or SSL."""
+    """Replaces kafka-python's broker fixture. It starts klamm or Kafka with PLAINTEXT, SASL_PLAINTEXT or SSL."""
 
     kind = "klamm"
 
@@ -65,7 +65,7 @@ class ExternalBroker:
     @classmethod
     def instance(cls, broker_id: int, transport: str = "PLAINTEXT", sasl_mechanism: str | None = None,
                  partitions: int = 4, tmp_dir: object = None) -> ExternalBroker:  # fmt: skip
-        """Start a broker for the tests. `tmp_dir` is ignored, because a target has its own directory."""
+        """Start a broker for kafka-python's tests. `tmp_dir` is ignored, because the broker makes its own directory."""
         assert broker_id == 0
         return cls(transport, sasl_mechanism, partitions)
 

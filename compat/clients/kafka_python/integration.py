@@ -44,7 +44,10 @@ def sdist() -> Path:
 
 
 def run(target: str, arguments: Sequence[str] = (), tests: Collection[str] | None = None) -> Result:
-    """Run the named tests, or by default all. They import `kafka` from the source distribution."""
+    """Run kafka-python's integration tests on `target` ("klamm" or "kafka"): those named in `tests`, or else all.
+
+    They import the `kafka` package from the downloaded source distribution, not from the installed one.
+    """
     source = sdist()
     paths = [str(source / "test" / "integration" / test) for test in (("",) if tests is None else tests)]
     with tempfile.TemporaryDirectory(prefix="compat-kafka-python-") as folder:

@@ -1,4 +1,4 @@
-"""Defines the kit's kafka-python suites: the shared scenario and the library's own integration tests."""
+"""Defines the kafka-python test suites: the tests that all client libraries run, and its own integration tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Defines the kit's kafkajs suites: the shared scenario and a kafkajs-specific script."""
+"""Defines the kafkajs test suites: the tests that all client libraries run, and a script of kafkajs calls."""
 
 from __future__ import annotations
 

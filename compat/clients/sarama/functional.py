@@ -95,7 +95,10 @@ def chosen(names: Collection[str]) -> str:
 
 
 def check(target: str, names: Collection[str], log: Path) -> int:
-    """Run the named tests, check their results against the lists, and return the exit status."""
+    """Run the named sarama tests on `target` ("klamm" or "kafka"), and return an exit status.
+
+    The status is 1 if no test passed, or if a test did not pass that this folder's `tests.*` files require.
+    """
     return run_and_check(
         "sarama", VERSION, target, LISTS,
         lambda some: run(CLUSTERS[target](), chosen(names if some is None else some), log), names,

@@ -1,4 +1,4 @@
-"""Defines the kit's sarama suites: this folder's scenario and sarama's own functional tests."""
+"""Defines the sarama test suites: the tests that all client libraries run, and sarama's own functional tests."""
 
 from __future__ import annotations
 

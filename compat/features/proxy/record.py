@@ -60,7 +60,7 @@ def _warm(cli: Cli, topic: str) -> None:
 
 
 RECORDINGS: dict[str, Callable[..., None]] = {"console-group": console_group, "two-members": two_members}
-"""Maps each session name to the function that runs the session. Each of its parameters gets a separate `Cli`."""
+"""Maps each session name to the function that runs it. The function is called with one `Cli` per parameter."""
 
 
 def record(name: str) -> Path:
