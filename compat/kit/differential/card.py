@@ -31,7 +31,10 @@ def _counts(by_verdict: Mapping[str, int]) -> Counts:
 
 
 class Card:
-    """Collects the results of a run. The differences in `known` count as explained."""
+    """The score card: counts how many of the two servers' responses are equal, by test case and by API version.
+
+    A difference that is listed in `known` is counted as "explained", and any other as "unexplained".
+    """
 
     def __init__(self, known: Sequence[Known] = KNOWN) -> None:
         self.cases = 0
@@ -88,7 +91,7 @@ class Card:
         return sum(cell[verdict] for cell in self._cells.values())
 
     def unused(self) -> list[Place]:
-        """Return the patterns in `known.py` that matched no difference in this run."""
+        """Return the patterns for intended differences (`known.py`) that matched nothing in this run."""
         used = self._used | self.texts.used
         return [place for entry in self._known for place in (*entry.places, *entry.texts) if place not in used]
 
@@ -99,7 +102,7 @@ class Card:
         return f"{self.cases} cases, {answers} answers of {len(self._cells)} API versions: {counts}"
 
     def asked(self) -> set[tuple[str, int]]:
-        """Return the API versions that the cases requested."""
+        """Return the (API name, version) pairs that the test cases have sent."""
         return set(self._cells)
 
     def as_json(self) -> Score:

@@ -31,7 +31,7 @@ class Difference(NamedTuple):
 
 
 def describe(differences: Sequence[Difference]) -> list[str]:
-    """Describe the differences. Those that repeat across versions, steps or list indexes are described once."""
+    """Format differences between responses as text, merging those that recur in several versions or requests."""
     lines: dict[tuple[str, str], tuple[set[int], list[str]]] = {}
     for found in differences:
         versions, notes = lines.setdefault((found.api, what(found)), (set(), []))
@@ -55,7 +55,7 @@ def what(found: Difference) -> str:
 
 
 def compare(case: str, left: Sequence[Step], right: Sequence[Step]) -> list[Difference]:
-    """Return all differences between two brokers' steps in one case."""
+    """Compare two brokers' responses in one test case, request by request, and return all differences."""
     found = []
     for i in range(max(len(left), len(right))):
         a = left[i] if i < len(left) else None

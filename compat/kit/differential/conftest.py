@@ -37,7 +37,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 @pytest.fixture(scope="session")
 def compared(request: pytest.FixtureRequest) -> Iterator[Callable[[str], CaseResult]]:
-    """A function that runs the case with a given name and returns its result."""
+    """A function that runs the named test case, compares two brokers' responses, and returns the result."""
     option = request.config.getoption
     names = option("--pair", "") or ("klamm,kafka" if option("--soak", False) else "")
     with ExitStack() as stack:
@@ -59,7 +59,7 @@ def compared(request: pytest.FixtureRequest) -> Iterator[Callable[[str], CaseRes
 
 @pytest.fixture(scope="session")
 def card(request: pytest.FixtureRequest) -> Card:
-    """The score card of this session."""
+    """The counters of equal and differing responses, which all tests of the pytest session add to."""
     return request.config.stash.setdefault(_card, Card())
 
 

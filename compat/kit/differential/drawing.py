@@ -22,9 +22,9 @@ T = TypeVar("T")
 INTEGERS = (0, 0, 0, 1, 1, 2, 3, -1, -1, -2, 7)
 LIMITS = {"int8": (127, -128), "int16": (32767,), "int32": (2**31 - 1,), "int64": (2**63 - 1, TIMESTAMP, TIMESTAMP + 1)}
 NOT_NULL = {("DescribeLogDirs", "topics")}
-"""Fields that are never null, because null would also select the topics of other cases."""
+"""The (API, field) pairs that a random request never sets to null, as that would select other test cases' topics."""
 NOT_EMPTY = {("DescribeTopicPartitions", "topics")}
-"""Lists that are never empty, because an empty list would also select the topics of other cases."""
+"""The (API, field) pairs that a random request never leaves empty, as that would select other test cases' topics."""
 _NULL_ODDS = 7
 _LENGTHS = (0, 1, 1, 1, 2, 3)
 
@@ -59,7 +59,10 @@ FIXED: dict[str, dict[str, tuple[Any, ...]]] = {
     "Produce": {"acks": (-1, 1), "transactional_id": (None,)},
     "InitProducerId": {"transactional_id": (None, None, "")},
 }  # fmt: skip
-"""The allowed values by API and field. They exclude those that would make the broker wait or affect other cases."""
+"""Restricts the values that random requests use for some fields, as {API: {field: values}}.
+
+Other values could make the broker wait, or affect other test cases.
+"""
 
 
 _REACH, _ELEMENT = 12, 3
@@ -71,7 +74,10 @@ chose the list's length, and that there are at most `_ELEMENT` of them.
 
 
 class Draws:
-    """Makes choices from a random generator, or replays earlier choices. `taken` records the index of each choice."""
+    """The source of the choices that build a random request: a random generator, or a saved list to replay.
+
+    `taken` lists the choices made so far, so that the same request can be built again.
+    """
 
     def __init__(self, source: random.Random | Sequence[int]) -> None:
         self._source = source
@@ -123,7 +129,7 @@ def smaller(draws: Sequence[int]) -> Iterator[list[int]]:
 
 
 class Pools:
-    """The values from which fields are drawn. They include topics and a group that are set up for this run."""
+    """The candidate values for the fields of random requests, including newly created topics and a group."""
 
     def __init__(self, run: Run, api: str) -> None:
         self._api = api
@@ -152,7 +158,7 @@ class Pools:
         self._batches = (batch(b"r", key=b"k"), batch(b"r"), batch(b"r", b"s", key=b"k", compression=1), b"", b"x")
 
     def message(self, cls: type[Struct], version: int, draws: Draws) -> dict[str, Any]:
-        """Draw the field values for one struct."""
+        """Pick a random value for each field that the struct `cls` has in `version`."""
         return {f.name: self._value(cls, f, version, draws) for f in cls.__schema__.fields if f.exists_in(version)}
 
     def _value(self, cls: type[Struct], field: Field, version: int, draws: Draws) -> Any:

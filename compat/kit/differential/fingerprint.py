@@ -21,7 +21,10 @@ _CASES: Final = ("compat.kit.differential.cases.", "compat.kit.differential.draw
 
 
 def fingerprint(function: Callable[..., Any]) -> str:
-    """Hash a top-level case function. For a case that was registered with `add_case`, hash its whole module."""
+    """Return a hash of a test case's source code and of the helpers that it uses, to detect when it has changed.
+
+    For a generated case, which is not a top-level function, the whole module is hashed.
+    """
     inner = getattr(function, "func", function)
     module = inner.__module__
     is_plain = inner is function and inner.__qualname__ in _definitions(module)
@@ -53,7 +56,7 @@ def _definitions(module: str) -> dict[str, list[ast.stmt]]:
 
 @cache
 def _described(module: str, name: str) -> tuple[str, list[tuple[str, str]]]:
-    """Return the hash of a definition, and the (module, name) of each definition that it uses."""
+    """Hash the source of the top-level `name` in `module`. Also return the (module, name) pairs that it refers to."""
     words: list[str] = []
     used: list[tuple[str, str]] = []
     for statement in _definitions(module).get(name, ()):

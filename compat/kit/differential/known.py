@@ -25,9 +25,10 @@ within one field, while `...` can span several fields.
 
 
 class Place(NamedTuple):
-    """Patterns that match one known difference.
+    """Wildcard patterns that recognize one intended difference between klamm's and Kafka's responses.
 
-    They match the case name, the step's note, the field's path (`[]` stands for any index), and each server's value.
+    They match the test case's name, the request's label, the field's path (`[]` stands for any index), and each
+    server's value.
     """
 
     case: Patterns

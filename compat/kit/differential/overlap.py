@@ -25,25 +25,25 @@ A request that takes longer is probably waiting, as a JoinGroup does for other m
 _MAY_WAIT: Final = ("JoinGroup", "SyncGroup", "Fetch", "ShareFetch")
 """APIs that can block by design, so a late response does not suggest that the server has crashed."""
 _IDLE_S: Final = 0.15
-"""A case that has recorded no step for this long counts as waiting."""
+"""A running test case that has recorded no response for this long counts as idle, which lets another case start."""
 _BUSY_MAX: Final = 3
-"""No new case starts while this many are busy. A case is busy if it has recorded a step within `_IDLE_S`.
+"""No further test case starts while this many are active, meaning that they got a response within `_IDLE_S`.
 
-With more than one, the kit can process a response while the server handles the next request.
+It is above one, so that the kit can process a response while the server handles the next request.
 """
 _CASES_MAX: Final = 64
 _POLL_S: Final = 0.02
 
 
 class Turns:
-    """A first-come, first-served queue for the requests to one server."""
+    """Makes concurrent test cases take turns sending requests to one server, in first-come, first-served order."""
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
         self.queue: deque[object] = deque()
         self._count, self._free_at = 0, 0.0
         self._unanswered: deque[tuple[int, str, str]] = deque()
-        """The requests sent since the most recent answered one, each as (sequence number, case, API)."""
+        """The requests sent after the last one that got a response, each as (serial number, test case, API)."""
 
     @contextmanager
     def take(self, case: str, api: str, *, awaits_response: bool = True) -> Iterator[None]:
@@ -89,7 +89,7 @@ class Overlap:
         self._turns: dict[int, Turns] = {}
         self._last_steps: dict[str, float] = {}
         self.is_stopped = False
-        """If set, no more cases start, and the running ones end at their next request."""
+        """Set this to stop the run: no more test cases start, and the running ones end at their next request."""
 
     def turns(self, server: object) -> Turns:
         return self._turns.setdefault(id(server), Turns())

@@ -31,14 +31,14 @@ Served = Mapping[int, range]
 
 
 class Plan(NamedTuple):
-    """The parameters that all cases of a run share."""
+    """The parameters that all test cases of a run share, such as API versions, name prefixes and timeouts."""
 
     served: Served | None = None
-    """The versions over which the cases loop. None means all versions that klamm knows."""
+    """The versions of each API that the test cases should cover. None means all versions that klamm knows."""
     served_by_controllers: Served | None = None
-    """Like `served`, for controller listeners."""
+    """The versions of each API that the test cases should cover on controller listeners, or None for all."""
     is_short: bool = False
-    """Whether to send only the lowest and the highest version, and fewer random requests."""
+    """Whether to shorten the run, by testing only each API's lowest and highest version and fewer random requests."""
     token: str = ""
     """The prefix of all topic and group names, which keeps them apart from those of earlier runs."""
     prefix: str = ""
@@ -60,20 +60,20 @@ class Plan(NamedTuple):
     overlap: Overlap | None = None
     """The scheduler that makes concurrent cases take turns sending, or None if nothing runs concurrently."""
     only_round: int | None = None
-    """Some cases repeat with different API versions. This selects one repetition by number, and None runs them all."""
+    """Restricts a test case that repeats for several API versions to the repetition with this number. None runs all."""
 
     def on_controller(self) -> Plan:
-        """Return the plan for requests to a controller listener."""
+        """Return a copy of this plan that has the controller listener's API versions instead of the broker's."""
         accepted = self.accepted and (self.accepted[1], self.accepted[1])
         return self._replace(served=self.served_by_controllers, accepted=accepted)
 
     def versions(self, request: type[Message], low: int = 0, high: int = 99) -> Sequence[int]:
-        """Return the versions from `low` to `high` over which a case loops."""
+        """Return the versions of `request` that a test case should cover, limited to the range `low` to `high`."""
         versions = [version for version in _known(request, self.served) if low <= version <= high]
         return versions[:1] + versions[1:][-1:] if self.is_short else versions
 
     def sendable(self, request: type[Message]) -> Sequence[int]:
-        """Return the versions in which a request can be sent."""
+        """Return the versions of `request` that both the kit and the server support."""
         return _known(request, self.accepted[0] if self.accepted else self.served)
 
     def allows(self, request: type[Message], version: int) -> bool:

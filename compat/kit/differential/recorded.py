@@ -21,7 +21,7 @@ RECORDED: Final = "recorded"
 FOLDER: Final = Path(__file__).resolve().parents[1] / "recordings"
 SUFFIX: Final = ".json.xz"
 ADVERTISED: Final = "api_versions.advertised"
-"""The case whose recording also holds the versions that Kafka advertises."""
+"""The name of the test case in whose recording Kafka's advertised API versions are stored."""
 _SKIPPED: Final = "<skipped>"
 
 
@@ -37,7 +37,7 @@ def module_of(case: str) -> str:
 
 
 def as_row(step: Step) -> list[Any]:
-    """Convert a step to its form in a recording."""
+    """Convert one request's label, API version and response to the JSON list that is stored in a recording file."""
     outcome = {_SKIPPED: step.outcome.reason} if isinstance(step.outcome, Skipped) else step.outcome
     return [step.api, step.version, step.note, outcome, step.texts]
 
@@ -54,12 +54,15 @@ class RecordedKafka:
     name = f"Kafka {KAFKA_VERSION} (recorded)"
 
     def serves(self, listener: str) -> Served:
-        """Return the versions that Kafka advertised on a listener."""
+        """Return the API versions that Kafka advertised on its broker or controller listener when it was recorded."""
         rows = recordings_of(module_of(ADVERTISED))[ADVERTISED]["served"][listener]
         return {key: range(*span) for key, *span in rows}
 
     def steps(self, case: str, *, is_guarded: bool) -> tuple[list[Step], str]:
-        """Return Kafka's steps in a case, and the reason if the case ended early."""
+        """Return Kafka's recorded responses for a test case, and why the case ended early ("" if it did not).
+
+        `is_guarded` selects the recording with only the requests that are safe on a server with existing data.
+        """
         recording = recordings_of(module_of(case))[case]
         variant = recording["guarded"] if is_guarded else recording
         return [_as_step(number, row) for number, row in enumerate(variant["steps"], 1)], variant.get("cut", "")

@@ -56,7 +56,7 @@ class Brokers:
 
 @contextmanager
 def brokers(name: str) -> Iterator[Brokers]:
-    """Provide brokers of klamm or Kafka, and remove them when the `with` block exits."""
+    """Yield a `Brokers` that starts klamm or Kafka (`name`) on demand. They are removed when the block exits."""
     with ExitStack() as stack:
         yield Brokers(name, stack)
 
@@ -76,7 +76,10 @@ def _plan(target: OwnedTarget) -> Plan:
 
 
 def replay(klamm: Brokers, case: str) -> CaseResult:
-    """Run a case on klamm, and compare it with the recording. Raises Outdated."""
+    """Run a test case on klamm, and compare the responses with those recorded from Kafka.
+
+    Raises Outdated if the case has no up-to-date recording.
+    """
     function = all_cases()[case]
     if _origin(case) != [KAFKA_VERSION, fingerprint(function)]:
         raise Outdated(f"{case} is new or changed; record Kafka's responses with `{COMMAND}`")
@@ -85,7 +88,7 @@ def replay(klamm: Brokers, case: str) -> CaseResult:
 
 
 def failure(case: str, unexplained: Sequence[Difference]) -> str:
-    """Return the failure message for a case with unexplained differences."""
+    """Return the test failure message for a case in which the responses differ for no documented reason."""
     shown = "".join(f"  {line}\n" for line in describe(unexplained)[:30])
     hint = f"After a change of what the case records, run `{COMMAND} {case}`."
     return f"{len(unexplained)} differences (tested server | reference):\n{shown}{hint}"

@@ -81,7 +81,7 @@ _DENIED = {
     errors.CLUSTER_AUTHORIZATION_FAILED: "the ACLs of the server",
     errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED: "the ACLs of the server",
 }
-"""Errors caused by the ACLs or policies that a server's operator has set, each with its cause."""
+"""Maps each error code that means "denied" to a phrase for what denied the request: the server's ACLs or a policy."""
 _NOT_DENIED = {("DeleteRecords", errors.POLICY_VIOLATION), ("Produce", errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)}
 """The (API, error code) pairs that look like a denial (`_DENIED`), but that Kafka returns without ACLs or policies.
 
@@ -102,7 +102,7 @@ class NotServed(Exception):
 
 
 class SetupFailed(RuntimeError):
-    """A case cannot go on, because a server did not do what an unrecorded request asked for."""
+    """A test case cannot go on, because a setup action such as creating a topic has failed or timed out."""
 
 
 class CaseEnded(BaseException):
@@ -117,14 +117,21 @@ class _OtherRound(Exception):
 
 
 def batch(*values: bytes | None, **options: Any) -> bytes:
-    """Build a record batch. The timestamps count up from TIMESTAMP by a millisecond, and all records get `key`."""
+    """Build a record batch with one record per value.
+
+    The option `key` sets the key of all records. Timestamps are 1 ms apart, starting at the option `timestamp`, or by
+    default at TIMESTAMP.
+    """
     key, at, headers = options.pop("key", None), options.pop("timestamp", TIMESTAMP), options.pop("headers", ())
     rows = [Record(offset=i, timestamp=at + i, key=key, value=v, headers=headers) for i, v in enumerate(values)]
     return records.build_batch(rows, **options)
 
 
 class Peer:
-    """A client that records each request and response as a step. It has one connection, and reconnects when needed."""
+    """A Kafka client for test cases, which records each response so that two servers can be compared.
+
+    It has one connection, and reconnects when needed.
+    """
 
     def __init__(
         self, run: Run, client_id: str, bootstrap: str, listener: str = "", access: Access | None = None
@@ -141,7 +148,7 @@ class Peer:
         self._wire: WireClient | Client | None = None
 
     def versions(self, request: type[Message], low: int = 0, high: int = 99) -> Sequence[int]:
-        """Return the versions from `low` to `high` to send to this listener."""
+        """Return the versions of `request` to test on this client's listener, limited to the range `low` to `high`."""
         return self._plan.versions(request, low, high)
 
     def wire(self) -> WireClient | Client:
@@ -155,7 +162,7 @@ class Peer:
 
     @contextmanager
     def patience(self, timeout_s: float) -> Iterator[None]:
-        """Use a shorter timeout within the block, for requests to which Kafka never responds."""
+        """Wait only `timeout_s` for responses within a `with` block. Use it for requests that Kafka never answers."""
         self.close()
         before, self.timeout_s = self.timeout_s, timeout_s
         yield
@@ -253,7 +260,10 @@ class Peer:
 
 
 class Run:
-    """The argument of a case function. `ask` records a step, and the setup methods such as `topic` do not."""
+    """The object through which a test case talks to one server. Each case function gets it as its argument.
+
+    `ask` sends a request and records the response for comparison. Setup methods such as `topic` record nothing.
+    """
 
     def __init__(self, target: OwnedTarget, case: str, plan: Plan = WHOLE) -> None:
         self.target = target
@@ -273,7 +283,7 @@ class Run:
             self.names.data_dir = str(target.data_dir)
             self.names.controller_port = target.controller_port
         self.last_skip = ""
-        """The reason of the last skipped step."""
+        """Why the most recently skipped request was skipped, or "" if none was."""
         self.steps: list[Step] = []
         self._peers: list[Peer] = []
         self._topics, self._round = 0, ""
@@ -283,7 +293,7 @@ class Run:
         self._topic_names: dict[bytes, str] = {}
         self._looped: set[tuple[str, int]] = set()
         self._fruitless_waits = 0
-        """How many of the case's waits have timed out without ending the case."""
+        """How many `patient_attempts` loops have timed out in this test case. Later loops then get less time."""
         self.missing_api = ""
         """The name of a state-changing API that the case skipped because the server lacks it, or "".
 
@@ -294,7 +304,10 @@ class Run:
         self.client = self.peer("compat")
 
     def record(self, api: str, version: int, note: str, outcome: Json, detail: str = "") -> None:
-        """Add a step. The run's unique name prefix is removed from it, so that different runs can be compared."""
+        """Save the outcome of a request as the test case's next step, to be compared with the other server's.
+
+        The run's unique name prefix is removed from it, so that different runs can be compared.
+        """
         texts = [(path, self.names.in_text(words)) for path, words in texts_in(outcome)]
         sent, note = self.last_sent, note + self._round
         if isinstance(outcome, Skipped):
@@ -354,7 +367,7 @@ class Run:
         self.last_sent, self.last_response = sent, response
 
     def record_stop(self, error: Exception) -> None:
-        """Add a last step for the exception that has ended the case. The step holds the latest response."""
+        """Record the exception that ended the test case as a final step, together with the last response received."""
         if isinstance(error, _OtherRound):
             return
         response, sent = self.last_response, self.last_sent
@@ -368,10 +381,11 @@ class Run:
             raise CaseEnded  # each of the remaining rounds could take another timeout
 
     def bypass_guard(self, what: str) -> None:
-        """Check that the case may send data that bypasses the guard, which protects an existing server's data.
+        """Raise an exception unless the test case may send `what`, such as raw bytes, without any safety check.
 
-        Call this before sending anything but a single request, because the guard can check only those. Raises Refused
-        if the server is protected, and NotServed if the connection needs TLS or SASL.
+        The guard, which protects an existing server's data, can check only ordinary single requests. Call this before
+        sending anything else. Raises Refused if the server is protected, and NotServed if the connection needs TLS or
+        SASL.
         """
         if self.plan.prefix or (self.server is not None and self.server.guard is not None):
             raise Refused(f"the guard cannot check {what}")
@@ -426,7 +440,7 @@ class Run:
             peer.close()
 
     def versions(self, request: type[Message], low: int = 0, high: int = 99) -> Sequence[int]:
-        """Return the versions from `low` to `high` over which the case loops."""
+        """Return the versions of `request` that the test case should cover, limited to the range `low` to `high`."""
         versions = self.plan.versions(request, low, high)
         if self.plan.accepted and versions and not self.advertises(request) and api_of(request) not in READS:
             self.missing_api = api_of(request)
@@ -435,7 +449,7 @@ class Run:
         return versions
 
     def advertises(self, request: type[Message]) -> bool:
-        """Return whether an API can be sent in any version."""
+        """Return whether the server supports at least one version of `request` that the kit can send."""
         return bool(self.plan.sendable(request))
 
     # setup
@@ -479,7 +493,10 @@ class Run:
         return (is_mishandled and self._in_another_version(cls, version, values)) or response
 
     def _in_another_version(self, cls: type[Message], version: int, values: Mapping[str, Any]) -> Any:
-        """Repeat a failed setup request in the oldest and the newest version. Return a good response, or None."""
+        """Retry a failed setup request in the API's oldest and newest usable versions.
+
+        Return the first response that shows the version to work, and remember that version. Return None if both fail.
+        """
         assert isinstance(self.target, ExternalTarget)
         failed = self.last_sent, self.last_response
         usable = [one for one in self.plan.sendable(cls) if is_same_shape(cls, version, one, values)]
@@ -503,7 +520,7 @@ class Run:
         return None
 
     def _is_empty(self, topic_data: Mapping[str, Any]) -> bool:
-        """Return whether the partition in a Produce request has no records."""
+        """Return whether the partition that a Produce request writes to is still empty, according to ListOffsets."""
         row = {"partition_index": topic_data["partition_data"][0]["index"], "timestamp": -1}
         topics = [{"name": topic_data["name"], "partitions": [row]}]
         response = self._set_up(ListOffsetsRequest, 1, replica_id=-1, topics=topics)
@@ -518,7 +535,7 @@ class Run:
         self.rounds, self._round, self._topics = number, f"{ROUND} {number}", 100 * number
 
     def new_name(self, of: str = "topic") -> str:
-        """Return an unused name. The case gets the same names on both servers."""
+        """Return a new name for a topic, group or transaction. A test case gets the same names on both servers."""
         self._topics += 1
         return f"{self._own_prefix}{of}{self._topics}"
 
@@ -595,7 +612,10 @@ class Run:
         self.topic()
 
     def attempts(self, failure: str) -> Iterator[int]:
-        """Yield attempt numbers a few milliseconds apart. Raises SetupFailed with `failure` after the timeout."""
+        """Drive a polling loop: yield attempt numbers, with short pauses, until the caller leaves the loop.
+
+        After the timeout, this raises SetupFailed with the message `failure`.
+        """
         # A skipped step may be what the case waits for, so the timeout then says nothing about the server.
         history = WaitHistory() if self.last_skip else self.waits
         timeout_s = min(self.plan.timeout_s, HOPELESS_S) if self.last_skip else self.plan.timeout_s
@@ -620,7 +640,10 @@ class Run:
         self._fruitless_waits += 1
 
     def retries(self, what: str, timeout_s: float) -> Iterator[int]:
-        """Pause before each retry of a request, and yield its number. Ends after the timeout."""
+        """Drive a retry loop: pause and yield the next retry's number, until `timeout_s` has passed.
+
+        `what` describes what the retries wait for. The timeout is shorter if earlier waits have timed out.
+        """
         return self._pauses(what, min(timeout_s, _RETRY_AFTER_A_TIMEOUT_S) if self._timeouts else timeout_s, self.waits)
 
     def _pauses(self, what: str, timeout_s: float, history: WaitHistory) -> Iterator[int]:

@@ -29,7 +29,7 @@ class Sent(NamedTuple):
     version: int
     request: Message
     names: frozenset[str]
-    """The case's own topics, groups and transactional ids that the request names."""
+    """The topics, groups and transactional ids that the request refers to and that belong to this test case."""
 
 
 class Step(NamedTuple):
@@ -44,9 +44,9 @@ class Step(NamedTuple):
     note: str
     outcome: Json
     texts: Sequence[Sequence[str]] = ()
-    """The path and the wording of each error message in `outcome`."""
+    """The error messages in the response, each as (field path, message text)."""
     number: int = 0
-    """The position in the case, counted from 1. Skipped steps have numbers too."""
+    """This request's position in its test case, counted from 1. Skipped requests are counted too."""
     sent: Sent | None = None
     detail: str = ""
     """More about a failure, for example which field of a response could not be decoded."""
@@ -58,7 +58,7 @@ class Step(NamedTuple):
 
 
 class Skipped(NamedTuple):
-    """The outcome of a step that cannot be compared."""
+    """Takes the place of a response if a request was not sent, or if its response cannot be compared."""
 
     reason: str
     substitute: Json = None

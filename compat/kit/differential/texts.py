@@ -16,19 +16,25 @@ from compat.kit.differential.step import Step
 from compat.kit.report import Texts
 
 _SET: Final = re.compile(r"(?<=[\[{])[^\[\]{}]*[A-Za-z][^\[\]{}]*(?=[\]}])")
-"""The entries of a Java set or map of names. Lists of numbers, such as replicas, have a defined order."""
+"""Matches the content of a Java set or map in an error message, so that its entries can be sorted.
+
+Lists of numbers, such as replica ids, do not match, because their order is defined.
+"""
 _REQUEST: Final = re.compile(r"Request\(processor=.*\)")
 _LINES_A_CASE: Final = 12
 
 
 def comparable(words: str) -> str:
-    """Normalize a message: sort the entries of its sets, and remove the dump of Kafka's request object."""
+    """Normalize an error message for comparison: sort the Java sets in it, and remove any printed request object."""
     words = _REQUEST.sub("<request>", words)
     return _SET.sub(lambda found: ", ".join(sorted(found[0].split(", "))), words)
 
 
 def pairs(case: str, left: Sequence[Step], right: Sequence[Step]) -> Iterator[Difference]:
-    """Yield both servers' messages for each field of each step where both sent one, even if they are equal."""
+    """Pair up the two servers' error messages in a test case, wherever both sent one in the same field.
+
+    Each pair is yielded as a `Difference`, even if the two messages are equal.
+    """
     for number, (a, b) in enumerate(zip(left, right, strict=False)):
         if a[:3] != b[:3]:
             return
@@ -39,7 +45,10 @@ def pairs(case: str, left: Sequence[Step], right: Sequence[Step]) -> Iterator[Di
 
 
 class TextCard:
-    """Counts the equal and differing error messages of a run. The differences in `known` count as explained."""
+    """Counts how many error messages have the same wording on both servers.
+
+    A difference that is listed in `known` is counted as "explained", and any other as "unexplained".
+    """
 
     def __init__(self, known: Sequence[Known] = KNOWN) -> None:
         self._known = [entry._replace(places=entry.texts) for entry in known]
@@ -53,7 +62,7 @@ class TextCard:
         self._differences: dict[str, list[str]] = {}
 
     def add(self, case: str, left: Sequence[Step], right: Sequence[Step]) -> list[Difference]:
-        """Count the messages of a case, and return those that differ for no known reason."""
+        """Compare the two servers' error messages in one test case, and return the undocumented differences."""
         unexplained = []
         found = list(pairs(case, left, right))
         self._responses += len({pair.step for pair in found})

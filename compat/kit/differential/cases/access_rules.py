@@ -1,4 +1,4 @@
-"""DescribeAcls, CreateAcls and DeleteAcls with an authorizer."""
+"""Cases for DescribeAcls, CreateAcls and DeleteAcls on a broker that has an authorizer."""
 
 from __future__ import annotations
 

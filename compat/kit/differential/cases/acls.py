@@ -31,7 +31,7 @@ _FILTER: dict[str, Any] = {
 
 
 def _changed(rule: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
-    """Return variants of a rule or filter, each with one enum field set to UNKNOWN or out of range."""
+    """Return labelled copies of an ACL or ACL filter, each with one enum field set to UNKNOWN or an invalid value."""
     numbers = [name for name, value in rule.items() if isinstance(value, int)]
     return [(f"{name} {value}", {**rule, name: value}) for name in numbers for value in (0, 99, -1)]
 

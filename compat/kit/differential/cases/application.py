@@ -61,7 +61,7 @@ class App:
         return self.run.quiet(cls, self.versions[cls], **values)
 
     def filled_topic(self) -> Topic:
-        """Create a topic with ten records in each of two partitions. Consumers commit only offsets that exist."""
+        """Create a topic with two partitions of ten records each, so that a consumer has real offsets to commit."""
         topic = self.run.topic(2)
         for partition in range(2):
             self.quiet(ProduceRequest, **records_for(topic, batch(*[b"a"] * 10), partition))
@@ -89,7 +89,7 @@ class App:
         return partition.error_code, rows
 
     def read(self, note: str, topic: Topic, at_least: int, isolation_level: int = 0) -> None:
-        """Wait for `at_least` records to become readable, then consume from offset 0 and record the values."""
+        """Wait until `at_least` records are readable from offset 0, and save their values for comparing the servers."""
         for _ in self.run.patient_attempts():
             code, rows = self.consume(topic, isolation_level)
             if len(rows) >= at_least:

@@ -1,8 +1,8 @@
 """Cases that produce batches recorded from real client libraries, and check what is stored and found by timestamp.
 
 `client_batches.json` has a batch of three records for each client and codec. The second record has the lowest
-timestamp, no key and a header, and the third has the highest timestamp. Some clients do not set the batch's max
-timestamp.
+timestamp, a header, and no key (except with platformatic-kafka). The third has the highest timestamp. Some clients do
+not set the batch's max timestamp.
 """
 
 from __future__ import annotations
@@ -28,7 +28,11 @@ _PRODUCER_ID_AT, _EPOCH_AT, _SEQUENCE_AT = 43, 51, 53
 
 @cache
 def client_batches() -> list[dict[str, Any]]:
-    """Return rows with `client`, `codec`, `version` (of its Produce request), `records` (how many) and `hex`."""
+    """Load the record batches that were captured from real client libraries.
+
+    Each item has the keys `client`, `codec`, `version` (of the Produce request), `records` (the record count) and `hex`
+    (the encoded batch).
+    """
     found: list[dict[str, Any]] = json.loads(FILE.read_text(encoding="utf-8"))
     return found
 
@@ -54,7 +58,10 @@ def stored_as_kafka_stores_them(run: Run) -> None:
 
 @case
 def refused_on_a_compacted_topic(run: Run) -> None:
-    """A compacted topic must reject each batch, because its second record has no key."""
+    """Produce the batches captured from real clients to a compacted topic, which rejects records without a key.
+
+    Kafka accepts only the batches of platformatic-kafka, in which every record has a key.
+    """
     topic = run.topic(1, cleanup_policy="compact")
     for row in client_batches():
         note = f"{row['client']}, codec {row['codec']}"

@@ -18,7 +18,7 @@ KEYS = (
 )  # fmt: skip
 Entity = Sequence[tuple[str, str | None]]
 Op = tuple[str, float | None]
-"""(key, value); a value of None removes the key."""
+"""One change in an AlterClientQuotas request, as (quota name, new value). A value of None removes the quota."""
 
 
 def _alter(run: Run, version: int, note: str, *entries: tuple[Entity, Sequence[Op]], only: bool = False) -> None:

@@ -1,4 +1,4 @@
-"""Groups of the consumer protocol (KIP-848): heartbeat, assignments, fencing, describe, offsets."""
+"""Cases for KIP-848 consumer groups: heartbeats, assignments, fencing, offsets and migration from classic groups."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ JOINS, LEAVES, LEAVES_FOR_A_WHILE = 0, -1, -2
 
 
 class Group:
-    """A KIP-848 consumer group that computes assignments without delay. Tracks each member's epoch and partitions."""
+    """Creates a KIP-848 consumer group, and sends heartbeats for its members, tracking their epochs and partitions.
+
+    The group's `consumer.assignment.interval.ms` is 0, so that the coordinator computes assignments at once.
+    """
 
     def __init__(self, run: Run, version: int) -> None:
         self.run, self.version = run, version

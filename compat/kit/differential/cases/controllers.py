@@ -34,7 +34,7 @@ def registration(run: Run, broker: int, **more: Any) -> dict[str, Any]:
 
 
 def _features() -> list[dict[str, Any]]:
-    """Return feature ranges that include every level that a current cluster can have."""
+    """Return the feature version ranges for a BrokerRegistration request, wide enough for any current cluster."""
     return [
         {"name": name, "min_supported_version": low, "max_supported_version": high}
         for name, low, high in (

@@ -10,7 +10,7 @@ from klamm.kproto.messages.metadata import MetadataRequest
 
 @case
 def looked_for_after_the_deletion(run: Run) -> None:
-    """Metadata for a deleted topic must report it as missing, even though the request auto-creates it again."""
+    """Request Metadata with auto-creation for a topic that was just deleted. Kafka first reports it as unknown."""
     for version in run.versions(MetadataRequest, low=1):
         topic = run.topic()
         run.quiet(DeleteTopicsRequest, 5, topic_names=[topic.name], timeout_ms=10000)

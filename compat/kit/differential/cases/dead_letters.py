@@ -29,7 +29,10 @@ def create(run: Run, name: str, partitions: int = 1, **configs: str) -> Topic:
 
 
 def dead_letters(run: Run, note: str, queue: Topic, count: int, partition: int = 0) -> None:
-    """Wait for `count` dead letters and record their content. Batching and timestamps vary, so they are omitted."""
+    """Wait until the dead-letter topic `queue` has `count` records, and save them for comparing the servers.
+
+    Only keys, values and headers are saved, because batching and timestamps vary.
+    """
     rows = [{"partition": partition, "fetch_offset": 0, "partition_max_bytes": 1 << 20}]
     values = {"max_wait_ms": 100, "min_bytes": 1, "session_epoch": -1, "max_bytes": 1 << 20}
     topics = [{"topic": queue.name, "partitions": rows}]
@@ -45,7 +48,7 @@ def dead_letters(run: Run, note: str, queue: Topic, count: int, partition: int =
 
 
 def archived(shared: Shared, count: int) -> None:
-    """Wait until the first `count` records are archived, with or without a dead letter."""
+    """Wait until the share coordinator's state shows the first `count` records of partition 0 as archived."""
     rows = [{"topic_id": shared.topic.topic_id, "partitions": [{"partition": 0, "leader_epoch": 0}]}]
     for _ in shared.run.attempts("records are not archived"):
         answer = shared.run.quiet(ReadShareGroupStateRequest, 0, group_id=shared.group, topics=rows)
@@ -95,7 +98,10 @@ def partitions_of_dead_letters(run: Run) -> None:
 
 @case
 def topics_without_dead_letters(run: Run) -> None:
-    """The group keeps making progress if its dead-letter topic is not enabled or lacks the required prefix."""
+    """Check that a share group archives rejected records even if its dead-letter topic is unusable.
+
+    The topic is not enabled for dead letters, lacks the required name prefix, or does not exist.
+    """
     for note, name, is_enabled in (
         ("not enabled", PREFIX + run.new_name(), "false"),
         ("no prefix", run.new_name(), "true"),

@@ -18,7 +18,7 @@ from klamm.kproto.messages.renew_delegation_token import RenewDelegationTokenReq
 from klamm.proxy.normalize import Json
 
 OWNER, RENEWER, STRANGER = "nobody", "topic-read", "topic-write"
-"""These users are defined in `compat.kit.users`."""
+"""The names of the three test users in these cases. `compat.kit.users` defines them and their permissions."""
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 TOKEN, USER = 6, 7
 DESCRIBE, CREATE_TOKENS, DESCRIBE_TOKENS = 8, 13, 14
@@ -54,7 +54,10 @@ def _described(response: Any) -> Json:
 
 
 def _expiring(response: Any) -> Json:
-    """Show the new expiry time in whole hours from now, because the brokers get the request seconds apart."""
+    """Return a token response's error code, and its expiry time in whole hours from now.
+
+    The time is rounded because the two compared brokers get the request seconds apart.
+    """
     at_ms = response.expiry_timestamp_ms
     return [response.error_code, round((at_ms / 1000 - time.time()) * 1000 / HOUR_MS) if at_ms > 0 else at_ms]
 

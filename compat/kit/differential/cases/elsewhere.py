@@ -40,7 +40,7 @@ _FAR = 1 << 40
 
 
 class Played(NamedTuple):
-    """The simulated broker."""
+    """A fake broker that the test has registered with the controller. It sends heartbeats but serves no requests."""
 
     peer: Peer
     broker_id: int
@@ -95,7 +95,10 @@ def _create(run: Run, *replicas: int) -> Topic:
 
 
 class _Layout(NamedTuple):
-    """Topics that differ in which brokers hold and lead their only partition."""
+    """Three topics with one partition each, placed differently on the real broker and a simulated one.
+
+    `elsewhere` is only on the simulated broker. The other two are on both, and `led_here` is led by the real one.
+    """
 
     elsewhere: Topic
     led_elsewhere: Topic
@@ -163,7 +166,10 @@ def _shown(run: Run, layout: _Layout, note: str) -> None:
 
 
 def _but_for_the_controller(run: Run, version: int) -> Show:
-    """Omit the controller id from a response, because Kafka reports a random live broker there (KIP-590)."""
+    """Return a function that normalizes a response and removes its controller id.
+
+    That id cannot be compared, because Kafka reports a random live broker there (KIP-590).
+    """
 
     def show(answer: Any) -> Any:
         return {
@@ -174,7 +180,7 @@ def _but_for_the_controller(run: Run, version: int) -> Show:
 
 
 def _written_and_read(run: Run, topic: Topic, note: str) -> None:
-    """Send each request that only a partition's leader can serve."""
+    """Send the requests that only a partition's leader can serve, such as Produce and Fetch, in every version."""
     for version in run.versions(ProduceRequest):
         for acks in (-1, 1):
             run.ask(ProduceRequest, version, f"{note}, acks {acks}", **records_for(topic, batch(b"x"), acks=acks))
@@ -234,7 +240,10 @@ class _Isr:
 
 @case
 def isr_changes_of_a_leader(run: Run) -> None:
-    """Check which ISR changes a leader may propose, and which error wins if a request has several mistakes."""
+    """Send valid and invalid AlterPartition requests as a simulated partition leader.
+
+    This shows which ISR changes the controller accepts, and which error it returns for a request with several mistakes.
+    """
     with another_broker(run, 92) as leader, another_broker(run, 93, brokers=3) as follower:
         topic = _create(run, leader.broker_id, follower.broker_id)
         fenced = _registered_only(run, leader.peer, 94)

@@ -1,4 +1,4 @@
-"""Everyday cases with committed offsets and each kind of group. `application.py` explains these cases."""
+"""Cases that commit offsets and use classic, consumer and share groups in the way that real clients do."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class _Consumer:
                 "protocols": [{"name": "range", "metadata": subscription}], **self._static}  # fmt: skip
 
     def join_alone(self) -> bool:
-        """Join an empty group. Returns whether the server first asks for a member id (KIP-394)."""
+        """Join an empty group. Return whether the server first responded with MEMBER_ID_REQUIRED (KIP-394)."""
         answer = self._app.quiet(JoinGroupRequest, **self._join_values())
         if needs_member_id := answer.error_code == errors.MEMBER_ID_REQUIRED:
             self.member_id = answer.member_id
@@ -94,7 +94,10 @@ class _Consumer:
         return bool(needs_member_id)
 
     def replace(self, old: _Consumer) -> None:
-        """Join with the instance id of a static member. Whether the generation changes is up to the server."""
+        """Join with the same instance id as the static member `old`, in order to replace it.
+
+        Only the error code is compared, because a server may or may not start a new generation.
+        """
         answer = self._app.ask(JoinGroupRequest, f"{self._name} replaces {old._name}", **self._join_values(),
                                show=lambda answer: {"errorCode": answer.error_code})  # fmt: skip
         self._take(answer)
@@ -228,9 +231,10 @@ def static_member(app: App) -> None:
 
 
 def _reconcile(app: App, note: str, group: str, topic: Topic, members: dict[str, dict[str, Any]]) -> None:
-    """Send heartbeats until the members own the topic's two partitions evenly, and record who owns how many.
+    """Send heartbeats until the topic's two partitions are evenly assigned, or one of them has two owners.
 
-    Which partitions a member gets, and after how many heartbeats, is up to the server.
+    Only the combined list of owned partitions is compared. Which member gets which partition, and after how many
+    heartbeats, is up to the server.
     """
     for _ in app.run.attempts("the members of a consumer group get no balanced assignment"):
         for member_id, state in members.items():
@@ -298,7 +302,7 @@ class _ShareSession:
         return {**self._member, "share_session_epoch": next(self._epochs), "topics": topics}
 
     def fetch(self) -> list[Any]:
-        """Return the ranges of acquired records."""
+        """Send ShareFetch, and return the offset ranges that this member has acquired."""
         limits = {"max_wait_ms": 300, "min_bytes": 1, "max_records": 500, "batch_size": 500}
         answer = self._app.quiet(ShareFetchRequest, **limits, **self._values())
         if answer.error_code:

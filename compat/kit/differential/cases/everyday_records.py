@@ -1,4 +1,4 @@
-"""Everyday cases that produce and consume records. `application.py` explains these cases."""
+"""Cases that produce and consume records in the way that real clients do."""
 
 from __future__ import annotations
 
@@ -129,7 +129,7 @@ def five_batches_in_flight(app: App) -> None:
 
 @everyday(ProduceRequest, FetchRequest, ListOffsetsRequest)
 def several_partitions(app: App) -> None:
-    """Clients put all topics and partitions of one leader into one request."""
+    """Produce, fetch and list offsets with requests that each cover several topics and partitions, as clients do."""
     topics = [app.run.topic(2), app.run.topic(2)]
 
     def rows(name: str, partitions: str, row: Callable[[int, int], dict[str, Any]]) -> list[dict[str, Any]]:

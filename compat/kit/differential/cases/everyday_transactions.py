@@ -1,4 +1,4 @@
-"""Everyday cases with transactions. `application.py` explains these cases."""
+"""Cases that use transactions in the way that real clients do."""
 
 from __future__ import annotations
 
@@ -25,11 +25,14 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.txn_offset_commit import TxnOffsetCommitRequest
 
 _CLASSIC_TRANSACTIONS = {ProduceRequest: 11, AddPartitionsToTxnRequest: 3, EndTxnRequest: 4, TxnOffsetCommitRequest: 4}
-"""The highest versions that clients send unless both sides use the transaction protocol of KIP-890."""
+"""The highest version of each API that still uses the transaction protocol from before KIP-890."""
 
 
 def _only_the_error(answer: Any) -> dict[str, int]:
-    """Keep only a Produce response's error code. Its offset depends on how the server stores transaction markers."""
+    """Return only a Produce response's error code.
+
+    The offset is not compared, because it depends on how the server stores transaction markers.
+    """
     return {"errorCode": answer.responses[0].partition_responses[0].error_code}
 
 
@@ -128,7 +131,10 @@ def zombie_producer(app: App) -> None:
 
 @everyday(AddPartitionsToTxnRequest, EndTxnRequest, highest=_CLASSIC_TRANSACTIONS)
 def retried_transaction(app: App) -> None:
-    """A transactional producer loses each response, and sends the request again. An error would be fatal to it."""
+    """Send each Produce and EndTxn of a transaction twice, as a producer does after losing the response.
+
+    The retries must succeed, because an error would be fatal to a real producer.
+    """
     topic = app.run.topic()
     producer = _Transactional(app, app.find_coordinator(TRANSACTION, "transaction"), "a new producer")
     for end, is_commit in (("an abort", False), ("a commit", True)):

@@ -17,7 +17,7 @@ ELR, GROUP, SHARE = "eligible.leader.replicas.version", "group.version", "share.
 STREAMS, TRANSACTION, METADATA = "streams.version", "transaction.version", "metadata.version"
 LEVELS = {ELR: 1, GROUP: 1, SHARE: 2, STREAMS: 1, TRANSACTION: 2, METADATA: 30}
 Update = tuple[str, int, int]
-"""(feature, level, upgrade type)"""
+"""One change in an UpdateFeatures request, as (feature name, level, upgrade type)."""
 
 
 def _update(run: Run, version: int, note: str, *updates: Update, only: bool = False) -> None:

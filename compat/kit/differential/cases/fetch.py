@@ -1,4 +1,4 @@
-"""Fetch: offsets, limits, isolation, epochs, and sessions."""
+"""Cases for Fetch: offsets, size limits, isolation levels, leader epochs and fetch sessions."""
 
 from __future__ import annotations
 
@@ -175,7 +175,10 @@ def waits_for_records(run: Run) -> None:
 
 
 def _offsets(answer: Any) -> dict[str, Any]:
-    """Show only the offsets of the records, because the high watermark depends on when the broker reads it."""
+    """Reduce a Fetch response to its error code and record offsets.
+
+    The high watermark is left out, because its value depends on timing.
+    """
     partition = answer.responses[0].partitions[0]
     rows = batch_json.describe(bytes(partition.records or b"")).get("records", ())
     return {"errorCode": partition.error_code, "recordOffsets": [row["offset"] for row in rows]}

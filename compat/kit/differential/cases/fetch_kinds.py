@@ -17,7 +17,10 @@ NAMES_END, IDS_BEGIN = 12, 13
 
 
 def _ask(run: Run, version: int, note: str, topic: Topic | None, **more: Any) -> Any:
-    """Fetch a topic's first partition, by default from offset 0. Without a topic, fetch only what the session has."""
+    """Send Fetch for partition 0 of `topic`, by default from offset 0.
+
+    If `topic` is None, the request lists no partitions, as in an incremental fetch.
+    """
     row = {"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1 << 20}
     row |= {name: more.pop(name) for name in ("current_leader_epoch", "fetch_offset") if name in more}
     wanted = [] if topic is None else [{"topic": topic.name, "topic_id": topic.topic_id, "partitions": [row]}]
@@ -73,7 +76,10 @@ def by_replicas(run: Run) -> None:
 
 @case
 def sessions_of_names_and_ids(run: Run) -> None:
-    """A session identifies topics by name or by id. A request in the other form is rejected, but the session stays."""
+    """Open a fetch session with topic names (v12) and continue it with topic ids (v13), and vice versa.
+
+    Kafka rejects the request that switches, but keeps the session.
+    """
     topic = run.topic()
     run.produce(topic, batch(b"a"))
     for begun, then in ((NAMES_END, IDS_BEGIN), (IDS_BEGIN, NAMES_END)):

@@ -1,4 +1,4 @@
-"""Groups of the classic protocol: coordinator, join, sync, heartbeat, leave, describe, list, delete."""
+"""Cases for classic groups: finding the coordinator, joining, syncing, heartbeats, leaving, and the admin APIs."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ class Member:
         self._correlation_id = 0
 
     def enter(self) -> Member:
-        """Join an empty group as its leader, without sending the assignment."""
+        """Join an empty group, and so become its leader. SyncGroup is not sent yet."""
         if self._instance_id is None:
             self.join("gets a member id")
         self.join("joins")
@@ -104,7 +104,10 @@ class Member:
         self._correlation_id = self._peer.send(JoinGroupRequest, 9, **values)
 
     def finish_join(self, note: str, show: Show | None = None) -> Any:
-        """Record and return the JoinGroup response. The member keeps its id and generation if the join has failed."""
+        """Wait for the response to `start_join`, record it for comparison, and return it.
+
+        The member takes its id and generation from the response, unless the join was rejected.
+        """
         answer = self._peer.receive(JoinGroupResponse, 9, self._correlation_id, self._named(note), show)
         if answer is not None and answer.error_code in (0, MEMBER_ID_REQUIRED):
             self.member_id, self.generation = answer.member_id, answer.generation_id
@@ -149,7 +152,7 @@ def describe_group(run: Run, group: str, note: str) -> None:
 
 
 def list_groups(run: Run, note: str, groups: list[str], version: int = 5, **filters: list[str]) -> None:
-    """Record how ListGroups shows `groups`, and omit those of other cases."""
+    """Send ListGroups, and record only the entries for `groups`, since other test cases have groups too."""
 
     def show(answer: Any) -> Any:
         rows = [[g.group_id, g.protocol_type, g.group_state, g.group_type] for g in answer.groups]
@@ -392,7 +395,7 @@ def several_groups(run: Run) -> None:
 
 @case
 def rejected_requests_to_new_groups(run: Run) -> None:
-    """Check after each rejected request whether it has created the group."""
+    """Send invalid requests for groups that do not exist yet, and check whether they create the group anyway."""
     for note, fields in (("short session", {"session_timeout_ms": 5}), ("long session", {"session_timeout_ms": 10**9}),
                          ("no protocols", {"protocols": []}), ("no protocol type", {"protocol_type": ""}),
                          ("unknown member", {"member_id": "other"})):  # fmt: skip
@@ -421,7 +424,10 @@ def null_client_id(run: Run) -> None:
 
 @case
 def wrong_requests_of_a_member(run: Run) -> None:
-    """Send the same invalid requests before and after the leader's assignment. None of them starts a rebalance."""
+    """Send invalid Heartbeat, SyncGroup and JoinGroup requests, both during a rebalance and in a stable group.
+
+    None of them may start a new rebalance.
+    """
     group = coordinator(run, run.new_name("group"))
     member = Member(run, group, "first").enter()
     identities: dict[str, dict[str, Any]] = {
@@ -462,7 +468,11 @@ def wrong_requests_of_a_member(run: Run) -> None:
 
 @case
 def pending_member(run: Run) -> None:
-    """Follow a second member from MEMBER_ID_REQUIRED until it leaves. The two members prefer different protocols."""
+    """Test a pending member: one that has received MEMBER_ID_REQUIRED, but has not joined with its new id yet.
+
+    It sends requests in that state, then joins the group's first member, and leaves. The two members prefer different
+    assignment protocols.
+    """
     group = coordinator(run, run.new_name("group"))
     first, second = Member(run, group, "first").enter(), Member(run, group, "second", protocols=PROTOCOLS[::-1])
     first.sync("assigns", assignments=_assignments(first))
@@ -515,7 +525,7 @@ def interrupted_rebalance(run: Run) -> None:
 
 @case
 def static_member_changes_protocols(run: Run) -> None:
-    """A restarted static member may change its metadata, but must keep a protocol that the group supports."""
+    """Restart a static member with different metadata or protocols. It must keep one that the group supports."""
     group = coordinator(run, run.new_name("group"))
 
     def restart(note: str, *protocols: dict[str, Any]) -> Member:
@@ -584,7 +594,7 @@ def full_group(run: Run) -> None:
     """
 
     def without_leader(answer: Any) -> Any:
-        """Omit the new leader, which Kafka picks by the order of a hash table."""
+        """Return a JoinGroup response's main fields without the leader id, which Kafka picks by hash order."""
         return [answer.error_code, answer.generation_id, answer.protocol_type, answer.protocol_name]
 
     group = coordinator(run, run.new_name("group"))

@@ -1,4 +1,4 @@
-"""ListOffsets and OffsetForLeaderEpoch."""
+"""Cases for ListOffsets and OffsetForLeaderEpoch."""
 
 from __future__ import annotations
 

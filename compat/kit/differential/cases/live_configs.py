@@ -46,14 +46,17 @@ def read_back(run: Run, topic: Topic, note: str) -> None:
 
 
 def segments(run: Run, topic: Topic, note: str) -> list[Path]:
-    """Record the base offsets of the segments on disk, and return their files."""
+    """Return the segment files of partition 0, and save their base offsets for comparing the servers."""
     found = sorted((run.target.data_dir / f"{topic.name}-0").glob("*.log"))
     run.record("files", 0, note, [int(path.stem) for path in found])
     return found
 
 
 def indexes(run: Run, topic: Topic, bases: Iterable[int]) -> None:
-    """Record the index entries of closed segments. Waits for the files, which are written after the roll."""
+    """Read the offset and time indexes of the segments at `bases`, and save them for comparing the servers.
+
+    The segments must be closed. This waits until their index files stop changing, as they are written after a roll.
+    """
     for base in bases:
         for suffix, size, form in ((".index", 8, ">ii"), (".timeindex", 12, ">qi")):
             path = run.target.data_dir / f"{topic.name}-0" / f"{base:020d}{suffix}"
@@ -98,7 +101,10 @@ def compression_type(run: Run) -> None:
 
 @case
 def compression_levels(run: Run) -> None:
-    """Check that each level is accepted, and compare the relative sizes that the levels give for the same records."""
+    """Produce the same records at several compression levels of each codec, and compare how the stored sizes relate.
+
+    Also check which levels the broker accepts as a topic setting.
+    """
     values = [b"%d a value that repeats itself, itself, itself %d" % (n, n * n) for n in range(400)]
     for codec, levels in (("gzip", ("-1", "1", "9")), ("lz4", ("1", "9", "17")), ("zstd", ("-7", "1", "3", "22"))):
         topic = run.topic(compression_type=codec)

@@ -21,14 +21,17 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest
 
 PRODUCE = 10
-"""A Produce version below 12, so that the leader does not add the partition to the transaction itself."""
+"""The Produce version that these cases send. From v12 on, the leader would add the partition to the transaction."""
 _VERIFY = "transaction.partition.verification.enable"
 _BROKER = 4
 
 
 @contextmanager
 def unverified(run: Run) -> Iterator[None]:
-    """Disable verification, so that brokers accept a transaction's first batch without asking its coordinator."""
+    """Disable transaction verification within a `with` block.
+
+    The broker then accepts a transaction's first batch without asking the transaction coordinator.
+    """
 
     def alter(operation: int) -> None:
         config = {"name": _VERIFY, "config_operation": operation, "value": None if operation else "false"}
@@ -70,7 +73,7 @@ def end(run: Run, topic: Topic, producer: int, note: str, version: int = 1, **mo
 
 
 def look(run: Run, topic: Topic, note: str, offset: int = 0) -> None:
-    """Record the partition as seen by consumers of both isolation levels and by an admin client."""
+    """Inspect partition 0 with Fetch and ListOffsets in both isolation levels, and with DescribeProducers."""
     for isolation in (0, 1):
         row = {"partition": 0, "fetch_offset": offset, "partition_max_bytes": 1 << 20}
         wants = [{"topic": topic.name, "topic_id": topic.topic_id, "partitions": [row]}]
@@ -85,7 +88,7 @@ def look(run: Run, topic: Topic, note: str, offset: int = 0) -> None:
 
 @case
 def places(run: Run) -> None:
-    """Write markers to existing and unknown partitions, for producers that the log has never seen."""
+    """Send WriteTxnMarkers for existing and unknown partitions, with producer ids that the log has never seen."""
     topic = run.topic(2)
     for version in run.versions(WriteTxnMarkersRequest):
         one, other = run.producer_id(), run.producer_id()
@@ -112,7 +115,7 @@ def places(run: Run) -> None:
 
 @case
 def epochs(run: Run) -> None:
-    """Check which producer and coordinator epochs can end a transaction, in each transaction version."""
+    """Send WriteTxnMarkers with various producer and coordinator epochs, to see which can end a transaction."""
     with unverified(run):
         for version in run.versions(WriteTxnMarkersRequest):
             for transactions in (0, 1, 2) if version >= 2 else (0,):

@@ -1,4 +1,4 @@
-"""Metadata, DescribeTopicPartitions, DescribeCluster, DescribeQuorum, DescribeLogDirs, DescribeProducers."""
+"""Cases for Metadata, DescribeTopicPartitions, DescribeCluster, DescribeQuorum, DescribeLogDirs, DescribeProducers."""
 
 from __future__ import annotations
 

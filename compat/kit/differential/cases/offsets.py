@@ -1,4 +1,4 @@
-"""OffsetCommit, OffsetFetch, OffsetDelete."""
+"""Cases for OffsetCommit, OffsetFetch and OffsetDelete."""
 
 from __future__ import annotations
 
@@ -190,7 +190,10 @@ def offsets_of_deleted_groups(run: Run) -> None:
 
 @case
 def partly_wrong_requests_of_a_member(run: Run) -> None:
-    """Mix valid and invalid partitions in the requests of a stable group's member, and of an unknown member."""
+    """Commit, fetch and delete offsets with requests that mix valid and invalid partitions.
+
+    The commits and fetches are sent both as a member of a stable group and as an unknown member.
+    """
     read, other, unused = run.topic(3), run.topic(), run.topic()
     group, unknown = (coordinator(run, run.new_name("group")) for _ in range(2))
     member = Member(run, group, "first", protocols=_subscribed_to(read)).enter()
@@ -225,7 +228,10 @@ def partly_wrong_requests_of_a_member(run: Run) -> None:
 
 @case
 def offsets_while_members_change(run: Run) -> None:
-    """Commit and delete offsets in each state of a group, while a second member with another topic joins and leaves."""
+    """Commit, delete and fetch offsets in each state of a classic group.
+
+    The states change as a second member, which subscribes to another topic, joins, and then both members leave.
+    """
     topics = run.topic(), run.topic(), run.topic()
     group = coordinator(run, run.new_name("group"))
     first = Member(run, group, "first", protocols=_subscribed_to(topics[0])).enter()
@@ -273,7 +279,7 @@ def groups_without_members(run: Run) -> None:
 
 @case
 def empty_group_id(run: Run) -> None:
-    """A commit creates the group "", although most other requests reject that id."""
+    """Commit an offset for the empty group id, which creates that group, and then send other requests for it."""
     topic = run.topic()
     for _ in range(3):  # consecutive names are in different partitions, so one of them shares the coordinator of ""
         coordinator(run, run.new_name("group"))

@@ -20,7 +20,7 @@ from klamm.kproto.messages.sync_group import SyncGroupRequest
 from klamm.kproto.messages.txn_offset_commit import TxnOffsetCommitRequest
 
 ADDS = 5
-"""From this version on, TxnOffsetCommit adds the group to the transaction, so AddOffsetsToTxn is not needed."""
+"""The first TxnOffsetCommit version that adds the group to the transaction itself, without AddOffsetsToTxn."""
 UNKNOWN = Topic("no.such.topic", b"\x11" * 16)
 
 
@@ -98,7 +98,10 @@ def wrong_commits(run: Run) -> None:
 
 @case
 def members(run: Run) -> None:
-    """A commit with a member id must come from a current member. One without a member id is always allowed."""
+    """Send TxnOffsetCommit as a current member, with a wrong generation, as an unknown member, and without a member.
+
+    Kafka accepts only the first and the last.
+    """
     topic = run.topic()
     for version in run.versions(TxnOffsetCommitRequest, low=3):
         group, producer = coordinator(run, run.new_name("group")), begin(run)
@@ -115,7 +118,7 @@ def members(run: Run) -> None:
 
 @case
 def beside_others(run: Run) -> None:
-    """Mix pending transactional offsets with ordinary commits and with deletions."""
+    """Check how offsets in open transactions interact with OffsetCommit, OffsetDelete and DeleteGroups."""
     topic = run.topic(2)
     group, one, two = coordinator(run, run.new_name("group")), begin(run), begin(run)
     row = {"partition_index": 0, "committed_offset": 9, "committed_metadata": "plain"}

@@ -17,7 +17,7 @@ Places = Sequence[tuple[str, Sequence[int]]]
 
 
 def _places(name: str, other: str) -> tuple[tuple[str, Places], ...]:
-    """Return valid and invalid lists of topics and partitions, each with a label for its step."""
+    """Return (label, partition list) pairs to use in requests, both valid ones and ones with mistakes."""
     return (
         ("one partition", [(name, [0])]),
         ("two partitions", [(name, [0, 1])]),

@@ -31,7 +31,10 @@ def describe(run: Run, topic: Topic, note: str) -> None:
 
 @case
 def five_batches(run: Run) -> None:
-    """A batch is a duplicate only if its sequence range equals one of the last five. Others are out of order."""
+    """Check that the broker recognizes a retry of any of an idempotent producer's last five batches.
+
+    An older batch, or one with a slightly different sequence range, is rejected as out of order.
+    """
     topic = run.topic()
     producer = run.producer_id()
     sizes = (1, 3, 2, 5, 1, 4, 2)
@@ -122,7 +125,10 @@ def beside_each_other(run: Run) -> None:
 
 @case
 def transactional_without_a_transaction(run: Run) -> None:
-    """Produce in a transaction that no coordinator knows. The leader verifies it before the first batch (KIP-890)."""
+    """Produce transactional batches for a transaction that was never started.
+
+    Kafka rejects them, because the leader verifies a transaction's first batch with the coordinator (KIP-890).
+    """
     topic = run.topic()
     producer = run.producer_id()
     for version in run.versions(ProduceRequest):

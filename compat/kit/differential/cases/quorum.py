@@ -83,7 +83,7 @@ def wrong_updates(run: Run) -> None:
 
 
 def _topics(**partition: Any) -> tuple[tuple[str, list[dict[str, Any]]], ...]:
-    """Return valid and invalid ways to name the metadata partition, each with a label for its step."""
+    """Return (label, `topics` field) pairs for a Raft request: one for the metadata partition, and invalid ones."""
     one = {"partition_index": 0, **partition}
     return (
         ("the log", [{"topic_name": METADATA, "partitions": [one]}]),
@@ -97,7 +97,7 @@ def _topics(**partition: Any) -> tuple[tuple[str, list[dict[str, Any]]], ...]:
 
 @case
 def votes(run: Run) -> None:
-    """Request votes with old epochs, from non-voters and for other voters. None of them can unseat the leader."""
+    """Send Vote requests that must not unseat the leader: with old epochs, from non-voters, or for another voter."""
     peer = run.controller()
     for version in peer.versions(VoteRequest):
         epoch = _leader_epoch(run)
@@ -167,7 +167,7 @@ def snapshots(run: Run) -> None:
 
 @case
 def fetches(run: Run) -> None:
-    """Fetch the metadata log as an observer. Its content differs between servers, so it is not compared."""
+    """Fetch the metadata log as a Raft observer. The records are not compared, as they differ between servers."""
     peer = run.controller()
     for version in peer.versions(FetchRequest):
         epoch = _leader_epoch(run)

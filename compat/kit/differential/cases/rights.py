@@ -145,7 +145,7 @@ def _admin_requests(topics: Sequence[Topic], groups: list[str]) -> Requests:
 
 
 def _ask(user: str, run: Run) -> None:
-    """Send each request as this user, in its lowest and its highest version."""
+    """Log in as `user`, grant that user's one ACL, and call each API in its lowest and its highest version."""
     right = USERS[user]
     group, txn = run.new_name("group"), run.new_name("txn")
     if right is not None:

@@ -1,4 +1,4 @@
-"""SaslHandshake and SaslAuthenticate on a listener without SASL."""
+"""Cases for SaslHandshake and SaslAuthenticate on a listener without SASL."""
 
 from __future__ import annotations
 

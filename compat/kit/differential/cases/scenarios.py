@@ -24,7 +24,7 @@ REBALANCE_IN_PROGRESS = 27
 
 
 class _Member:
-    """A group member with its own connection."""
+    """A member of a classic group with its own connection, so that several members can wait for responses at once."""
 
     def __init__(self, run: Run, group: str, name: str, **more: Any) -> None:
         self.peer: Peer = run.peer(name)
@@ -34,7 +34,7 @@ class _Member:
         self._sent = 0
 
     def come(self) -> None:
-        """Get a member id if necessary, and send JoinGroup. `joined` receives the response."""
+        """Send JoinGroup without waiting, after getting a member id if needed. Call `joined` to read the response."""
         if not self.member_id:
             first = self.peer.ask(
                 JoinGroupRequest, 9, f"{self.name} asks for an id", **join_values(self._group, **self._more)

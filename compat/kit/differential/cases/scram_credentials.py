@@ -1,4 +1,4 @@
-"""AlterUserScramCredentials and DescribeUserScramCredentials."""
+"""Cases for AlterUserScramCredentials and DescribeUserScramCredentials."""
 
 from __future__ import annotations
 

@@ -17,10 +17,10 @@ from klamm.kproto.uuids import uuid_text
 OPENS, ENDS = 0, -1
 GAP, ACCEPT, RELEASE, REJECT, RENEW = 0, 1, 2, 3, 4
 SHORT_MS = 150
-"""The maximum wait for a fetch that may get no records."""
+"""The default `max_wait_ms` for ShareFetch. It is short because many fetches in these cases get no records."""
 
 Acknowledged = tuple[int, int, Sequence[int]]
-"""The first offset, the last offset, and either one acknowledgement type for all offsets or one per offset."""
+"""An acknowledgement batch: (first offset, last offset, types). `types` has one item for all offsets, or one each."""
 
 
 class Sharer:
@@ -45,7 +45,10 @@ class Sharer:
         self, note: str, *acknowledged: Acknowledged, epoch: int | None = None, partitions: Sequence[int] | None = None,
         show: Show | None = None, **more: Any,
     ) -> Any:  # fmt: skip
-        """Send ShareFetch for the session's partitions. By default, a new session starts with partition 0."""
+        """Send ShareFetch, with any given acknowledgements for partition 0, and return the response.
+
+        Without `partitions`, the request lists partition 0 only if it opens the session or has acknowledgements.
+        """
         first = 0 if acknowledged else None
         if partitions is None:
             opens = OPENS in (epoch, self.epoch if epoch is None else None)
@@ -67,7 +70,7 @@ class Sharer:
         return self.peer.ask(ShareFetchRequest, self.version, note, show, **values)
 
     def receive(self, note: str) -> None:
-        """Record the next acquired records, however many fetches that takes."""
+        """Repeat ShareFetch until it returns data, and save the acquired offsets for comparing the servers."""
         for _ in self.run.attempts("no records"):
             values = {
                 "group_id": self.group,
@@ -112,7 +115,7 @@ def acquired_only(answer: Any) -> Any:
 
 
 class Shared:
-    """A share group with a new topic, which it reads from offset `start`."""
+    """Creates a topic and a share group for a test case. The group starts reading the topic at offset `start`."""
 
     def __init__(self, run: Run, partitions: int = 1, version: int = 2, start: int = 0, **configs: str) -> None:
         self.run, self.version = run, version

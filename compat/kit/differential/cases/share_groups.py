@@ -1,4 +1,4 @@
-"""Share groups (KIP-932): heartbeat, assignments, fencing, describe, administration."""
+"""Cases for share groups (KIP-932): heartbeats, assignments, fencing and the admin APIs."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ VERSION = 1
 
 
 class ShareGroup:
-    """A share group that computes assignments without delay (`share.assignment.interval.ms` is 0)."""
+    """Creates a share group, and sends heartbeats for its members.
+
+    The group's `share.assignment.interval.ms` is 0, so that the coordinator computes assignments at once.
+    """
 
     def __init__(self, run: Run) -> None:
         self.run = run
@@ -50,7 +53,10 @@ class ShareGroup:
         return self._keep(member, self.run.ask(ShareGroupHeartbeatRequest, VERSION, note, **values))
 
     def _sizes(self, answer: Any) -> Any:
-        """Show only the assignment's size. Who gets which partition depends on topic ids, which differ by broker."""
+        """Summarize a heartbeat response, with the number of assigned partitions in place of the assignment.
+
+        Which member gets which partition depends on topic ids, and those differ between the compared brokers.
+        """
         assignment = answer.assignment
         size = None if assignment is None else sum(len(topic.partitions) for topic in assignment.topic_partitions)
         return [answer.error_code, answer.member_epoch, answer.heartbeat_interval_ms, size]
@@ -68,7 +74,10 @@ class ShareGroup:
         return self.ask(note, member, self.epochs[member], **more)
 
     def initialized(self, member: str) -> None:
-        """Send heartbeats until the member gets new partitions, which happens once their state is initialized."""
+        """Send heartbeats until the member gets a new assignment.
+
+        The coordinator assigns a partition only after its share state has been initialized.
+        """
         for _ in self.run.attempts("no partitions for the share group"):
             values = {"group_id": self.name, "member_id": member, "member_epoch": self.epochs[member]}
             if self._keep(member, self.run.quiet(ShareGroupHeartbeatRequest, VERSION, **values)).assignment is not None:
@@ -85,7 +94,7 @@ class ShareGroup:
         self.run.ask(ShareGroupDescribeRequest, VERSION, note, show=show, **groups)
 
     def _shares(self, answer: Any) -> Any:
-        """Reduce a ShareGroupDescribe response: a member count per partition replaces the members' assignments."""
+        """Summarize a ShareGroupDescribe response, counting each partition's members instead of naming them."""
         group = answer.groups[0]
         topics = [topic for member in group.members for topic in member.assignment.topic_partitions]
         shared = Counter((topic.topic_name, partition) for topic in topics for partition in topic.partitions)
@@ -302,7 +311,7 @@ class ShareOffsets:
             self.run.ask(DescribeShareGroupOffsetsRequest, version, f"describe: {note}", groups=groups)
 
     def state(self, note: str, topic: Topic) -> None:
-        """Record the share coordinator's state for partition 0."""
+        """Read the group's share state for partition 0 of `topic`, and save it for comparing the servers."""
         topics = [{"topic_id": topic.topic_id, "partitions": [{"partition": 0, "leader_epoch": -1}]}]
         self.run.ask(ReadShareGroupStateRequest, 0, f"state: {note}", group_id=self.group, topics=topics)
 

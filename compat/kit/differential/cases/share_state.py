@@ -1,4 +1,4 @@
-"""The share coordinator's APIs: state of share partitions, their epochs, and batches that overlap."""
+"""Cases for the share coordinator's APIs, which read and write the state of a share group's partitions."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ _NOT_YET = (COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDIN
 
 
 class ShareState:
-    """Reads and writes one group's share state. By default, requests are for partition 0 of `topic`."""
+    """Sends requests about a new group to the share coordinator, by default for partition 0 of `topic`."""
 
     def __init__(self, run: Run, topic: Topic, partitions: int = 1) -> None:
         self.run, self.topic = run, topic
         self.group = run.new_name("group")
         self.leader_epoch = 0
-        """The leader epoch that `read` sends. A read with a higher epoch fences older leaders."""
+        """The leader epoch that `read` puts into its requests. Raising it simulates a new partition leader."""
         for index in range(partitions):
             self._find(index)
 
@@ -190,7 +190,7 @@ def odd_share_state_requests(run: Run) -> None:
 
 @case
 def many_updates(run: Run) -> None:
-    """Write more updates than the coordinator keeps between two snapshots."""
+    """Write so many share state updates that the coordinator takes a new snapshot, and then read the state back."""
     state = ShareState(run, run.topic())
     state.initialize("new", 0, 0)
     row = {"partition": 0, "state_epoch": 0, "leader_epoch": 0, "start_offset": -1, "delivery_complete_count": -1}

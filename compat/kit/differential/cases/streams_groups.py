@@ -1,4 +1,4 @@
-"""Groups of the streams protocol (KIP-1071): topology, tasks, fencing, internal topics, describe, offsets."""
+"""Cases for streams groups (KIP-1071): topologies, task assignment, fencing, internal topics and offsets."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def internal(name: str, partitions: int = 0, **configs: str) -> dict[str, Any]:
 
 
 def part(number: int, *sources: str, **more: Any) -> dict[str, Any]:
-    """Return a subtopology that reads these topics."""
+    """Build a subtopology for a StreamsGroupHeartbeat request, with the id `number` and the source topics `sources`."""
     empty: dict[str, Any] = {"source_topic_regex": [], "state_changelog_topics": [], "repartition_sink_topics": [],
                              "repartition_source_topics": [], "copartition_groups": []}  # fmt: skip
     return {"subtopology_id": str(number), "source_topics": list(sources), **empty, **more}
@@ -58,7 +58,10 @@ def topology(*parts: dict[str, Any], epoch: int = 0) -> dict[str, Any]:
 
 
 class Group:
-    """A streams group that assigns tasks without delay. It tracks each member's epoch and tasks."""
+    """Creates a streams group, and sends heartbeats for its members, tracking their epochs and tasks.
+
+    The group is configured so that the coordinator assigns tasks at once.
+    """
 
     def __init__(self, run: Run, version: int, **configs: str) -> None:
         self.run, self.version = run, version
@@ -160,7 +163,7 @@ def members_share(run: Run) -> None:
 
 @case
 def slow_members(run: Run) -> None:
-    """A member is slow to give up tasks that are assigned to others."""
+    """Test a streams group in which one member keeps reporting tasks that it has been told to give up."""
     topic = run.topic(4)
     group, of = Group(run, run.versions(StreamsGroupHeartbeatRequest)[-1]), topology(part(0, topic.name))
     group.join("a joins", "a", of)
@@ -186,7 +189,7 @@ def slow_members(run: Run) -> None:
 
 @case
 def lost_responses(run: Run) -> None:
-    """A member that missed a response reports its old tasks again, and is then told its new ones."""
+    """Simulate a lost heartbeat response: a member reports its old tasks again, and must be sent the new ones."""
     topic = run.topic(4)
     for version in run.versions(StreamsGroupHeartbeatRequest):
         group, of = Group(run, version), topology(part(0, topic.name))
@@ -209,7 +212,7 @@ def lost_responses(run: Run) -> None:
 
 @case
 def interrupted_moves(run: Run) -> None:
-    """One member leaves while another is still revoking tasks. The unrevoked tasks affect the next assignment."""
+    """Test how tasks are reassigned if one member leaves while another has not finished revoking its tasks."""
     topic = run.topic(6)
     group, of = Group(run, run.versions(StreamsGroupHeartbeatRequest)[-1]), topology(part(0, topic.name))
     group.join("a joins", "a", of)
@@ -290,7 +293,7 @@ def missing_topics(run: Run) -> None:
 
 @case
 def refused_topics(run: Run) -> None:
-    """The topology needs an internal topic that the controller refuses to create."""
+    """Join with a topology whose changelog topic cannot be created, because its replication factor is too high."""
     topic = run.topic(2)
     group = Group(run, run.versions(StreamsGroupHeartbeatRequest)[-1])
     name = f"{group.name}-store-changelog"
@@ -657,7 +660,7 @@ def other_types(run: Run) -> None:
 
 @case
 def group_with_offsets(run: Run) -> None:
-    """A group has offsets but no members, as after `kafka-streams-groups --reset-offsets`."""
+    """Join a group that has committed offsets but no members, as after `kafka-streams-groups --reset-offsets`."""
     topic = run.topic(2)
     group = Group(run, run.versions(StreamsGroupHeartbeatRequest)[-1])
     rows = [{"partition_index": 0, "committed_offset": 5, "committed_metadata": ""}]
@@ -697,7 +700,7 @@ def client_tags(run: Run) -> None:
 
 @case
 def delays(run: Run) -> None:
-    """The first members of a group wait for others, and get their tasks at the same time."""
+    """Check that a streams group's initial rebalance delay and assignment interval postpone the assignment of tasks."""
     topic = run.topic(4)
     group, of = Group(run, run.versions(StreamsGroupHeartbeatRequest)[-1]), topology(part(0, topic.name))
     group.configure(streams_initial_rebalance_delay_ms="5000", streams_heartbeat_interval_ms="6000")

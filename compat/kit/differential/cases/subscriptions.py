@@ -68,7 +68,10 @@ def offsets_of_subscribed_topics(run: Run) -> None:
 
 @case
 def offsets_of_other_groups(run: Run) -> None:
-    """No offsets can be deleted while the group has a non-consumer, or a consumer with an unreadable subscription."""
+    """Send OffsetDelete to groups whose member is not a consumer, or has an unreadable or empty subscription.
+
+    Kafka refuses for a non-consumer and for an unreadable subscription, until the member has left.
+    """
     topic = run.topic()
     for note, kind, metadata in (
         ("connect", "connect", b"any"),
@@ -135,7 +138,7 @@ def unreadable_subscriptions(run: Run) -> None:
 
 @case
 def requests_in_a_rebalance(run: Run) -> None:
-    """Check which requests a member may still send while a new member waits for it to rejoin."""
+    """Check which requests a group member may still send after a rebalance has begun, but before it has rejoined."""
     topic = run.topic()
     for version in run.versions(SyncGroupRequest):
         group = coordinator(run, run.new_name("group"))

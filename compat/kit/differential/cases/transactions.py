@@ -77,7 +77,7 @@ def end(run: Run, note: str, producer: Producer, commit: bool, version: int = NE
 
 
 def rest(run: Run, name: str) -> str:
-    """Wait until all of the transaction's markers are written, and return its state."""
+    """Wait until the transaction `name` is no longer in PrepareCommit or PrepareAbort, and return its state."""
     for _ in run.attempts(f"{name} does not end"):
         (found,) = run.quiet(DescribeTransactionsRequest, 0, transactional_ids=[name]).transaction_states
         if not found.transaction_state.startswith("Prepare"):
@@ -114,7 +114,7 @@ def producers(run: Run) -> None:
 
 @case
 def partitions(run: Run) -> None:
-    """Send AddPartitionsToTxn as a client does."""
+    """Send valid and invalid AddPartitionsToTxn requests in versions 0 to 3, which are the ones that clients use."""
     topic = run.topic(2)
     for version in run.versions(AddPartitionsToTxnRequest, 0, 3):
         producer = begin(run)
@@ -174,7 +174,7 @@ def offsets(run: Run) -> None:
 
 
 def _started(run: Run, topic: Topic, before: str, version: int) -> Producer:
-    """Return a producer in the state that `before` names: new, after a commit, or after an abort."""
+    """Return a new transactional producer. If `before` is "commit" or "abort", it has already ended one that way."""
     producer = begin(run)
     if not before:
         return producer

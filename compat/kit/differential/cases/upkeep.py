@@ -14,11 +14,11 @@ from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConf
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 
 SETTLED_S = 0.9
-"""Long enough for several maintenance runs. A log that is unchanged for this long counts as settled."""
+"""How long a log must stay unchanged before a case assumes that retention has finished. It spans several runs."""
 
 
 def settle(run: Run, topic: Topic, note: str) -> None:
-    """Wait until log maintenance has nothing left to do, then record the log's offsets and files."""
+    """Wait until retention stops changing partition 0, then save its offsets and file names for comparison."""
     seen: tuple[object, ...] = ()
     since = time.monotonic()
     for _ in run.attempts(f"{topic.name} does not come to rest"):

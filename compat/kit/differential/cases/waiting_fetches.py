@@ -15,7 +15,10 @@ from klamm.kproto.messages.fetch import FetchRequest
 
 WAIT_MS = 1200
 AT_ONCE_S = 0.7
-"""A faster response counts as immediate. This is generous for a busy machine, but still well below WAIT_MS."""
+"""A Fetch response counts as immediate if it arrives within this time.
+
+The limit is generous, to allow for a busy machine, but still well below WAIT_MS.
+"""
 _VERSION = 12
 
 
@@ -34,7 +37,7 @@ def _ask(run: Run, topic: Topic, note: str, offset: int, partition_most: int, **
 
 @case
 def limits_with_a_backlog(run: Run) -> None:
-    """Fetch ten batches of just over a kilobyte each, with every combination of limits."""
+    """Check whether Fetch waits when 10 KB of records are available, for various minimum and maximum byte limits."""
     topic = run.topic()
     run.produce(topic, *(batch(b"x" * 1000) for _ in range(10)))
     for least, most, partition_most in product((1, 3000, 100_000), (2500, 1 << 20), (2500, 1 << 20)):

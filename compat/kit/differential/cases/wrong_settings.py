@@ -22,7 +22,7 @@ def _alter(peer: Peer, kind: int, name: str, settings: Mapping[str, str | None],
 
 
 def _wrong_values(key: ConfigKey) -> Iterator[str]:
-    """Yield suspicious values for a setting. Some of them are valid for some settings."""
+    """Yield values that are likely to be invalid for a setting, such as malformed or out-of-range ones."""
     yield from (" no such ", "")
     if key.type in (SHORT, INT, LONG):
         yield from ("-05", "0", "2147483647", "9" * 19)

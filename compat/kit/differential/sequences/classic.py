@@ -1,4 +1,4 @@
-"""Classic groups: members join, sync, send heartbeats and leave, while others wait for them."""
+"""Generates random requests for classic groups, whose members join, sync, send heartbeats and leave."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _Assigned = ConsumerProtocolAssignment.TopicPartition
 
 
 class ClassicMember:
-    """A classic group member that usually acts like a real consumer.
+    """A simulated member of a classic group. It mostly acts like a real consumer, but also sends random requests.
 
     `chosen_id` is the member id to join with, for groups that accept any id.
     """
@@ -32,11 +32,11 @@ class ClassicMember:
         self.topics = [sequence.topic]
         self.owned: dict[str, list[int]] = {}
         self.followers: list[str] = []
-        """The ids of all members if this member is the leader, and otherwise empty."""
+        """The member ids from the last JoinGroup response, which lists them only if this member is the leader."""
         self.next = self.join
 
     def act(self) -> None:
-        """Send one request, or several pipelined ones."""
+        """Send the request that a real consumer would send next, or sometimes a random one. May pipeline several."""
         sequence = self.sequence
         # A request that is queued behind a waiting one races with other connections. So only one client at a time may
         # pipeline requests that change the group.
@@ -170,7 +170,10 @@ def _partitions(assignment: bytes) -> dict[str, list[int]] | None:
 
 
 class WithClassicMembers(GroupSequence):
-    """The base class of sequences with classic members. It decodes their assignments before comparing them."""
+    """The base class of random request sequences whose group has classic members.
+
+    It decodes the members' assignment bytes, so that the two servers' responses can be compared.
+    """
 
     may_lack_leader = True
     """Whether the group may have no leader, so that the two servers may elect different ones in the next rebalance.
@@ -213,7 +216,7 @@ class WithClassicMembers(GroupSequence):
 
 
 class ClassicSequence(WithClassicMembers):
-    """A classic group. In some sequences, two members have the same instance id."""
+    """Sends random requests from the members of one classic group. With some seeds, two share an instance id."""
 
     def begin(self) -> None:
         self.topic = next(iter(LASTING))

@@ -1,4 +1,4 @@
-"""Consumer protocol groups. Classic members also join them, which causes downgrades and upgrades."""
+"""Generates random requests for KIP-848 consumer groups. Classic members join too, so groups change their type."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A member of a consumer, share or streams group, whose only request is a heartbeat with an epoch."""
+"""The base class for simulated members of consumer, share and streams groups, which all use heartbeats with epochs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ _MUST_JOIN = (
 
 
 class EpochMember(ABC):
-    """A member that usually acts like a real client, but sometimes loses responses, sends wrong epochs or restarts."""
+    """A simulated member of a consumer, share or streams group, for random request sequences.
+
+    It mostly acts like a real client, but sometimes loses a response, sends a wrong epoch or restarts.
+    """
 
     api: str
 
@@ -41,7 +44,7 @@ class EpochMember(ABC):
 
     @abstractmethod
     def take(self, response: Json) -> None:
-        """Apply a successful heartbeat response."""
+        """Update the member's state, such as its assignment, from a successful heartbeat response."""
 
     def beat(self) -> None:
         sequence = self.sequence

@@ -1,4 +1,4 @@
-"""The base class of sequences for groups with committed offsets."""
+"""The base class of random request sequences that test a group and its committed offsets."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from compat.kit.differential.sequences.sequence import Sequence
 
 
 class GroupSequence(Sequence):
-    """A sequence with one group, which is named after the sequence."""
+    """A random request sequence that tests one group. The group id is `self.name`."""
 
     topic: str
 
@@ -39,7 +39,7 @@ class GroupSequence(Sequence):
         self.send(client, "OffsetFetch", 9, groups=[group])
 
     def administer(self) -> None:
-        """Send a random admin request."""
+        """Act as an admin client: randomly delete the group, list groups, or commit, fetch or delete offsets."""
         match self.random.randrange(5):
             case 0:
                 self.ask("DeleteGroups", 2, groups_names=[self.name])

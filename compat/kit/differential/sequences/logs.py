@@ -1,4 +1,4 @@
-"""The base class of sequences with records, which use one topic that is compacted and truncated."""
+"""The base class of random request sequences that produce and read records, in a compacted topic."""
 
 from __future__ import annotations
 
@@ -61,7 +61,10 @@ class LogSequence(Sequence):
     def produce(
         self, client: str, partition: int, keys: list[str], then: Then | None = None, version: int = 11, **more: Any
     ) -> None:
-        """Send one batch. `more` has the transactional id and the batch's producer fields."""
+        """Produce one batch with a record for each key, without waiting for the response.
+
+        `more` has the transactional id and batch header fields such as the producer id.
+        """
         timestamp = self._began_ms + 2 * _SEGMENT_MS * self.compactions[partition]
         records = [Record(offset, timestamp, key.encode(), b"v") for offset, key in enumerate(keys)]
         transactional_id = more.pop("transactional_id", None)

@@ -1,4 +1,4 @@
-"""Runs sequences by kind and seed."""
+"""Runs random request sequences on klamm and Kafka, given the type of sequence (such as "share") and a seed."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ KINDS: Final[Mapping[str, type[Sequence]]] = {
 
 
 class Outcome(NamedTuple):
-    """The result of one sequence.
+    """The result of sending one random request sequence to klamm and Kafka.
 
-    `difference` describes how the servers differed, if they did. `undecided` says why the sequence ended early, if it
-    did.
+    `difference` describes how their responses differed, if they did. `undecided` is the reason if the sequence had to
+    stop early without a verdict.
     """
 
     steps: list[str]

@@ -1,4 +1,4 @@
-"""The base class of all sequences: it runs steps on both servers, compares the results, and changes topics."""
+"""The base class of random request sequences, which send the same requests to two servers and compare the responses."""
 
 from __future__ import annotations
 
@@ -36,7 +36,10 @@ class _Sent(NamedTuple):
 
 
 class Sequence(ABC):
-    """The steps that one seed generates. `steps` logs them as text, and `compared` counts the compared responses."""
+    """A series of random requests, determined by `seed`, that is sent to both klamm and Kafka.
+
+    `steps` is a text log of what was sent, and `compared` counts the responses that were compared.
+    """
 
     def __init__(self, sides: tuple[Side, Side], name: str, seed: int) -> None:
         self.sides, self.name, self.random = sides, name, random.Random(seed)
@@ -51,20 +54,23 @@ class Sequence(ABC):
 
     @abstractmethod
     def begin(self) -> None:
-        """Create topics and members."""
+        """Set up the topics and the simulated clients, before the first random request."""
 
     @abstractmethod
     def move(self) -> None:
-        """Take one random action, such as a few requests from one member."""
+        """Take one random action in the test, such as sending a few requests from one group member."""
 
     def inspect(self) -> None:  # noqa: B027
         """Compare the two servers' state. This is called after each `move`."""
 
     def end(self) -> None:  # noqa: B027
-        """Compare the final state."""
+        """Make any final requests and comparisons, after the last random action."""
 
     def play(self) -> None:
-        """Run the whole sequence and clean up. Raises Difference or Undecided."""
+        """Send all of the random requests to both servers, and then clean up.
+
+        Raises Difference if the responses differ, and Undecided if they cannot be compared any further.
+        """
         try:
             self.begin()
             for _ in range(MOVES):
@@ -104,7 +110,7 @@ class Sequence(ABC):
         return [(name, None if one == "-" else one) for name, one in zip("abcd", ids, strict=False)]
 
     def burst(self) -> range:
-        """Return a range with one item for each request that a client pipelines before it reads a response."""
+        """Pick how many requests a client pipelines (usually one, at most three), and return a range of that length."""
         return range(self.pick({1: 8, 2: 1, 3: 1}))
 
     # Steps
@@ -139,7 +145,10 @@ class Sequence(ABC):
         return next((client for client in clients if any(side[client].has_response for side in self.sides)), None)
 
     def await_groups(self) -> None:
-        """Wait until the group coordinators have served the requests that were sent on other connections."""
+        """Wait until both group coordinators have processed the requests already sent on other connections.
+
+        This sends a few dummy heartbeats, which queue behind those requests.
+        """
         self.on_both(
             lambda side: [side.call("Heartbeat", 0, group_id="none", generation_id=0, member_id="") for _ in range(3)]
         )

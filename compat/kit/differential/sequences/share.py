@@ -1,4 +1,4 @@
-"""Share groups: members get partitions from the group coordinator, acquire their records and acknowledge them."""
+"""Generates random requests for share groups, whose members join, acquire records and acknowledge them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Sharer(EpochMember):
     def __init__(self, sequence: ShareSequence, name: str) -> None:
         super().__init__(sequence, name)
         self.held: dict[int, list[int]] = {}
-        """The offsets that it has acquired, by partition."""
+        """The offsets that this member has acquired and not yet acknowledged, by partition."""
         self._epochs = Counter[Side]()
         """The next share session epoch on each server. They can differ, because one server may need more fetches."""
 
@@ -45,7 +45,10 @@ class Sharer(EpochMember):
         return {"subscribed_topic_names": names} if self.sequence.chance(0.7) else {"rack_id": "x"}
 
     def take(self, response: Json) -> None:
-        """Ignore the assignment: partition leaders do not know it, so the member may fetch any partition."""
+        """Ignore the assignment in a heartbeat response.
+
+        Partition leaders do not enforce assignments, so this simulated member fetches from any partition.
+        """
 
     def received(self, request: dict[str, Any], response: Json, *, is_lost: bool) -> None:
         super().received(request, response, is_lost=is_lost)
@@ -106,9 +109,9 @@ class Sharer(EpochMember):
         self.held[partition] = sorted({*self.held.get(partition, ()), *offsets})
 
     def acknowledge(self, partition: int, kind: int | None = None) -> None:
-        """Acknowledge all held records as `kind`.
+        """Send ShareAcknowledge with the type `kind` for all records that this member holds in `partition`.
 
-        Without `kind`, acknowledge some of them with random types, and sometimes repeat an acknowledgement.
+        Without `kind`, acknowledge only some of them, with random types, and sometimes repeat an acknowledgement.
         """
         sequence, held = self.sequence, self.held.get(partition, [])
         types = dict.fromkeys(held, kind)
@@ -158,7 +161,10 @@ class Sharer(EpochMember):
 
 
 class ShareSequence(LogSequence):
-    """A share group whose partitions the group coordinator initializes, as it does for real clients."""
+    """Sends random requests from two or three members of one share group, while records are being produced.
+
+    The share state is initialized by the group coordinator, as it is for real clients.
+    """
 
     def begin(self) -> None:
         self.create_log(self.pick({1: 2, 2: 1}))
@@ -176,7 +182,7 @@ class ShareSequence(LogSequence):
         self._initialized: list[int] = []
         self.has_closed_sessions = self.has_repeated = self._has_deleted = False
         self.is_initializing = False
-        """Whether the coordinator may be initializing share partitions, as it does after a successful heartbeat."""
+        """Whether a heartbeat has just succeeded, so the coordinator may still be initializing share partitions."""
         self.empty_fetches_max = 4
         for _ in range(self.random.randrange(6)):
             self._write(0)
@@ -308,8 +314,10 @@ class ShareSequence(LogSequence):
             raise Undecided("a repeated acknowledgement is below klamm's start offset, but not yet below Kafka's")
 
     def _beat(self, member: Sharer) -> None:
-        """Send a heartbeat, then compare which members have partitions and wait for new partitions to be
-        initialized."""
+        """Send the member's heartbeat, and compare the two servers' ShareGroupDescribe responses.
+
+        If the heartbeat makes the coordinator initialize share partitions, wait until that is done.
+        """
         self.is_initializing = False
         member.beat()
         self.settle()
@@ -332,7 +340,7 @@ class ShareSequence(LogSequence):
 
 
 def _delivered(fetched: Json) -> set[tuple[int, int]]:
-    """Return the acquired offsets that have a record, with their delivery counts."""
+    """Return (offset, delivery count) for each record that a fetch acquired. Offsets without a record are left out."""
     found = ((offset, count) for first, last, count in fetched.get("acquired", ()) for offset in range(first, last + 1))
     return {(offset, count) for offset, count in found if offset not in fetched["gaps"]}
 

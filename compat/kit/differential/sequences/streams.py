@@ -1,4 +1,4 @@
-"""Streams groups: tasks move between members, and members with endpoints learn of each other."""
+"""Generates random requests for streams groups, whose members exchange tasks and learn each other's endpoints."""
 
 from __future__ import annotations
 
@@ -63,7 +63,10 @@ class Thread(EpochMember):
 
 
 class StreamsSequence(GroupSequence):
-    """A streams group with one stateless subtopology, and sometimes a second one with a changelog."""
+    """Sends random requests from the members of one streams group.
+
+    The topology has one stateless subtopology, and with some seeds a second one with a changelog topic.
+    """
 
     def begin(self) -> None:
         self.topic = f"{self.name}-t"

@@ -124,8 +124,11 @@ def states(side: Side, transactional_ids: list[str]) -> Json:
 
 
 class TransactionSequence(LogSequence):
-    """Three producers, two of which share a transactional id. They commit offsets for a group that may have a
-    member."""
+    """Sends random transactional requests from three producers, two of which share a transactional id.
+
+    The transactions also commit offsets for a consumer group. Depending on the seed, that group is empty or has one
+    member.
+    """
 
     def begin(self) -> None:
         self.create_log(2)
