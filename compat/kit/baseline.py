@@ -98,9 +98,10 @@ def _is_due_to_the_kit(old: CaseRow, new: CaseRow, cause: str) -> bool:
 
 
 def _compared_suites(before: Report, now: Report) -> Changes:
-    """Compare the results of the client test suites and the library scenarios with the baseline.
+    """Compare the real client libraries' test results with the baseline report, and return the changes.
 
-    A failed library scenario is a regression only if it passed in the baseline.
+    This covers their test suites and the kit's short scenarios, such as producing. A failed scenario is a regression
+    only if it passed in the baseline.
     """
     lost = {(suite["suite"], test) for suite in before["suites"] for test in suite["lost"]}
     ran = {suite["suite"] for suite in before["suites"] if "target" in suite}
@@ -207,7 +208,10 @@ def _was_out_of_sight(
 
 
 def _is_newly_advertised(api: str, version: int, advertised: Mapping[str, Sequence[int]]) -> bool:
-    """Return whether the server did not advertise this version in the baseline. False for non-APIs like "frame"."""
+    """Return whether this API version is missing from `advertised`, the server's versions in the baseline run.
+
+    Return False if `api` is not a Kafka API, such as "frame", which labels requests sent as raw bytes.
+    """
     low, high = advertised.get(api, (0, -1))
     return any(known.name == api.removesuffix(ON_CONTROLLER) for known in APIS.values()) and not low <= version <= high
 

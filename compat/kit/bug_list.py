@@ -30,7 +30,7 @@ class Fault(NamedTuple):
 
 
 class Bug(NamedTuple):
-    """One mistake, the grade that the kit must give it, and the effect on clients that justifies the grade."""
+    """A bug to inject into klamm. `grade` is the severity that the kit must report for it, and `why` the reason."""
 
     patch: Patch
     grade: Literal["serious", "cosmetic"]

@@ -25,7 +25,7 @@ from compat.kit.pairs import Pair
 from klamm.proxy.normalize import NormalizedNames
 
 Steps = tuple[list[Step], str]
-"""A case's recorded steps on one server, and why the case ended early ("" if it did not)."""
+"""The result of a test case on one server: (its requests and responses, why it ended early or "")."""
 _WITH_WAITING_ROUNDS: Final = ("everyday.rebalance",)
 """The cases that run their repetitions with different API versions ("rounds") concurrently, to save time.
 
@@ -49,11 +49,11 @@ class CaseResult(NamedTuple):
     skipped: Counter[str]
     """The number of skipped steps for each reason."""
     all_steps: tuple[list[Step], list[Step]] = ([], [])
-    """The steps of both servers, including the skipped ones."""
+    """Every request of the case with its outcome, including skipped ones, as (tested server, reference server)."""
 
     @property
     def broken(self) -> str:
-        """The exception that stopped the case on the reference server, or "". No case is expected to fail there."""
+        """The exception that stopped the test case on the reference server, or "". Normally no case fails there."""
         return next((step.note for step in self.right if step.api == STOPPED), "")
 
 
@@ -109,10 +109,11 @@ def _on_both(
 
 
 def as_reference(steps: list[Step], cut: str, *, has_all_versions: bool = True) -> Steps:
-    """Return the reference server's steps in a case, and the reason if the case ended early.
+    """Decide whether an exception in a test case on the reference server is a failure, or only ends the case early.
 
-    An exception in the case normally stays as its last step. It counts as an early end instead if an earlier step was
-    skipped, or if the tested server lacks some of the reference's API versions. Either can make a correct case fail.
+    It only ends the case early if an earlier request was skipped, or if the tested server lacks some of the reference's
+    API versions, because either can make a correct case fail. Then return the steps before the exception, and that
+    reason. Otherwise return `steps` and `cut` unchanged.
     """
     before = list(takewhile(lambda step: step.api != STOPPED, steps))
     if len(before) < len(steps):
@@ -136,14 +137,20 @@ def without_skipped(left: list[Step], right: list[Step]) -> tuple[list[Step], li
 
 
 def steps_on(target: OwnedTarget, name: str, function: CaseFunction, plan: Plan) -> Steps:
-    """Run a case on one server. An exception in the case becomes its last step."""
+    """Run a test case on one server, and return its steps (requests with responses) and why it ended early, if so.
+
+    If the case raises an exception, that is recorded as its last step.
+    """
     if plan.overlap and name in _WITH_WAITING_ROUNDS:
         return _steps_of_overlapping_rounds(target, name, function, plan)
     return _run_on(target, name, function, plan)[1]
 
 
 def _steps_of_overlapping_rounds(target: OwnedTarget, name: str, function: CaseFunction, plan: Plan) -> Steps:
-    """Run each round of a case in its own thread. Return the steps as if the rounds had run one after the other."""
+    """Run the repetitions of a test case, one per combination of API versions, in parallel threads.
+
+    Return the recorded requests and responses in the same order as if the repetitions had run one by one.
+    """
     empty, (steps, cut) = _run_on(target, name, function, plan._replace(only_round=0))  # this only counts the rounds
     if cut or not empty.rounds:
         return steps, cut

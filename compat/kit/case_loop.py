@@ -33,11 +33,11 @@ from compat.kit.report import CaseFindings, CaseResults, CauseInCase, ClientRow,
 from klamm.kproto.release import KAFKA_VERSION
 
 _SLOW_S: Final = 3.0
-"""The duration above which a case is assumed to be mostly waiting. Such cases are rerun concurrently."""
+"""A test case that takes longer than this spends most of its time waiting, so its rerun can overlap with others."""
 
 
 class RandomRequests(NamedTuple):
-    """The options of `--random`."""
+    """The options of `--random`: how many random requests to send per API version, the seed, and the APIs."""
 
     count_per_version: int
     seed: int
@@ -89,7 +89,7 @@ class CaseLoop:
         self._announced: set[str] = set()
 
     def run(self, cases: Mapping[str, CaseFunction], random: RandomRequests) -> CaseResults:
-        """Run the cases, and return their part of the report."""
+        """Run the test cases on both servers, send any `--random` requests, and return the results for the report."""
         wanted, card = self._wanted, self._card
         report: PairFacts = {"reference": reference_name(wanted.right)}
         usual = [name for name in cases if name not in SPECIAL]
@@ -137,7 +137,10 @@ class CaseLoop:
         }
 
     def _add_addresses(self, pair: pairs.Pair) -> None:
-        """Check the server's advertised addresses, and print the problems found so far outside any test case."""
+        """Check the server's advertised addresses, and print the problems found outside the test cases.
+
+        Those are address problems, and serious ones such as a failure to create topics.
+        """
         if isinstance(pair.left, ExternalTarget):
             self._causes.add_about_addresses(pair.left.server)
         for row in self._causes.as_json():
@@ -208,10 +211,10 @@ class CaseLoop:
     def _confirm_slow_ones(
         self, runner: CaseRunner, firsts: Sequence[Attempt], allowances: Allowances | None
     ) -> dict[str, set[str]]:
-        """Rerun the slow cases that found a new problem, to confirm it. Return the ids of the problems in each rerun.
+        """Rerun the slow test cases that found a new problem, to confirm it. Return the problem ids seen, by case name.
 
-        These cases mostly wait, so they run concurrently. Each stops once it has passed the first step of every
-        new problem.
+        The cases run concurrently, because they mostly wait. To save time, each rerun stops as soon as it has repeated
+        the requests at which the new problems first appeared.
         """
         last_steps: dict[str, int] = {}
         causes: set[tuple[str, Grade]] = set()
@@ -242,9 +245,9 @@ class CaseLoop:
         return bool(differences) and all(explanation(one, self._known) for one in differences)
 
     def _confirmed(self, runs: Sequence[CaseResult], allowances: Allowances | None) -> tuple[CaseResult, Verdict]:
-        """Given two runs of the same case, choose the one to report, and return it with its verdict.
+        """Given two runs of one test case, choose the run to report, and return it with the differences that count.
 
-        If timing could explain a new difference, that difference counts only if both runs show it.
+        A new difference that timing could explain counts only if both runs show it.
         """
         first, second = ({one.cause: one for one in self._judge(ran, allowances).findings} for ran in runs)
 
@@ -320,7 +323,10 @@ def _differences(verdict: Verdict) -> list[Difference]:
 
 
 def _by_cause(findings: Sequence[Finding]) -> dict[str, CauseInCase]:
-    """Group findings by cause, and summarize each group: worst grade, response count, steps and API versions."""
+    """Group a test case's differences by the underlying problem, and return a summary for each problem id.
+
+    A summary has the worst severity, the number of affected responses, and their step numbers and API versions.
+    """
     grouped: dict[str, list[Finding]] = {}
     for finding in findings:
         grouped.setdefault(finding.cause, []).append(finding)

@@ -19,7 +19,10 @@ _INDEPENDENT: Final = (
     "producers.*", "scenarios.*", "share_fetch.*", "share_groups.*", "streams_groups.*", "subscriptions.*", "topics.*",
     "transactions.*",
 )  # fmt: skip
-"""The cases that change only their own topics, groups and transactions."""
+"""Name patterns for the test cases that may run concurrently, except for those in `_EXCEPT`.
+
+These cases change only their own topics, groups and transactions.
+"""
 _EXCEPT: Final = (
     # These read or write the internal topics, which all groups and transactions share.
     "*.internal_topics", "transactions.offsets", "pending_offsets.wrong_commits",

@@ -21,7 +21,10 @@ from compat.kit.pairs import Pair
 
 
 class Outage(NamedTuple):
-    """A lasting outage of the tested server. It began during `case`, while the cases in `others` were also running."""
+    """Records that the tested server went down and stayed down during the test case `case`.
+
+    `others` are the cases that were running at the same time.
+    """
 
     case: str
     others: Sequence[str]
@@ -86,7 +89,7 @@ class CaseRunner:
         return results
 
     def count_silences(self, result: CaseResult) -> None:
-        """Count, for each API, the consecutive cases that ended because the server did not respond to that API.
+        """Update each API's count of consecutive test cases that ended because the server did not respond to it.
 
         Any other outcome of a request resets its API's count. Once the count reaches `SILENCES_MAX`, later cases no
         longer send that API.

@@ -57,7 +57,7 @@ QUICK = (
     "streams_groups.one_member", "topics.create", "topics.delete", "topics.create_partitions", "topics.delete_records",
     "configs.describe_some",
 )  # fmt: skip
-"""The cases of `--quick`."""
+"""Name patterns for the test cases that `--quick` runs."""
 _TIMEOUT_MIN_S = 3.0
 """The lowest allowed `--timeout`. Some cases wait two seconds to confirm that no response comes."""
 
@@ -219,9 +219,9 @@ def _chosen(options: argparse.Namespace) -> tuple[dict[str, CaseFunction], list[
 
 
 def _chosen_checks(patterns: Sequence[str]) -> list[str]:
-    """Return the checks under load that `--only` selects.
+    """Return the names of the load tests that the `--only` patterns select.
 
-    A pattern such as `groups` selects cases by substring, but it does not select checks that way.
+    Unlike test cases, these are not matched by substring, so a pattern such as `groups` selects none.
     """
     return _named(CHECKS, [f"{pattern}*" if pattern.startswith("load") else pattern for pattern in patterns])
 
@@ -235,7 +235,7 @@ def _has_few_versions(options: argparse.Namespace) -> bool:
 
 
 def _random_apis(options: argparse.Namespace) -> list[str]:
-    """Return the APIs whose random requests --only names, or all APIs if it names none."""
+    """Return the APIs that `--random` should test: those selected by `--only random_requests.API`, or else all."""
     patterns = options.only or ()
     return [api for api in NAMES if any(fnmatchcase(f"random_requests.{api}", p) for p in patterns)] or list(NAMES)
 
@@ -303,7 +303,10 @@ def _report(
     checks: Sequence[str],
     suites: Sequence[Suite],
 ) -> Report:
-    """Run everything, and return the report. After each part, save it to the --json file, marked as `unfinished`."""
+    """Run the selected test cases, load tests and client suites, and return the report.
+
+    A partial report is saved to the `--json` file after each stage, so that `--resume` can continue it.
+    """
     selection: Options = {
         "target": wanted.left,
         "against": wanted.right,

@@ -1,4 +1,4 @@
-"""Two real Kafka brokers for all tests of this folder: the reference, and another to compare it with."""
+"""Fixtures that start two real Kafka brokers, so that the kit's own tests can compare Kafka with itself."""
 
 from __future__ import annotations
 

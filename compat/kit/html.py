@@ -52,7 +52,7 @@ _MARKS = {
 
 
 def page(report: Report) -> str:
-    """Return the whole page."""
+    """Render the report as a complete HTML document."""
     title = escape("{} against {}".format(*text.names(report)))
     sections = {
         "Compared with the baseline": _baseline(report),

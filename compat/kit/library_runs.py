@@ -56,7 +56,10 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.record_encoding import Record
 
 TIMEOUT_S: Final = 13.0
-"""The time limit for the libraries, which run concurrently. On Kafka, a new group can take six seconds to form."""
+"""The time limit for running all client libraries, which run concurrently.
+
+It allows for Kafka, on which a new group can take six seconds to form.
+"""
 _EXTENSION_S: Final = 4.0
 """Whenever a library reports progress, it gets at least this much more time, in case the machine is busy.
 
@@ -123,7 +126,10 @@ def add_to(
 
 
 def _can_run(use: str, cell: UseCell, wanted: pairs.PairSpec) -> bool:
-    """Return whether a scenario is worth running with the real library, rather than only predicting its result."""
+    """Return whether to test a scenario, such as producing, with the real client library.
+
+    If not, the report only predicts the result from the differences in the server's responses.
+    """
     is_proxied = ":" in wanted.left and not (wanted.is_disposable and wanted.access == OPEN)
     if is_proxied and any(cause.endswith("/malformed-response") for cause in cell.get("tolerated", ())):
         return False  # the guard's proxy closes the connection at a malformed response that this client would accept
@@ -143,7 +149,10 @@ def _suite_counts(cells: Mapping[str, UseCell]) -> SuiteCounts:
 def _run(
     wanted: pairs.PairSpec, chosen: Mapping[str, Sequence[str]], broken: dict[str, str], note: Callable[[str], None]
 ) -> Results:
-    """Run the scenarios in `chosen` for each client, and return the results. A failed cleanup is added to `broken`."""
+    """Run each client library's scenarios in `chosen` against the tested server, and return the results.
+
+    If the cleanup fails afterwards, its error is added to the dict `broken`.
+    """
     results: Results = {}
     ends: dict[str, str] = {}
     why_not = ""
@@ -189,7 +198,7 @@ def _run_on(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]]) -> Results:
 
 
 def _wait(processes: Sequence[_Running]) -> None:
-    """Wait until the processes exit or the deadline passes. New output from any of them extends the deadline."""
+    """Wait until all client library processes exit, or until the time limit. New output extends the limit."""
     deadline, printed = time.monotonic() + TIMEOUT_S, 0
     limit = deadline + TIMEOUT_S
     while time.monotonic() < min(deadline, limit) and any(one.process.poll() is None for one in processes):
@@ -230,7 +239,7 @@ def _fill(run: Run, topic: Topic, now_ms: int) -> None:
 
 @contextmanager
 def _started(order: Order) -> Iterator[_Running]:
-    """Start a library's process. Afterwards, kill it and its children."""
+    """Run one client library's scenarios in a child process. When the block exits, kill it and its children."""
     command = [sys.executable, "-m", "compat.clients.uses", json.dumps(order._asdict())]
     with tempfile.TemporaryFile("a+b") as output, tempfile.TemporaryFile("a+b") as log:
         process = subprocess.Popen(

@@ -81,9 +81,9 @@ _SPECIFIC: Final = (
 )
 FEATURES: Final = (RECORDS, *_SPECIFIC)
 _INCIDENTAL: Final = ("ApiVersions", "Metadata", "FindCoordinator")
-"""APIs whose responses alone do not show that a feature works."""
+"""APIs that clients use with every feature. Their responses do not count as evidence that a feature was tested."""
 _KEY_API: Final = {PRODUCE: "Produce", GROUP: "JoinGroup", IN_TRANSACTIONS: "EndTxn", KIP_848: "ConsumerGroupHeartbeat"}
-"""The API that each scenario depends on. A client that cannot send it has no verdict for that scenario."""
+"""The essential API of each client scenario. A scenario is left out for a client library that lacks this API."""
 _UNUSED_APIS: Final = {
     PRODUCE: ("Fetch", "ListOffsets"),
     GROUP: ("Produce",),
@@ -132,7 +132,10 @@ def _needs(feature: Feature) -> dict[str, int]:
 
 
 class _Seen(NamedTuple):
-    """The parts of a finding that the verdicts depend on. `request` is (case name, step description)."""
+    """A summary of one difference from the reference, with what is needed to tell which features and clients it breaks.
+
+    `request` is (test case name, request label).
+    """
 
     cause: str
     grade: Grade
@@ -141,7 +144,7 @@ class _Seen(NamedTuple):
     request: tuple[str, str]
     would_fail_a_run: bool
     is_unknown_tag: bool
-    """Whether the response is malformed only because it has a tagged field that its version lacks."""
+    """Whether the response is malformed only because it has a tagged field that its API version does not define."""
 
 
 class Matrix:
@@ -244,7 +247,7 @@ class Matrix:
         }
 
     def _applies(self, finding: _Seen, version: int) -> bool:
-        """Return whether a finding would affect a client that uses `version` of the finding's API."""
+        """Return whether a difference that was found in one version of an API would affect a client using `version`."""
         if finding.would_fail_a_run and (finding.api, finding.version, finding.request) in self._succeeded:
             return False  # it failed only in a round with other versions of the other APIs, such as JoinGroup v0
         return finding.version in (version, self._stand_in(finding, version))
@@ -292,7 +295,10 @@ def _tolerates(client: Mapping[str, Any], finding: _Seen) -> bool:
 
 
 def _would_fail_a_run(finding: Finding) -> bool:
-    """Return whether a finding is an outright failure of a request that every run of a client library sends."""
+    """Return whether this difference should make even a short test with a real client library fail.
+
+    That is so if a request fails outright, and clients always send it, not only in situations such as a retry.
+    """
     kind, reference = finding.mismatch.kind, finding.mismatch.reference
     is_failure = kind in (Kind.FAILURE, Kind.STUCK, Kind.NULL) or (kind == Kind.ERROR and reference == errors.NONE)
     return is_failure and not is_occasional(finding.case, finding.target.request)

@@ -45,7 +45,11 @@ _SECTIONS: Final = {
 
 
 def compatibility(report: Report, default: Report, itself: Report) -> str:
-    """Return the text of docs/internals/compatibility.md, from the three results."""
+    """Return the text of docs/internals/compatibility.md.
+
+    It is built from three reports that compare a server with Kafka: `report` for klamm with Kafka's settings, `default`
+    for klamm with its default settings, and `itself` for a second Kafka.
+    """
     return "\n".join(_compatibility(report, default, itself)) + "\n"
 
 

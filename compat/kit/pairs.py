@@ -59,12 +59,15 @@ Reference = OwnedTarget | RecordedKafka
 
 
 class Pair(NamedTuple):
-    """The tested server, `left`, and the reference, `right`."""
+    """The two servers being compared: `left` is the tested server, and `right` is the reference, usually Kafka."""
 
     left: OwnedTarget
     right: Reference
     served: Mapping[str, tuple[Served, Served]]
-    """The versions that `left` and `right` advertise, by listener ("" or ON_CONTROLLER)."""
+    """The API versions that the two servers advertise, as (left, right), for the broker and the controller listener.
+
+    The broker listener has the key "", and the controller listener has the key ON_CONTROLLER.
+    """
     timeout_s: float = TIMEOUT_S
 
     def plan(self, *, is_short: bool = False, is_first: bool = True) -> Plan:
@@ -119,7 +122,7 @@ class PairSpec(NamedTuple):
     is_strict: bool = False
 
     def make(self, name: str, settings: Mapping[str, str]) -> OwnedTarget:
-        """Create the target for one of the two servers, without starting it."""
+        """Create one of the two servers from its name or address, without starting it."""
         target = providers.make(name, settings, self.provider, self.access, is_disposable=self.is_disposable)
         if settings is KINDS["guarded"] and isinstance(target, ProcessTarget):
             users.open_listener(target)
@@ -182,7 +185,10 @@ def running(
 def started(
     left: OwnedTarget, right: Reference, ends: dict[str, str] | None = None, timeout_s: float = TIMEOUT_S
 ) -> Iterator[Pair]:
-    """Start two targets that have already been created, and remove them after the `with` block, as `running` does."""
+    """Start two servers in parallel, and yield them as a `Pair`. Stop and remove them after the `with` block.
+
+    A shutdown error is stored in the dict `ends` if that is given, and is raised otherwise.
+    """
     targets = [left] if isinstance(right, RecordedKafka) else [left, right]
     with ExitStack() as stack:
         for target in reversed(targets):

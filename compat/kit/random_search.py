@@ -75,12 +75,16 @@ class _Search:
         return run.steps[-1]
 
     def differences(self, version: int, draws: Draws) -> list[Difference]:
-        """Send one request to both brokers, and return the differences that have no known reason."""
+        """Send the random request that `draws` selects to both brokers, and return the undocumented differences."""
         answers = self.ask(version, draws)
         return [] if answers is None else unexplained(self.case, *answers)
 
     def shrink(self, version: int, taken: Sequence[int], found: Sequence[Difference]) -> list[Difference]:
-        """Find the smallest request whose responses still differ in a field of `found`, and return its differences."""
+        """Minimize a random request that got different responses, and return the smallest request's differences.
+
+        `taken` has the random choices that built the request. A smaller request is accepted only if it still differs in
+        one of the same fields as in `found`.
+        """
         best, smallest = list(found), list(taken)
         places = set(map(place, found))
         tries = 0

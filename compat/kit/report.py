@@ -21,14 +21,14 @@ class Counts(TypedDict):
 
 
 class VersionRow(Counts):
-    """The responses of one API version."""
+    """The counts of equal and differing responses for one version of one API."""
 
     api: str
     version: int
 
 
 class CauseInCase(TypedDict):
-    """How one cause appears in one test case: its worst grade, and the affected responses, steps and versions."""
+    """How one problem shows in one test case: its worst severity, and the affected responses and API versions."""
 
     grade: str
     responses: int
@@ -38,7 +38,10 @@ class CauseInCase(TypedDict):
 
 
 class CaseFindings(TypedDict, total=False):
-    """The keys of a case's row that describe its graded differences. Empty values are left out."""
+    """The optional keys of a test case's result: the problems found, and which responses were compared.
+
+    A key is left out if its value is empty.
+    """
 
     not_counted: dict[str, int]
     """The number of responses excluded from the score, by reason, e.g. because an earlier step had diverged."""
@@ -47,7 +50,7 @@ class CaseFindings(TypedDict, total=False):
 
 
 class CaseRow(Counts, CaseFindings):
-    """The result of one case."""
+    """The result of one test case: its counts of equal and differing responses, and the problems found."""
 
     case: str
     known: list[int]
@@ -86,7 +89,7 @@ class Texts(TypedDict):
 
 
 class Score(Counts):
-    """The totals of all cases."""
+    """The counts of equal and differing responses over all test cases, in total, by API version and by case."""
 
     cases: int
     answers: int
@@ -101,7 +104,7 @@ class Score(Counts):
 
 
 class ApiVersions(TypedDict):
-    """Some versions of one API."""
+    """An API name with a list of its versions, for example those that went untested."""
 
     api: str
     versions: list[int]
@@ -151,7 +154,7 @@ class Cause(TypedDict):
     effect: str
     example: Example
     command: str
-    """The command line that repeats the example."""
+    """A command line that reproduces this problem."""
     responses: int
     cases: list[str]
     versions: dict[str, list[int]]
@@ -180,7 +183,7 @@ class HasCauses(TypedDict):
 
 
 class Cell(HasCauses):
-    """A verdict such as "works" or "broken", for a Kafka feature or for one scenario of a client library."""
+    """A verdict in the report, such as "works" or "broken", on a Kafka feature or on one use of a client library."""
 
     verdict: str
     missing: list[str]
@@ -188,7 +191,7 @@ class Cell(HasCauses):
 
 
 class FeatureRow(Cell):
-    """The verdict on one feature of Kafka."""
+    """Whether one Kafka feature, such as transactions, works on the tested server."""
 
     feature: str
     kips: list[int]
@@ -216,7 +219,7 @@ class UseCell(Cell, total=False):
 
 
 class ClientRow(TypedDict):
-    """One row of the client table."""
+    """The results for one client library: whether each scenario, such as producing, works with the tested server."""
 
     client: str
     version: str
@@ -224,7 +227,7 @@ class ClientRow(TypedDict):
 
 
 class Verdicts(TypedDict, total=False):
-    """The feature table and the client table."""
+    """The report's two tables of what works with the tested server: one by Kafka feature, and one by client library."""
 
     features: list[FeatureRow]
     clients: list[ClientRow]
@@ -256,27 +259,27 @@ class PairFacts(Coverage, total=False):
     prefix: str
     random: RandomSearch
     left_behind: str
-    """A sentence about what the cleanup could not remove."""
+    """A sentence that lists the test resources, such as topics, that the kit could not delete from the server."""
 
 
 class CaseResults(PairFacts, Score, Verdicts):
-    """The part of the report that comes from the cases."""
+    """The part of the report that comes from comparing the two servers' responses in the protocol test cases."""
 
     errors: NotRequired[dict[str, list[str]]]
-    """The reference's error codes, by API."""
+    """The names of the error codes that the reference server returned during the run, by API."""
     broken: dict[str, str]
     """The parts of the run that could not finish, each with the reason."""
     left_out: int
     causes: NotRequired[list[Cause]]
     grades: NotRequired[dict[str, int]]
     allowed: NotRequired[dict[str, int]]
-    """The number of differences that a correct server may have, by reason."""
+    """How many differences were accepted as harmless, for example because they depend on server settings, by reason."""
     not_repeated: NotRequired[list[UnconfirmedCause]]
     needs_live_kafka: NotRequired[list[str]]
 
 
 class SuiteCounts(TypedDict):
-    """The result of a client suite on one server. `failed` and `skipped` have the reason for each test."""
+    """The result of a client test suite on one server. `failed` and `skipped` map test names to reasons."""
 
     passed: int
     failed: dict[str, str]
@@ -289,14 +292,14 @@ class SuiteRow(TypedDict):
     suite: str
     version: str
     lost: dict[str, str]
-    """The tests that should have passed, each with its failure."""
+    """The tests that are required to pass but did not, each with its failure message."""
     gained: list[str]
     """The tests that passed, but are not yet on the suite's list of tests that must pass."""
     against: NotRequired[SuiteCounts]
     target: NotRequired[SuiteCounts]
     not_run: NotRequired[str]
     left_out: NotRequired[str]
-    """Why some of its tests did not run."""
+    """The reason if some of the suite's tests were not run."""
 
 
 class CheckRow(HasCauses):
@@ -306,7 +309,7 @@ class CheckRow(HasCauses):
     guarantee: str
     result: str
     reason: str
-    """Why the check could not be completed, or ""."""
+    """Why the load test could not be completed, or ""."""
     records: int
     transactions: int
     commits: int
@@ -320,7 +323,10 @@ class Workload(TypedDict):
 
 
 class Change(TypedDict):
-    """One change since the baseline. `cause` is the id of the related `Cause`, or "" if there is none."""
+    """One difference from the baseline report, which is an earlier run's result.
+
+    `cause` is the id of the related problem in the report's `causes`, or "" if there is none.
+    """
 
     case: str
     cause: str
@@ -328,7 +334,10 @@ class Change(TypedDict):
 
 
 class Changes(TypedDict):
-    """The comparison with a baseline. Only `worse` fails the run. `fixed` has the ids of the causes that are gone."""
+    """What has changed since the baseline report.
+
+    Only the regressions in `worse` make the run fail. `fixed` has the ids of the problems that are gone.
+    """
 
     worse: list[Change]
     fixed: list[str]
@@ -343,7 +352,7 @@ class Options(TypedDict):
     short: bool
     quick: NotRequired[bool]
     is_part: bool
-    """Whether the run had `--only`."""
+    """Whether the run was limited to some of the tests with `--only`."""
     restart: NotRequired[bool]
     disposable: NotRequired[bool]
     strict: NotRequired[bool]

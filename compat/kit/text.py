@@ -28,7 +28,7 @@ from compat.kit.report import (
 WIDTH = 140
 """The width at which long lines are wrapped."""
 WORST = 10
-"""The number of causes that a report shows in full at its beginning."""
+"""How many of the worst problems the report describes in full detail."""
 _MORE_CAUSES = 20
 _REASONS = 12
 
@@ -39,7 +39,7 @@ _LEGEND = "= equal  ~ documented  c cosmetic  u unusual  ! serious  ? not graded
 
 
 def verdict(row: Counts) -> str:
-    """Return the worst result among a row's responses."""
+    """Return the worst category that has any responses in `row`: "unexplained", "explained" or "equal"."""
     return "unexplained" if row["unexplained"] else "explained" if row["explained"] else "equal"
 
 
@@ -95,7 +95,10 @@ def _lines(report: Report) -> Iterator[str]:
 
 
 def causes_by_id(report: Report) -> dict[str, tuple[int, Cause]]:
-    """Map each cause id to (its number in the report, its row). A merged cause maps to the row it was merged into."""
+    """Map each problem id to its number and its entry in the report.
+
+    A problem that was merged into another one maps to that one's number and entry.
+    """
     numbered = enumerate(report.get("causes", ()), 1)
     return {
         name: (number, row) for number, row in numbered for name in (row["id"], *(part["id"] for part in row["also"]))
@@ -184,7 +187,11 @@ def new_in_baseline(report: Report) -> list[str]:
 
 
 def check_result(report: Report, row: CheckRow) -> str:
-    """Describe the result of one check of the workload."""
+    """Format the result of one load test for the report.
+
+    The details in parentheses are the numbers of the problems found, or else why the test did not finish, or else how
+    many records, transactions and commits it made.
+    """
     numbers = {"record": row["records"], "transaction": row["transactions"], "commit": row["commits"]}
     counts = [counted(number, noun) for noun, number in numbers.items() if number]
     details = [f"#{number}" for number in cause_numbers(report, row)] or ([row["reason"]] if row["reason"] else counts)
@@ -219,7 +226,7 @@ def worse_by_cause(report: Report) -> dict[str, list[Change]]:
 
 
 def cause_numbers(report: Report, cell: HasCauses) -> list[int]:
-    """Return the numbers of the causes that break a feature or a client."""
+    """Return the numbers under which the report lists the problems that affect `cell`, such as a feature's row."""
     causes = causes_by_id(report)
     return sorted({causes[cause][0] for cause in cell["causes"]})
 
@@ -239,7 +246,7 @@ def has_matrix(report: Report) -> bool:
 
 
 def worst_grades(report: Report) -> dict[tuple[str, int], str]:
-    """Return the worst grade of each API version that has a finding."""
+    """Return the worst severity found for each (API, version) in which the two servers' responses differ."""
     grades: dict[tuple[str, int], str] = {}
     for cause in (cause for row in report["by_case"] for cause in row.get("causes", {}).values()):
         for api, version, grade in cause["versions"]:
@@ -271,7 +278,7 @@ def _client_cell(report: Report, cell: UseCell | None) -> str:
 
 
 def evidence(cell: UseCell) -> str:
-    """Return the label that says what a client's verdict rests on: "predicted", "ran", or e.g. "run failed"."""
+    """Return a label for how a client library's result was obtained: "predicted", "ran", or e.g. "run failed"."""
     outcome = cell.get("run", {}).get("outcome", NOT_RUN)
     if outcome == PASSED and cell["verdict"] == WORKS:
         return "ran"
@@ -279,7 +286,7 @@ def evidence(cell: UseCell) -> str:
 
 
 def client_notes(report: Report) -> Iterator[str]:
-    """Yield the sentences below the client table, which explain each run that did not pass."""
+    """Yield the footnotes for the report's table of client libraries, such as why a library's test did not pass."""
     by_detail: dict[str, list[str]] = {}
     cells = [(row["client"], use, cell) for row in report["clients"] for use, cell in row["uses"].items()]
     for client, use, cell in cells:
@@ -309,7 +316,7 @@ def _text_lines(texts: Texts | None, *, is_detailed: bool) -> Iterator[str]:
 
 
 def by_api(report: Report) -> dict[str, dict[int, VersionRow]]:
-    """Return the rows of `api_versions` by API and version."""
+    """Return the report's response counts as a nested dict: {API name: {version: counts}}."""
     rows: dict[str, dict[int, VersionRow]] = {}
     for row in report["api_versions"]:
         rows.setdefault(row["api"], {})[row["version"]] = row

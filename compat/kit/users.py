@@ -33,7 +33,7 @@ USERS: Final[Mapping[str, Right | None]] = {
         for operation in _OPERATIONS[resource_type]
     },
 }
-"""The permission of each user. A user's password is the same as the name."""
+"""Maps each test user to the one operation that it is allowed, or to None. Each password equals the user name."""
 LISTENER: Final = "USERS"
 _PASSWORDS: Final = " ".join(f'user_{name}="{name}"' for name in USERS)
 SETTINGS: Final[Mapping[str, str]] = {
@@ -49,7 +49,7 @@ SETTINGS: Final[Mapping[str, str]] = {
 
 
 def open_listener(target: ProcessTarget) -> None:
-    """Add a listener for these users to a target. Call this before the target starts."""
+    """Add a SASL listener through which the test users can log in. Call this before the broker starts."""
     assert isinstance(target, KafkaTarget | KlammTarget)
     settings = target.properties if isinstance(target, KafkaTarget) else target.overrides
     target.users_port = free_port()

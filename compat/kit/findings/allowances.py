@@ -39,7 +39,7 @@ _FIELDS: Final[Mapping[str, str]] = {
     ),
     **dict.fromkeys(("statusDetail", "sessionId"), OPTIONAL),
 }  # fmt: skip
-"""Fields that may have any value."""
+"""The response fields whose value may differ from the reference server's, each with the reason."""
 
 _IN_ANY_ORDER: Final[Mapping[str, tuple[str, ...]]] = {
     "Metadata": ("partitions",),
@@ -73,13 +73,16 @@ _STEPS: Final[Mapping[str, tuple[str, str]]] = {
     "configs.broker_loggers": (".*", SETTINGS),
     "metadata.describe_topic_partitions": ("more than the server's limit.*|unknown between", SETTINGS),
 }
-"""The steps in which any valid response is allowed: case name -> (regex for the step's description, reason)."""
+"""The requests for which any valid response is accepted, as {test case: (regex for the request's label, reason)}."""
 
 _STEPS_ON_CLUSTERS: Final[Mapping[str, tuple[str, str]]] = {
     "fetch_kinds.sessions_whose_topic_is_replaced": ("made anew.*|closed", BROKERS),  # it may get another leader
     "streams_groups.refused_topics": (".*", BROKERS),  # it asks for more replicas than one broker can hold
 }
-"""The steps in which a multi-broker server may send any valid response: case name -> (description regex, reason)."""
+"""The requests for which any valid response is accepted if the server has several brokers.
+
+The format is {test case: (regex for the request's label, reason)}.
+"""
 _WITH_DEFAULT_PARTITIONS: Final = ("metadata.auto_creation", "random_requests.Metadata", "topics.create")
 """Cases that create topics with the server's default partition count, so the number of partitions may differ."""
 _WITH_SHARE_ASSIGNMENTS: Final = ("share_groups.share_consumers_share", "share_groups.topics_of_share_consumers")
@@ -92,7 +95,10 @@ _BY_SETTINGS: Final[Mapping[int, str]] = {
     errors.THROTTLING_QUOTA_EXCEEDED: "(Create|Delete)(Topics|Partitions)",
     errors.GROUP_MAX_SIZE_REACHED: "JoinGroup|.*GroupHeartbeat",
 }
-"""Errors that a setting can cause or prevent, each with a regular expression for the APIs that it applies to."""
+"""Error codes that depend on a server's settings, so that it is no bug if only one of two servers returns them.
+
+Each maps to a regex for the APIs to which this applies.
+"""
 _USUAL_METADATA_CHARACTERS: Final = 100
 _USUAL_SESSION_MS: Final = range(10_000, 60_001)
 _USUAL_TRANSACTION_MS: Final = range(1_000, 60_001)
@@ -197,7 +203,10 @@ class Allowances:
         return ""
 
     def _of_config(self, step: Step, mismatch: Mismatch) -> str:
-        """Allow different config defaults. Only the values that a case set on its own topic must be equal."""
+        """Return a reason to allow the mismatch if it only reflects different config defaults, or else "".
+
+        Only the values that a test case has set on its own topic must be equal.
+        """
         if ".configs" not in mismatch.path or step.api not in ("DescribeConfigs", "CreateTopics"):
             return ""
         if mismatch.kind in (Kind.MISSING, Kind.EXTRA) and mismatch.field == "configs":
@@ -211,7 +220,7 @@ class Allowances:
         return ""
 
     def _of_topic(self, case: str, step: Step, request: Any, mismatch: Mismatch) -> str:
-        """Allow the server's defaults for the partition count and the replication factor."""
+        """Return a reason to allow a mismatch that comes from a default partition or replica count, or else ""."""
         if mismatch.field in ("numPartitions", "replicationFactor") and -1 in _values(
             request, "num_partitions", "replication_factor"
         ):

@@ -26,7 +26,10 @@ WORDING: Final = "field/wording"
 OUTAGE: Final = "server/gone"
 UNREACHABLE: Final = "address/unreachable"
 CREATE_TOPIC: Final = "CreateTopics"
-"""A special case name: `--exchange CreateTopics:VERSION` repeats the kit's attempt to create its first topic."""
+"""The name to give `--exchange` in place of a test case, to repeat the kit's attempt to create its first topic.
+
+For example, `--exchange CreateTopics:7` tries that in version 7.
+"""
 _CASES_WITH_ADDRESSES: Final = {
     "FindCoordinator": "everyday.committed_offsets",
     "DescribeCluster": "metadata.describe_cluster",
@@ -54,11 +57,11 @@ class Causes:
         self._of_the_server: list[Cause] = []
 
     def has(self, cause: str, grade: Grade = Grade.COSMETIC) -> bool:
-        """Return whether a cause has been found with this grade or a worse one."""
+        """Return whether the problem with the id `cause` has already been found, with severity `grade` or worse."""
         return cause in self._findings and rank(_example(self._findings[cause]).grade) <= rank(grade)
 
     def describe(self, finding: Finding) -> UnconfirmedCause:
-        """Return the report entry for a finding that has not been reproduced in a second run."""
+        """Return the report entry for a difference that appeared in only one of a test case's two runs."""
         return {
             "id": finding.cause,
             "case": finding.case,
@@ -67,7 +70,10 @@ class Causes:
         }
 
     def add_about_topics(self, target: object) -> None:
-        """Report a problem if CreateTopics is missing or fails. This does not change the response counts."""
+        """Add a problem to the report if the server lacks CreateTopics, or failed to create a simple topic.
+
+        This does not change the counts of equal and differing responses.
+        """
         if isinstance(target, ExternalTarget) and target.topics.failure:
             failed, working = target.topics.failed_version, target.topics.version
             effect = "Applications and tools cannot create their topics."
@@ -156,7 +162,10 @@ class Causes:
             yield cause_row(f"address/{api}", grade, summary, effect, example, self._rerun + only)
 
     def add_wording(self, difference: Difference) -> None:
-        """Add one cause for all differently worded error messages. This does not change the response counts."""
+        """Report that error messages are worded differently, with `difference` as the example.
+
+        Only the first call adds an entry. This does not change the counts of equal and differing responses.
+        """
         if all(row["id"] != WORDING for row in self._of_the_server):
             case, number, api, version, note, path, ours, theirs = difference
             example: Example = {"case": case, "step": number, "api": api, "version": version, "request": note}
@@ -192,7 +201,10 @@ class Causes:
             )
 
     def as_json(self) -> list[Cause]:
-        """Return the causes, worst first. A cause that only ever accompanies another one is merged into that one."""
+        """Return the report's list of problems, worst first.
+
+        A problem that only ever occurs together with another one is merged into that one's entry.
+        """
         merged: list[tuple[list[Finding], list[Finding]]] = []
         for findings in sorted(self._findings.values(), key=_order):
             main = next((pair for pair in merged if _is_part_of(findings, pair[0])), None)
@@ -248,7 +260,10 @@ def cause_row(cause: str, grade: Grade, summary: str, effect: str, example: Exam
 
 
 def _example(findings: list[Finding]) -> Finding:
-    """Pick the finding that illustrates a cause: the first with the worst grade, preferring an `everyday` case."""
+    """Among the differences that one problem caused, pick the one to show as its example in the report.
+
+    This is the first of the most severe ones, preferably from a test case that imitates real clients (`everyday.*`).
+    """
     return min(findings, key=lambda finding: (rank(finding.grade), not finding.case.startswith("everyday.")))
 
 
@@ -257,7 +272,11 @@ def _steps(findings: list[Finding]) -> set[tuple[str, int]]:
 
 
 def _order(findings: list[Finding]) -> tuple[int, bool, int, int, str]:
-    """Return a cause's sort key. Within a grade, wrong data comes first, then the causes that affect the most cases."""
+    """Return the key by which a problem is sorted in the report, given the differences that it caused.
+
+    Problems are sorted by severity. Among the serious ones, wrong data comes first. Then come the problems that affect
+    the most test cases.
+    """
     example = _example(findings)
     is_about_data = example.mismatch.kind == Kind.RECORDS or example.mismatch.field in _ABOUT_DATA
     cases = len({finding.case for finding in findings if finding.grade == example.grade})

@@ -137,7 +137,7 @@ ERRORS: Final[Mapping[int, str]] = {
         "A member needs this error to give up its partitions and rejoin.",
     ),
 }
-"""The errors from which clients recover in a specific way, so that no other error code can replace them."""
+"""The error codes that clients handle specially, so that a server must return exactly these. Each has the reason."""
 
 SAME_REACTION: Final = (
     {errors.NONE, errors.DUPLICATE_SEQUENCE_NUMBER},

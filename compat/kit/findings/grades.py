@@ -32,12 +32,12 @@ _IGNORED: Final = "Clients do not act on this."
 
 
 def rank(grade: str) -> int:
-    """Return 0 for the worst grade, and higher numbers for the milder ones."""
+    """Return a sort key for a severity such as "serious": 0 for the worst, and higher numbers for milder ones."""
     return list(Grade).index(Grade(grade))
 
 
 def grade_of(case: str, step: Step, mismatch: Mismatch) -> tuple[Grade, str]:
-    """Return a mismatch's grade, and a sentence that describes its effect on clients."""
+    """Rate how severe a difference between two responses is. Also return a sentence about its effect on clients."""
     grade = Grade.SERIOUS if is_ordinary(case, step.request) else Grade.UNUSUAL
     if mismatch.kind == Kind.ERROR:
         return _of_error(grade, mismatch.target, mismatch.reference)
@@ -82,7 +82,7 @@ def _of_error(grade: Grade, target: int, reference: int) -> tuple[Grade, str]:
 
 
 def _use_of(step: Step, mismatch: Mismatch) -> str | None:
-    """Return what clients do with the field, or None if they ignore the mismatch."""
+    """Return a sentence on how real clients use the field that differs, or None if they ignore the difference."""
     field, api = mismatch.field, step.api.partition(" ")[0]
     if mismatch.target is None and not mismatch.is_beside_error and (api, field) in client_use.NOT_NULL:
         return client_use.NOT_NULL[api, field]

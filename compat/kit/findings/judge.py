@@ -49,7 +49,7 @@ If the kit has to fall back from such a version to an older one, the server's st
 
 
 class Finding(NamedTuple):
-    """A difference that the report shows, with the step on each server."""
+    """One reportable difference between the two servers' responses, with its severity and its effect on clients."""
 
     case: str
     target: Step
@@ -60,7 +60,10 @@ class Finding(NamedTuple):
 
     @property
     def cause(self) -> str:
-        """The id that findings with the same cause share. It is the same in every run."""
+        """An id for the underlying problem, such as "Fetch/fails/UNKNOWN_SERVER_ERROR", used to group findings.
+
+        It is the same in every run.
+        """
         api, (kind, _, field, target, reference, _, is_beside_error) = self.target.api, self.mismatch
         if self.is_about_ignored_settings:
             return "CreateTopics/ignores-settings"
@@ -99,17 +102,17 @@ class Finding(NamedTuple):
 
 
 class Verdict(NamedTuple):
-    """The result of one case."""
+    """The result of comparing two servers in one test case: the differences to report, and the scored responses."""
 
     steps: list[tuple[Step, Step]]
-    """The steps that count, of the tested server and of the reference."""
+    """The responses that count towards the score, as pairs of (tested server, reference server)."""
     findings: list[Finding]
     skipped: Counter[str]
     """The number of requests that were not sent, for each reason."""
     not_counted: Counter[str]
-    """The number of responses that do not count, for each reason."""
+    """The number of responses that are left out of the score, for each reason."""
     allowed: Counter[str]
-    """The number of responses that count as equal although a field differs, for each reason."""
+    """The number of responses that count as equal because their differences are harmless, for each reason."""
 
 
 def judge(
@@ -240,7 +243,11 @@ class _Judge:
             self._weigh(target, reference, mismatches(target.outcome, reference.outcome, self._variables, request))
 
     def add_stop(self, stop: Step) -> None:
-        """Record that the case stopped early on the tested server, and blame the last request that it sent."""
+        """Handle a test case that an exception stopped on the tested server.
+
+        This is reported as a failure of the last request that was sent, unless an earlier difference or a skipped
+        request explains it.
+        """
         api, version = (stop.sent.api, stop.sent.version) if stop.sent else ("ApiVersions", 0)
         target = stop._replace(api=api, version=version, note=SETUP)
         if reason := self._excuse_for_a_stop or self._why_parted(target):

@@ -25,18 +25,18 @@ _EMPTY: Final[tuple[Json, ...]] = (None, "", [], ABSENT)
 
 class Kind(StrEnum):
     FAILURE = "failure"
-    """One of the servers sent no valid response."""
+    """Only one of the servers sent a valid response, or the two failed in different ways."""
     ERROR = "error"
     VALUE = "value"
     NULL = "null"
-    """One server sends null, and the other an empty string or list."""
+    """One server sends null where the other sends an empty string or list."""
     MISSING = "missing"
-    """A list lacks an entry that the reference's list has."""
+    """A list in the tested server's response lacks an entry that the reference server's response has."""
     EXTRA = "extra"
     ORDER = "order"
     RECORDS = "records"
     STUCK = "stuck"
-    """The case could not continue after a setup request, although that request returned no error."""
+    """A setup request returned no error, but did not have the effect that the test case needed in order to go on."""
 
 
 class Mismatch(NamedTuple):
@@ -195,7 +195,7 @@ def _as_list(value: Json) -> list[Json]:
 
 
 def _are_structs(target: Json, reference: Json) -> bool:
-    """Return whether the values are lists of entries. One of them may be null or empty."""
+    """Return whether both values are lists of structs (dicts). A null or empty value counts as such a list."""
     items = [*_as_list(target), *_as_list(reference)]
     are_lists = all(isinstance(value, list) or value in _EMPTY for value in (target, reference))
     return are_lists and all(isinstance(item, dict) for item in items)

@@ -53,13 +53,19 @@ _OPTIONAL: Final[Mapping[str, str]] = {
     "fetch.offsets": "from 7",  # beyond the end
     "produce.several_codecs_read_back": _ALL,
 }
-"""Steps that a client sends only if the application asks for it, e.g. a seek, compression or a small fetch limit."""
+"""Selects the requests that a client sends only if the application asks for it, e.g. for a seek or compression.
+
+The format is {test case: regex for the request's label}.
+"""
 
 _PIPELINED: Final[Mapping[str, str]] = {
     "everyday.idempotence": "a retry of the first batch|.*overtaken.*",
     "everyday.five_batches_in_flight": "a retry of batch [2-5] of 6",
 }
-"""Ordinary steps that a producer sends only if it can have several batches of one partition in flight."""
+"""Selects the requests that a producer sends only if it allows several batches per partition in flight.
+
+The format is {test case: regex for the request's label}.
+"""
 
 _OCCASIONAL: Final[Mapping[str, str]] = {
     "everyday.produce_and_consume": ".*(middle|later batch|latest).*",
@@ -75,7 +81,10 @@ _OCCASIONAL: Final[Mapping[str, str]] = {
     "fetch.offsets": "from [1-6]",
     "pending_offsets.committed_or_aborted": _ALL,
 }
-"""Ordinary steps that a client sends only in some situations, such as a retry after a lost response."""
+"""Selects the requests that real clients send only in some situations, such as a retry after a lost response.
+
+The format is {test case: regex for the request's label}.
+"""
 
 
 def is_ordinary(case: str, note: str) -> bool:
@@ -83,7 +92,10 @@ def is_ordinary(case: str, note: str) -> bool:
 
 
 def is_sent_by_default(client: str, case: str, note: str) -> bool:
-    """Return whether `client` sends this ordinary request with its default settings."""
+    """Return whether the library `client`, with default settings, sends the request labelled `note` in `case`.
+
+    The caller must already know that some real client sends this request.
+    """
     is_of_another_client = case.startswith("client_batches.") and not note.startswith(f"{client}-")
     needs_pipelining = clients()[client].get("has_one_batch_in_flight") and _is_listed(_PIPELINED, case, note)
     return not (is_of_another_client or needs_pipelining or _is_listed(_OPTIONAL, case, note))

@@ -88,7 +88,7 @@ def _sentence(finding: Finding, api_count: int) -> str:
 
 
 def values_of(finding: Finding) -> tuple[str, str]:
-    """Return the value of the tested server and that of the reference, as text."""
+    """Format the two differing values of a finding for the report, as (tested server's, reference server's)."""
     kind, _, _, target, reference, _, _ = finding.mismatch
     if kind == Kind.ERROR:
         return error_text(target), error_text(reference)

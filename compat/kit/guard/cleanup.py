@@ -28,7 +28,7 @@ _FAILURES_MAX: Final = 10
 _FAILING_S_MAX: Final = 8.0
 """The cleanup gives up on an API that has kept failing for this long, and at least twice in a row."""
 _COORDINATOR_S_MAX: Final = 20.0
-"""How long a coordinator may be unavailable, for example after a restart."""
+"""How long the cleanup waits for an unavailable coordinator, for example after a restart, before it gives up."""
 _COORDINATOR_AGAIN_S_MAX: Final = 1.0
 """The shorter wait for a coordinator that was already unavailable during an earlier cleanup.
 
@@ -43,7 +43,7 @@ _EXPECTED: Final = {
     errors.NONE, errors.NON_EMPTY_GROUP, errors.GROUP_ID_NOT_FOUND, errors.UNKNOWN_MEMBER_ID,
     errors.UNKNOWN_TOPIC_OR_PARTITION, errors.CONCURRENT_TRANSACTIONS, errors.SECURITY_DISABLED,
 }  # fmt: skip
-"""Error codes that do not suggest that the API is broken."""
+"""Error codes that are normal during cleanup, and so do not count towards giving up on an API."""
 _LISTINGS: Final = ("DescribeAcls", "DescribeClientQuotas", "ListGroups", "ListTransactions")
 """The APIs that list resources. For these, CLUSTER_AUTHORIZATION_FAILED does not count as a cleanup failure."""
 _waited_in_vain: set[tuple[str, str]] = set()
@@ -55,7 +55,7 @@ class _Missing(Exception):
 
 
 class _Broken(Exception):
-    """An API keeps failing."""
+    """The cleanup has given up on an API, because its requests keep failing."""
 
 
 def clean_up(server: Server) -> str:
@@ -142,7 +142,10 @@ class _Cleanup:
                 time.sleep(_PAUSE_S)
 
     def _try(self, step: Callable[[], Iterator[str]]) -> list[str]:
-        """Run one deletion step, and return the resources and errors that call for another pass."""
+        """Call `step` to delete one type of resource. Return the resources that it found, and any request errors.
+
+        A non-empty result means that the cleanup must try again. Resources that it has given up on are left out.
+        """
         names: list[str] = []
         try:
             for name in step():
@@ -223,7 +226,10 @@ class _Cleanup:
                 self._call("AlterClientQuotas", entries=[{"entity": entity, "ops": ops}])
 
     def _transactions(self) -> Iterator[str]:
-        """Abort open transactions by initializing their producers again. The ids stay until they expire."""
+        """Abort the run's open transactions by sending InitProducerId for each.
+
+        The transactional ids themselves cannot be deleted, and stay until they expire.
+        """
         states = ["Ongoing", "PrepareCommit", "PrepareAbort"]
         names = self._ended.transactional_ids
         with suppress(_Missing, _Broken):  # without this API, each id gets a new producer

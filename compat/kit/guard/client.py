@@ -53,7 +53,7 @@ _TO_CONTROLLER: Final = (
     "ListPartitionReassignments",
 )  # fmt: skip
 _TO_ALL: Final = {"ListGroups": "groups", "ListTransactions": "transaction_states"}
-"""The APIs for which each broker returns only its own entries, with the field that holds them."""
+"""The APIs that must be sent to every broker, each with the response field whose lists are then merged."""
 _OF_A_BROKER: Final = (4, 8)
 """The config resource types for a broker's settings and loggers."""
 _ERROR_FIELDS: Final = ("error_code", "partition_error_code")
@@ -83,7 +83,7 @@ class Server:
         self.differing_addresses: set[DifferingAddress] = set()
         """The addresses in responses to any `Client` that contradict Metadata."""
         self.home = -1
-        """The id of the broker that gets the requests which any broker can serve."""
+        """The id of the default broker, used for requests that need no particular leader or coordinator."""
         self.controller = -1
         self.places: dict[tuple[Any, ...], int] = {}
         """The cached leader of each (topic, partition), and the cached coordinator of each (key type, key)."""
@@ -212,7 +212,7 @@ def _brokers_in(cluster: MetadataResponse) -> dict[int, Address]:
 
 
 class Client:
-    """A `WireClient` for a whole cluster. With `node_id`, it sends all requests to that broker."""
+    """A raw Kafka client that routes each request to the right broker, or to the broker `node_id` if that is given."""
 
     def __init__(
         self, server: Server, client_id: str = "compat", timeout_s: float = TIMEOUT_S, node_id: int | None = None
@@ -233,7 +233,10 @@ class Client:
             self._wires.popitem()[1].close()
 
     def send(self, request: Message, version: int) -> int:
-        """Send a request, or raise Refused. Returns the number for `receive`."""
+        """Send a request without waiting, and return a number to pass to `receive`.
+
+        Raises Refused if the request could change the server's existing data.
+        """
         if self._server.guard is not None:
             self._server.guard.check(request, version)
         wires = [self._wire(node_id) for node_id in self._brokers_for(request, version)]
@@ -261,7 +264,10 @@ class Client:
         return self.receive(response, version, self.send(request, version))
 
     def call(self, api: str, newest: int = 99, /, **values: Any) -> Any:
-        """Send a request in the server's newest version up to `newest`. Raises KafkaError if it has none."""
+        """Send a request and return its response, using the highest common version that does not exceed `newest`.
+
+        Raises KafkaError if there is no such version.
+        """
         cls = message_class(f"{api}Request")
         known = APIS[cls.__schema__.key]
         low, high = self.versions().get(known.key, (0, -1))
@@ -346,7 +352,7 @@ def error_codes(response: Message) -> set[int]:
 
 
 def _partitions(request: Any) -> Iterator[tuple[str | bytes, int]]:
-    """Yield the partitions in a request that goes to a leader."""
+    """Yield (topic name or id, partition) for each partition in a request, in order to find its leader."""
     owners = getattr(request, "markers", [request])
     for topic in (topic for owner in owners for topic in _first(owner, "topics", "topic_data")):
         for row in _first(topic, "partitions", "partition_data", "partition_indexes"):
@@ -354,7 +360,7 @@ def _partitions(request: Any) -> Iterator[tuple[str | bytes, int]]:
 
 
 def _keys(request: Any, version: int) -> list[tuple[int, str]]:
-    """Return the type and the value of each coordinator key in a request."""
+    """Return the (key type, key) pairs with which FindCoordinator can find the coordinators for a request."""
     api = api_of(request)
     if "ShareGroupState" in api:
         places = [(topic.topic_id, row.partition) for topic in request.topics for row in topic.partitions]

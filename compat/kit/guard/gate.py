@@ -90,7 +90,10 @@ class _Gate:
             threading.Thread(target=self._accept, args=(listener, node_id), daemon=True).start()
 
     def port_of(self, node_id: int) -> int:
-        """Return the proxy's port for a broker. Brokers that joined after startup share the port of `Server.home`."""
+        """Return the proxy's port for a broker.
+
+        A broker that joined after the proxy started has none of its own, and shares the default broker's port.
+        """
         return int(self._ports.get(node_id, self._ports[self._target.node_id]))
 
     def close(self) -> None:
@@ -108,7 +111,10 @@ class _Gate:
                 threading.Thread(target=self._serve, args=(connection, node_id), daemon=True).start()
 
     def _serve(self, connection: socket.socket, node_id: int) -> None:
-        """Forward one request at a time, as Kafka processes them. A refused request closes the connection."""
+        """Serve one client connection, forwarding its requests one at a time, as Kafka would process them.
+
+        If a request is refused because it could change existing data, the connection is closed.
+        """
         client = None
         try:
             with connection, connection.makefile("rb") as stream:

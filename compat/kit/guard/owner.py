@@ -59,7 +59,10 @@ class Owner:
         )
 
     def move_in(self) -> None:
-        """Create settings, old records, groups, an open transaction, ACLs, quotas, users and feature levels."""
+        """Fill the server with data that the kit must not change.
+
+        This includes settings, old records, groups, an open transaction, ACLs, quotas, users and feature levels.
+        """
         self._set(_BROKER, "", "log.retention.ms", "-1")
         self._set(_BROKER, "1", "log.cleaner.backoff.ms", "12345")
         self._set(_METRICS, "metrics", "interval.ms", "60000")
@@ -98,7 +101,10 @@ class Owner:
                 wait_until(_has_users(client), f"broker {node_id} has the users")
 
     def state(self) -> dict[str, Any]:
-        """Return all state that the protocol shows, except what changes by itself."""
+        """Return a snapshot of the server's topics, groups, settings, ACLs and so on.
+
+        Tests compare the snapshots from before and after a kit run, so values that change by themselves are left out.
+        """
         state: dict[str, Any] = {}
         metadata = self.do("Metadata", topics=None, allow_auto_topic_creation=False)
         state["brokers"] = sorted(broker.node_id for broker in metadata.brokers)

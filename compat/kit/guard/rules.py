@@ -13,7 +13,7 @@ from typing import Any, Final
 from klamm.kproto.schema import Message, Struct
 
 TOPIC, GROUP_CONFIG = 2, 32
-"""Types of config resources."""
+"""The values of `resource_type` for topic configs and group configs."""
 _ACL_RESOURCES: Final = (2, 3, 5)  # topic, group, transactional id
 _ANY, _LITERAL, _PREFIXED = 1, 3, 4
 PARTITIONS_MAX: Final = 100
@@ -30,11 +30,11 @@ READS: Final = frozenset({
     "ListPartitionReassignments", "ListTransactions", "OffsetFetch", "OffsetForLeaderEpoch",
     "ReadShareGroupStateSummary", "SaslAuthenticate", "SaslHandshake", "ShareGroupDescribe", "StreamsGroupDescribe",
 })  # fmt: skip
-"""APIs that change nothing, whatever they name."""
+"""The read-only APIs. Their requests are safe to send, even if they refer to other people's topics or groups."""
 
 
 class Refused(Exception):
-    """A request was not sent. The message has the reason."""
+    """The kit did not send a request, usually because it could change a server's existing data."""
 
 
 def new_prefix() -> str:
@@ -57,7 +57,7 @@ def structs(value: Any) -> Iterator[Any]:
 
 
 def topic_of(row: Struct) -> str | bytes:
-    """Return the topic id or the topic name in a row of a request."""
+    """Return the topic id from a request's topic entry, or the topic name if no id is set."""
     topic_id: bytes = getattr(row, "topic_id", _NO_ID)
     name = next((getattr(row, key) for key in ("name", "topic", "topic_name") if hasattr(row, key)), None)
     return topic_id if topic_id != _NO_ID or name is None else name
@@ -77,12 +77,15 @@ class Guard:
     def __init__(self, prefix: str) -> None:
         self.prefix = prefix
         self.is_closed = False
-        """Set when the cleanup begins. All requests are then refused, so that they create nothing new."""
+        """Whether the cleanup has begun. From then on, all requests are refused, so that nothing new is created."""
         self.has_written = False
         self.allows_topics = True
         """Whether requests may create topics. It is False if the kit cannot confirm that it can delete them again."""
         self.group_configs: set[tuple[str, str]] = set()
-        """The (group, key) of each setting that the run has changed. Not every server can list them."""
+        """The (group id, config name) of each group config that the run has changed, so that the cleanup can reset it.
+
+        They are tracked here because not every server can list them.
+        """
         self.share_states: set[tuple[str, bytes, int]] = set()
         """The (group, topic id, partition) of each share state that the run wrote directly to the share coordinator."""
         self.transactional_ids: set[str] = set()
@@ -93,7 +96,7 @@ class Guard:
         self._added_groups: set[tuple[str, int, int, str]] = set()
 
     def owns(self, name: str | None) -> bool:
-        """Return whether a name belongs to the run."""
+        """Return whether a topic, group or other name belongs to this test run, judging by its prefix."""
         return name is not None and name.startswith(self.prefix) and _PLAIN_NAME.fullmatch(name) is not None
 
     def check(self, request: Message, version: int) -> None:
@@ -112,7 +115,7 @@ class Guard:
         self.has_written = True
 
     def learn(self, request: Any, response: Any) -> None:
-        """Remember the ids in a response, so that later requests may name them."""
+        """Remember what a response has given to this run, such as topic ids, so that later requests may use it."""
         api = api_of(request)
         if api in ("CreateTopics", "Metadata", "DescribeTopicPartitions"):
             self._topic_ids |= {row.topic_id for row in response.topics if self.owns(row.name)} - {_NO_ID}
@@ -213,7 +216,7 @@ class Guard:
         self.group_configs |= {(row.resource_name, config.name) for row in groups for config in row.configs}
 
     def _of_group(self, request: Any, version: int) -> None:
-        """Check that the group belongs to the run.
+        """Raise Refused unless the request's group belongs to this test run.
 
         The topics need no check, because the request changes only the group's offsets and members.
         """

@@ -21,7 +21,7 @@ from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, C
 _SESSIONS_S: Final = (6, 10, 30)
 """The session timeouts that a member tries in turn. The first is the shortest that Kafka allows by default."""
 _REBALANCE_S: Final = 120
-"""The rebalance timeout. It outlasts the check, so that only the session timeout can remove a dead member."""
+"""The members' rebalance timeout. It is longer than the test, so only the session timeout can remove a dead member."""
 _MUST_REJOIN: Final = (errors.REBALANCE_IN_PROGRESS, errors.ILLEGAL_GENERATION, errors.UNKNOWN_MEMBER_ID)
 _VERSION_0: Final = bytes(2)
 """The two-byte version prefix of an encoded subscription or assignment."""
@@ -97,7 +97,7 @@ class _ClassicMember(Worker):
         self._size = int(bytes(own.user_data or b"0"))
 
     def _join_and_sync(self) -> float:
-        """Take part in rebalances until one completes. Returns the time at which the last JoinGroup was sent."""
+        """Send JoinGroup and SyncGroup, retrying until both succeed. Return the time at which the last try began."""
         began_s = time.monotonic()
         while True:
             sent_s = time.monotonic()
@@ -137,13 +137,13 @@ class _ClassicMember(Worker):
 
 
 class Member(_ClassicMember):
-    """A member that, in each round, joins the group, commits offsets a few times, and sometimes leaves."""
+    """A classic group member that repeatedly joins its group, commits offsets a few times, and sometimes leaves."""
 
     def __init__(self, scene: Scene, name: str, group: str, ownership: Ownership, *, is_old: bool = False) -> None:
         super().__init__(scene, name, group, is_old=is_old)
         self._ownership = ownership
         self._former: tuple[str, int, Sequence[int]] = ("", -1, ())
-        """The member id, generation and partitions of the previous round."""
+        """The member id, generation and partitions that this member had before its latest join."""
 
     def round(self) -> None:
         self._ownership.give_up(self.name, range(self._topic.partitions))
@@ -179,7 +179,10 @@ class Member(_ClassicMember):
         return True
 
     def _commit_late(self, joined: Event) -> None:
-        """Send a commit of the previous generation, as a slow thread of a consumer would. The server must reject it."""
+        """Commit with the previous generation for partitions that this member has lost, as a slow consumer might.
+
+        If the server accepts that commit, report an anomaly.
+        """
         member, generation, partitions = self._former
         if lost := [each for each in partitions if each not in self._partitions and generation < self._generation]:
             offsets = dict.fromkeys(lost, 0)
@@ -199,7 +202,7 @@ class Member(_ClassicMember):
 
 
 class Death(Enum):
-    """The moment at which a member dies."""
+    """The situations in which a group member can simulate a crash."""
 
     STABLE = "while the group was stable"
     STATIC = "as a static member, while the group was stable"
@@ -294,7 +297,7 @@ class Survivor(_ClassicMember, SingleTask):
         return at_s > self._schedule.load_ended_s + self._patience_s
 
     def _has_waited_in_vain(self, until_s: float) -> bool:
-        """Return whether the coordinator should have removed the dead member by the time `until_s`.
+        """Return whether the coordinator is overdue, at the time `until_s`, in removing the member that crashed.
 
         That is so if the session timeout plus `--timeout` has passed without a rebalance or a coordinator change, and
         the server responds promptly.

@@ -23,12 +23,18 @@ _NEWEST: Final = {
     "Metadata": 12, "FindCoordinator": 3, "OffsetFetch": 7, "OffsetCommit": 9, "AddPartitionsToTxn": 3,
     "InitProducerId": 5, "EndTxn": 4, "TxnOffsetCommit": 4,
 }  # fmt: skip
-"""The highest version of each API to send by default. Later versions change the layout or use KIP-890 transactions."""
+"""The highest version of each API that load test clients send by default.
+
+Later versions have a different request layout, or use KIP-890 transactions.
+"""
 _OLD_CLIENT: Final = {"Produce": 7, "Fetch": 11, "JoinGroup": 5, "SyncGroup": 3, "Heartbeat": 3, "OffsetCommit": 7}
 """The highest versions that a client with `is_old` sends. It imitates a library without flexible versions."""
 _WITHOUT_TOPIC_IDS: Final = {"Produce": 12, "Fetch": 12}
 _BRIEF_WAITS: Final = (errors.CONCURRENT_TRANSACTIONS, errors.UNSTABLE_OFFSET_COMMIT)
-"""Retriable errors that occur in normal operation. Any other suggests that a leader or coordinator has changed."""
+"""Retriable errors that occur in normal operation.
+
+Any other retriable error is taken as a sign that a leader or coordinator has changed.
+"""
 _BACKOFF_MIN_S, _BACKOFF_MAX_S = 0.01, 0.5
 
 
@@ -66,7 +72,7 @@ class Context:
     schedule: Schedule
     has_second_transaction_protocol: bool
     sweep_s: float
-    """How often the server looks for expired transactions."""
+    """The interval at which the server scans for timed-out transactions in order to abort them."""
 
     def supports(self, api: str, version: int = 0) -> bool:
         low, high = self.versions.get(api, (0, -1))
@@ -97,7 +103,10 @@ class Connections:
     """
 
     def __init__(self, context: Context, name: str, topic: Topic, *, is_old: bool = False, wait_s: float = 0) -> None:
-        """Set up without connecting. `wait_s` is added to every timeout, for clients that send JoinGroup."""
+        """Prepare a client's connections, which are opened on first use.
+
+        `wait_s` is added to every timeout. Group members need this, because JoinGroup can block.
+        """
         self._context, self._name, self._topic = context, name, topic
         self.timeout_s = context.schedule.timeout_s + wait_s
         self._newest = _NEWEST | ({} if any(topic.topic_id) else _WITHOUT_TOPIC_IDS) | (_OLD_CLIENT if is_old else {})
@@ -187,7 +196,7 @@ class Connections:
                 backoff_s = min(2 * backoff_s, _BACKOFF_MAX_S)
 
     def ask(self, kind: int, key: str, api: str, newest: int | None = None, /, **fields: Any) -> Any:
-        """Send a request to a coordinator, with retries."""
+        """Send a request to the coordinator of the group or transaction `key`, with retries. Return the response."""
         return self.retrying(lambda: self.call(self.coordinator(kind, key), api, newest, **fields))
 
     def describe(self) -> Any:

@@ -14,10 +14,10 @@ from compat.kit.workload.worker import Scene, Worker
 from klamm.kproto import errors
 
 _JOIN, _LEAVE = 0, -1
-"""Special member epochs."""
+"""The member epochs with which a ConsumerGroupHeartbeat request joins or leaves the group."""
 _FENCED: Final = (errors.FENCED_MEMBER_EPOCH, errors.UNKNOWN_MEMBER_ID, errors.STALE_MEMBER_EPOCH)
 _REVOKE_HEARTBEATS: Final = 3
-"""For how many heartbeats a member keeps a partition that it has been told to give up."""
+"""How many heartbeats a member waits before it gives up a revoked partition, to simulate a slow consumer."""
 
 
 class ConsumerMember(Worker):

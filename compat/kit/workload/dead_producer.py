@@ -1,4 +1,4 @@
-"""A producer that dies in a transaction. The server must abort that transaction after its timeout."""
+"""A load test client that abandons an open transaction, and checks that the server aborts it after its timeout."""
 
 from __future__ import annotations
 

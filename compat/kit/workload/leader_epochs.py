@@ -90,7 +90,10 @@ class EpochObserver(Producer):
                 self._ledger.report(Kind.WRONG_LEADER_EPOCH, [*history, ended].copy)
 
     def _check_hints(self, partition: int, old_epoch: int) -> None:
-        """Fetch with the old epoch. The response names the current leader and its address (KIP-951)."""
+        """Fetch with an outdated leader epoch, and check the leader's address in the response (KIP-951).
+
+        Report an anomaly if that address differs from the one in Metadata.
+        """
         if not (self._context.supports("Fetch", 16) and any(self._topic.topic_id)):
             return
         rows = [

@@ -21,7 +21,10 @@ from compat.kit.workload.worker import Scene, Worker
 from klamm.kproto.errors import KafkaError, ProtocolError
 
 _LOAD_S: Final = 5.0
-"""The minimum duration of the load. It runs longer if a client has not completed its `rounds_needed` by then."""
+"""The minimum time for which the clients generate load.
+
+The load goes on for longer if a client has not yet completed its minimum number of iterations (`rounds_needed`).
+"""
 _END_S: Final = 40.0
 """The time that clients get to finish after the load, chosen to exceed the longest session timeout (30 s).
 
@@ -32,10 +35,10 @@ NO_RESTART: Final = "pass --restart COMMAND to test this"
 
 @dataclass
 class CheckRun:
-    """The state of one check under load.
+    """The state of one load test, which checks one of Kafka's guarantees with its own topic and clients.
 
-    `ledger` records what the check's clients wrote and read, and is None if the check never started. `gap` says why the
-    check could not be completed, or is empty.
+    `ledger` records what those clients wrote and read, and is None if the test never started. `gap` says why the test
+    could not be completed, or is empty.
     """
 
     ledger: Ledger | None = None

@@ -1,4 +1,4 @@
-"""Commits offsets, and checks that the server returns them."""
+"""Load test clients and helpers that commit group offsets, and check that the server returns the same offsets."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from klamm.kproto import errors
 
 
 def check_offsets(scene: Scene, connections: Connections, group: str, ended: Transaction | None = None) -> None:
-    """Fetch a group's offsets and compare them with the ledger.
+    """Fetch a group's offsets, and report an anomaly if they contradict what the clients have committed.
 
     `ended` is the last transaction that committed offsets for the group, if any. Once it has ended, a persistent
-    UNSTABLE_OFFSET_COMMIT is reported as an anomaly.
+    UNSTABLE_OFFSET_COMMIT is reported as an anomaly too.
     """
     topic, ledger = scene.topic, scene.ledger
     promised = ledger.committed(group)
@@ -68,7 +68,7 @@ def commit(scene: Scene, connections: Connections, group: str, offsets: Mapping[
 
 
 class Committer(Worker):
-    """A consumer with manual assignment. Each round verifies the group's stored offsets, and then commits new ones."""
+    """A consumer outside any group membership, which repeatedly checks its group's offsets and commits new ones."""
 
     def __init__(self, scene: Scene, name: str, group: str, partitions: Sequence[int], *, is_old: bool = False) -> None:
         super().__init__(scene, name, is_old=is_old)

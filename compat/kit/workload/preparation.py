@@ -1,4 +1,4 @@
-"""Finds out what a server supports, and creates the topics of the workload."""
+"""Prepares the load tests: queries which API versions the server supports, and creates the topics."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from klamm.kproto import errors, records
 IN_FLIGHT_MAX: Final = 5
 """The most batches in flight per partition. To detect duplicates, a broker remembers only five per producer."""
 RECORDS_MAX: Final = 20_000
-"""The producers of a topic stop at this number of records, which take about 4 MB."""
+"""The maximum number of records that a load test writes to its topic. They take about 4 MB."""
 _NEW_IDS_MAX: Final = 2_000
 """The most producer ids to request after a restart, to see whether the server issues an old id again.
 
@@ -51,7 +51,7 @@ class Producer(Worker):
         self._acks = acks
         self._transactional_id: str | None = None
         self._produce_version: int | None = None
-        """The highest version to send, if the transaction protocol limits it."""
+        """The highest Produce version to send, or None for the default. Transactional producers set this."""
 
     def round(self) -> None:
         if self._is_full():
@@ -82,7 +82,7 @@ class Producer(Worker):
     def _window(
         self, partitions: Iterable[int], count: int, identity: Identity | None = None, inside: Transaction | None = None
     ) -> list[Batch]:
-        """Return `count` new batches for each partition."""
+        """Build `count` new record batches for each of the partitions, without sending them."""
         return [self._batch(partition, identity, inside) for partition in [*partitions] * count]
 
     def _batch(self, partition: int, identity: Identity | None, inside: Transaction | None) -> Batch:
@@ -103,7 +103,7 @@ class Producer(Worker):
             return self._ledger.writes[self.name][batch.numbers[0]].history()
 
     def _send(self, batches: Sequence[Batch]) -> dict[Batch, Failure]:
-        """Send all batches before reading any response. Return those that have failed, in their order."""
+        """Pipeline Produce requests for all batches, and then read the responses. Return each failed batch's error."""
         results: dict[Batch, Failure | None] = {}
         try:
             for pending, part in self._start(batches):
@@ -113,7 +113,7 @@ class Producer(Worker):
         return {batch: result for batch in batches if (result := results[batch])}
 
     def _send_and_cut(self, batches: Sequence[Batch]) -> None:
-        """Send the batches, read only some of the responses, and close the connections."""
+        """Simulate a lost connection: send the batches, read only some of the responses, and disconnect."""
         with suppress(Failure):
             requests = self._start(batches)
             for pending, part in requests[: self._random.randrange(len(requests))]:

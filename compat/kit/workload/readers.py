@@ -1,4 +1,4 @@
-"""Consumers that follow a topic during the load, or read it afterwards, and pass all records to the checker."""
+"""Load test consumers that read a topic during or after the load, and check its records against what was sent."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from klamm.kproto.compression import CompressionError
 
 _WAIT_MS: Final = 100
 _SMALL_BYTES: Final = 16 << 10
-"""A fetch size so small that most responses begin and end in the middle of a transaction."""
+"""A small fetch size, chosen so that most Fetch responses begin and end in the middle of a transaction."""
 _LARGE_BYTES: Final = 1 << 20
 _NO_SESSION: Final = -1
 _DATA_IS_GONE: Final = (
@@ -48,7 +48,7 @@ class LogReader:
         self._sessions: dict[int, _Session] = {}
         self.high_watermarks: dict[int, int] = {}
         self.epochs: dict[int, dict[int, int]] = {partition: {} for partition in self.checker.positions}
-        """The offset after the last batch of each leader epoch, by partition."""
+        """The end offset of each leader epoch, as seen in the fetched batches: {partition: {leader epoch: offset}}."""
 
     def fetch(self) -> bool:
         """Fetch once from each leader, and return whether any position has moved. Raises Failure."""
@@ -109,7 +109,10 @@ class LogReader:
             positions[partition] = max(positions[partition], batch.next_offset)
 
     def last_fetch(self, write: Write) -> Event:
-        """Return a line for an anomaly report: the offset at which this reader is stuck in `write`'s partition."""
+        """Describe where this consumer is stuck in the partition of `write`, a record that it has failed to read.
+
+        The text has the fetch offset and the high watermark, and becomes part of the report about the missing record.
+        """
         partition = write.partition or 0
         mode = "read_committed" if self._is_committed else "read_uncommitted"
         return now(

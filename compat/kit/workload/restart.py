@@ -23,7 +23,7 @@ _POLL_S: Final = 0.1
 
 
 class RestartFailed(Exception):
-    """The command has failed, has restarted nothing, or has left the server down."""
+    """The user's `--restart` command has failed, has not restarted any broker, or has left the server down."""
 
 
 def restart(command: str, server: Server, timeout_s: float, note: Callable[[str], None]) -> int:
@@ -74,7 +74,10 @@ def _wait(condition: Callable[[], bool], timeout_s: float) -> bool:
 
 
 def _is_closed(wire: WireClient) -> bool:
-    """Return whether the server has closed the connection. The probe request also prevents an idle timeout."""
+    """Send ApiVersions to find out whether the server has closed the connection.
+
+    The request also keeps the server from closing the connection as idle.
+    """
     try:
         wire.ask(ApiVersionsRequest(), 0, ApiVersionsResponse)
     except (OSError, ProtocolError) as error:

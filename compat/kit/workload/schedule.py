@@ -1,4 +1,4 @@
-"""The phases of the workload, which all clients share."""
+"""Tells all load test clients the current phase: generating load, restarting the server, or finishing."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ import time
 
 
 class Cancelled(Exception):
-    """The user has interrupted the run, or the server has not come back."""
+    """Stops a load test client, because the user has interrupted the run or the server restart has failed."""
 
 
 class Schedule:
-    """Tells the clients when to stop, and how long to wait for the server."""
+    """The state that tells load test clients when to stop, and whether the server is being restarted."""
 
     def __init__(self, timeout_s: float, *, has_restart: bool) -> None:
         self.timeout_s, self.has_restart = timeout_s, has_restart

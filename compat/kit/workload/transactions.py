@@ -1,4 +1,4 @@
-"""Transactional producers. They commit, abort, repeat a commit, are replaced by a successor, or die."""
+"""Transactional producers for the load tests, which commit, abort, retry a commit, or get fenced by a new producer."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from compat.kit.workload.producers import Identity, Producer
 from compat.kit.workload.worker import Scene, Worker
 
 LONG_TIMEOUT_S: Final = 60.0
-"""The default transaction timeout of most clients."""
+"""The default transaction timeout of producers in load tests. Most client libraries have the same default."""
 _FIRST_PROTOCOL: Final = {"Produce": 11}
 _SECOND_PROTOCOL: Final = {"Produce": 12, "EndTxn": 5, "TxnOffsetCommit": 5}
-"""The versions that select the protocol of KIP-890, in which the broker adds partitions to the transaction itself."""
+"""The API versions that enable KIP-890 transactions, in which the broker adds partitions to a transaction itself."""
 
 
 class TransactionalProducer(Producer):
@@ -30,7 +30,7 @@ class TransactionalProducer(Producer):
     def __init__(
         self, scene: Scene, name: str, *, is_old: bool = False, is_new: bool = False, timeout_s: float = LONG_TIMEOUT_S
     ) -> None:
-        """Set up the producer. With `is_new`, it uses KIP-890 transactions if the server supports them."""
+        """Set up a transactional producer. With `is_new`, it uses the KIP-890 protocol if the server supports that."""
         super().__init__(scene, name, is_old=is_old)
         self.group = f"{scene.topic.name}-{name}"
         self._transactional_id, self._timeout_s = self.group, timeout_s
@@ -141,7 +141,10 @@ class TransactionalProducer(Producer):
         return Identity(response.producer_id, response.producer_epoch) if self._is_second_protocol else identity
 
     def _be_replaced(self, zombie: Identity, transaction: Transaction, partitions: Sequence[int]) -> None:
-        """Fence this producer with a new epoch, then write and commit with the old one. The commit must fail."""
+        """Fence this producer by initializing a successor, and then write and commit with the old epoch.
+
+        The server must reject that commit.
+        """
         self._connections.cut()
         successor = self._initialize()
         self._send(self._window(partitions[:1], 1, zombie, transaction))
@@ -151,7 +154,10 @@ class TransactionalProducer(Producer):
 
 
 class WaitingProducer(TransactionalProducer):
-    """Keeps a transaction open across the restart, and then commits it, or aborts it with `is_commit=False`."""
+    """A producer that keeps a transaction open while the server restarts.
+
+    Afterwards it commits the transaction, or aborts it if `is_commit` is false.
+    """
 
     holds_across_restart = True
 

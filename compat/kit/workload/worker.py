@@ -1,4 +1,4 @@
-"""The base of the workload's clients. Each has its own thread and its own connections."""
+"""The base class of load test clients. Each client has its own thread and its own connections."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from klamm.kproto import errors
 _FAILURES_MAX: Final = 4
 """A client gives up after this many non-retriable errors without a success. Errors during a restart are ignored."""
 _PAUSE_S: Final = 0.05
-"""The longest pause between two rounds."""
+"""The maximum of the random pause that a client makes between two iterations of its work."""
 _NOT_A_BUG: Final = ("AUTHORIZATION", "AUTHENTICATION", "POLICY", "QUOTA", "UNSUPPORTED", "GROUP_MAX_SIZE")
 """An error whose name contains one of these can result from the server's configuration, so it is not reported."""
 
 
 class Scene(NamedTuple):
-    """The context, topic and ledger that all clients of one check share.
+    """What all clients of one load test share: the server details, the topic, and the record of what was sent.
 
-    Their group ids and transactional ids begin with the topic's name.
+    The clients' group ids and transactional ids begin with the topic's name.
     """
 
     context: Context
@@ -42,7 +42,10 @@ class Worker(threading.Thread, ABC):
     """
 
     rounds_needed = 4
-    """How many rounds must succeed before the restart, and again after it."""
+    """How many calls to `round` must succeed before the load may end.
+
+    If the server is restarted, this many must succeed both before and after the restart.
+    """
     holds_across_restart = False
     """Whether this client keeps work open across the restart, such as a transaction.
 
@@ -59,7 +62,7 @@ class Worker(threading.Thread, ABC):
         self._random = random.Random(name)
         self._apis_before_restart: set[str] = set()
         self.last_failure: Failure | None = None
-        """The latest failure since the last successful round."""
+        """The most recent failed request, or None if a call to `round` has succeeded since."""
 
     @property
     def is_broken_by_restart(self) -> bool:
@@ -106,10 +109,10 @@ class Worker(threading.Thread, ABC):
 
     @abstractmethod
     def round(self) -> None:
-        """Do one piece of work. Raises Failure."""
+        """Do one iteration of this client's work, such as one transaction. Raises Failure if a request fails."""
 
     def finish(self) -> None:
-        """Do what is left after the last round. Raises Failure."""
+        """Do any final work or checks after the load has ended. Raises Failure if a request fails."""
 
     def _hold_until_restart(self) -> None:
         self.is_holding = True
@@ -131,7 +134,7 @@ class Worker(threading.Thread, ABC):
 
 
 class SingleTask(Worker):
-    """A client that stops after one successful round."""
+    """A load test client that does its work only once: it stops as soon as one call to `round` has succeeded."""
 
     rounds_needed = 1
 
