@@ -36,7 +36,7 @@ class Library:
     package: str = ""
     """The name on PyPI, if it is a Python library."""
     oldest: tuple[int, ...] = ()
-    """The oldest release of the Python package that these tests support. An older one counts as not installed."""
+    """The oldest release of `package` with all features that the tests use. An older one counts as not installed."""
 
     @property
     def name(self) -> str:

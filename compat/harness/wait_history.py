@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Final
 
 HOPELESS_S: Final = 4.0
-"""The shorter timeout that is used for a wait if earlier waits on the same server have timed out.
+"""The shorter timeout for a wait that will probably fail, because earlier waits timed out or a request was skipped.
 
 It is still longer than Kafka's default `group.initial.rebalance.delay.ms` of 3 s.
 """

@@ -33,7 +33,7 @@ from compat.kit.report import CaseFindings, CaseResults, CauseInCase, ClientRow,
 from klamm.kproto.release import KAFKA_VERSION
 
 _SLOW_S: Final = 3.0
-"""A test case that takes longer than this spends most of its time waiting, so its rerun can overlap with others."""
+"""A test case that takes longer than this is assumed to be mostly waiting, so its rerun can overlap with others."""
 
 
 class RandomRequests(NamedTuple):

@@ -15,7 +15,11 @@ from klamm import native
 from klamm.cli.main import main as klamm_main
 
 NO_BUG: Final = "none"
-"""The name to pass for a control run without a bug. klamm's fast paths are still disabled, as in runs with a bug."""
+"""The bug name that injects no bug, for a control run.
+
+Injecting a bug also disables klamm's fast paths, which could bypass the patch. The control run disables them too, so
+that the bug is the only difference between the runs.
+"""
 
 
 class BuggyKlamm(PlainKlamm):

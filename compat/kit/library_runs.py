@@ -3,7 +3,7 @@
 Until then, the report only predicts this from the differences in responses. Each library runs the scenarios in
 `compat/clients/uses.py`, such as producing or consuming in a group. The code calls a scenario a "use". Each library has
 its own process. It reaches an existing server through the proxy in `guard/gate.py`, unless that server is disposable,
-needs no TLS or SASL, and advertises only confirmed addresses.
+needs no TLS or SASL, and advertises no address that could lead to another server.
 
 The results go into the report's client table. Each library also gets a row in `report["suites"]`, so that a failed
 scenario affects the exit status, baselines and JUnit output like any other failed client test.

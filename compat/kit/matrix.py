@@ -272,11 +272,14 @@ class Matrix:
 
 
 def add_run(cell: UseCell, run: LibraryRun) -> None:
-    """Store the result of running a real client library in its table cell, and correct the predicted verdict.
+    """Update the report's verdict on one client library and scenario (`cell`) after a test with the real library.
 
-    If the run passed, the bugs that should have made it fail are removed from the cell. Other bugs stay, such as one
-    that affects only retries. A timeout never marks the cell as broken, because the server or this machine may just be
-    slow.
+    Until now, the verdict was only a prediction from the differences in the server's responses.
+
+    - If the test passed, drop the problems that were predicted to fail it. The verdict is "broken" only if others
+      remain, such as one that affects only retries.
+    - If the test failed, the verdict becomes "broken", unless the server lacks a required API.
+    - If the test timed out, "works" becomes "not tested", because the server or this machine may just be slow.
     """
     cell["run"] = run.copy()
     cell.setdefault("predicted", cell["verdict"])  # a resumed report of klamm 0.2 lacks it

@@ -273,7 +273,7 @@ class CaseResults(PairFacts, Score, Verdicts):
     causes: NotRequired[list[Cause]]
     grades: NotRequired[dict[str, int]]
     allowed: NotRequired[dict[str, int]]
-    """How many differences were accepted as harmless, for example because they depend on server settings, by reason."""
+    """How many responses had a harmless difference, such as one due to server settings, by reason."""
     not_repeated: NotRequired[list[UnconfirmedCause]]
     needs_live_kafka: NotRequired[list[str]]
 

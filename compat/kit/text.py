@@ -217,7 +217,10 @@ def _workload_lines(report: Report) -> Iterator[str]:
 
 
 def worse_by_cause(report: Report) -> dict[str, list[Change]]:
-    """Group the regressions since the baseline by cause, worst first. Those without a cause come first, under ""."""
+    """Group the regressions since the baseline report by the id of the problem that caused them.
+
+    The first key is "", if any regressions have no such id. The ids follow, most severe problem first.
+    """
     causes = causes_by_id(report)
     grouped: dict[str, list[Change]] = {}
     for change in sorted(report["baseline"]["worse"], key=lambda change: causes.get(change["cause"], (0,))[0]):

@@ -76,7 +76,7 @@ chose the list's length, and that there are at most `_ELEMENT` of them.
 class Draws:
     """The source of the choices that build a random request: a random generator, or a saved list to replay.
 
-    `taken` lists the choices made so far, so that the same request can be built again.
+    `taken` has the index of each option chosen so far, so that the same request can be built again.
     """
 
     def __init__(self, source: random.Random | Sequence[int]) -> None:

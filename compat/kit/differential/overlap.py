@@ -27,9 +27,10 @@ _MAY_WAIT: Final = ("JoinGroup", "SyncGroup", "Fetch", "ShareFetch")
 _IDLE_S: Final = 0.15
 """A running test case that has recorded no response for this long counts as idle, which lets another case start."""
 _BUSY_MAX: Final = 3
-"""No further test case starts while this many are active, meaning that they got a response within `_IDLE_S`.
+"""The number of busy test cases at which the kit stops starting new ones.
 
-It is above one, so that the kit can process a response while the server handles the next request.
+A case is busy if it has started, or recorded a response, in the last `_IDLE_S` seconds. The limit is above one, so that
+the kit can process a response while the server handles the next request.
 """
 _CASES_MAX: Final = 64
 _POLL_S: Final = 0.02

@@ -56,7 +56,7 @@ class Brokers:
 
 @contextmanager
 def brokers(name: str) -> Iterator[Brokers]:
-    """Yield a `Brokers` that starts klamm or Kafka (`name`) on demand. They are removed when the block exits."""
+    """Yield a `Brokers` that starts klamm or Kafka (`name`) on demand. Remove the brokers when the block exits."""
     with ExitStack() as stack:
         yield Brokers(name, stack)
 

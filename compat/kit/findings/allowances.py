@@ -49,7 +49,11 @@ _IN_ANY_ORDER: Final[Mapping[str, tuple[str, ...]]] = {
     "DescribeProducers": ("topics", "partitions"),
     "DescribeTransactions": ("transactionStates",),
 }
-"""For each API, the lists whose order clients ignore. Normalization does not sort them, as Kafka's order is stable."""
+"""The response lists that a server may return in any order because clients ignore it, as {API: field names}.
+
+These lists are not sorted before the comparison, because Kafka's own order is stable. They therefore need this
+exemption.
+"""
 
 _AFTER_A_TIED_VOTE: Final[Mapping[str, str]] = {
     "groups.pending_member": "first: (joins again|assigns to both)|second: (joins|gets its assignment)",

@@ -112,7 +112,7 @@ class Verdict(NamedTuple):
     not_counted: Counter[str]
     """The number of responses that are left out of the score, for each reason."""
     allowed: Counter[str]
-    """The number of responses that count as equal because their differences are harmless, for each reason."""
+    """The number of scored responses in which a harmless difference was ignored, for each reason."""
 
 
 def judge(

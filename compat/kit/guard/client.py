@@ -53,7 +53,10 @@ _TO_CONTROLLER: Final = (
     "ListPartitionReassignments",
 )  # fmt: skip
 _TO_ALL: Final = {"ListGroups": "groups", "ListTransactions": "transaction_states"}
-"""The APIs that must be sent to every broker, each with the response field whose lists are then merged."""
+"""The APIs that must be sent to every broker, because each broker returns only its own entries.
+
+Each API maps to the response field whose lists are then merged.
+"""
 _OF_A_BROKER: Final = (4, 8)
 """The config resource types for a broker's settings and loggers."""
 _ERROR_FIELDS: Final = ("error_code", "partition_error_code")

@@ -113,7 +113,7 @@ class _Gate:
     def _serve(self, connection: socket.socket, node_id: int) -> None:
         """Serve one client connection, forwarding its requests one at a time, as Kafka would process them.
 
-        If a request is refused because it could change existing data, the connection is closed.
+        The connection is closed if a request could change existing data, or has a version that the kit does not know.
         """
         client = None
         try:

@@ -115,7 +115,10 @@ class Guard:
         self.has_written = True
 
     def learn(self, request: Any, response: Any) -> None:
-        """Remember what a response has given to this run, such as topic ids, so that later requests may use it."""
+        """Note which resources a response shows to belong to this test run, so that `check` allows requests for them.
+
+        These are the ids of the run's topics, its fetch session ids, and the groups added to its transactions.
+        """
         api = api_of(request)
         if api in ("CreateTopics", "Metadata", "DescribeTopicPartitions"):
             self._topic_ids |= {row.topic_id for row in response.topics if self.owns(row.name)} - {_NO_ID}
@@ -242,9 +245,10 @@ class Guard:
         self.share_states |= {(request.group_id, t.topic_id, p.partition) for t in request.topics for p in t.partitions}
 
     def _streams_heartbeat(self, request: Any, version: int) -> None:
-        """Check the group, and the topics and partition counts in its topology.
+        """Raise Refused unless the group and all topics in its topology belong to this test run.
 
-        The server creates a topology's internal topics, with as many partitions as the source topics have.
+        The server creates the topology's internal topics, so none may ask for more than `PARTITIONS_MAX` partitions.
+        Source topics are checked too, because internal topics can inherit their partition count.
         """
         self._of_group(request, version)
         for part in request.topology.subtopologies if request.topology else ():

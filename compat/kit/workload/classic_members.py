@@ -181,7 +181,8 @@ class Member(_ClassicMember):
     def _commit_late(self, joined: Event) -> None:
         """Commit with the previous generation for partitions that this member has lost, as a slow consumer might.
 
-        If the server accepts that commit, report an anomaly.
+        If the server accepts that commit, report an anomaly, unless a restart, a lost connection or an unavailable
+        coordinator came between. The server may have reset its generation numbers then.
         """
         member, generation, partitions = self._former
         if lost := [each for each in partitions if each not in self._partitions and generation < self._generation]:

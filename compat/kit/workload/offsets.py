@@ -68,7 +68,7 @@ def commit(scene: Scene, connections: Connections, group: str, offsets: Mapping[
 
 
 class Committer(Worker):
-    """A consumer outside any group membership, which repeatedly checks its group's offsets and commits new ones."""
+    """A consumer with manual assignment, which repeatedly checks its group's committed offsets and commits new ones."""
 
     def __init__(self, scene: Scene, name: str, group: str, partitions: Sequence[int], *, is_old: bool = False) -> None:
         super().__init__(scene, name, is_old=is_old)

@@ -16,7 +16,7 @@ from klamm.kproto import errors, records
 IN_FLIGHT_MAX: Final = 5
 """The most batches in flight per partition. To detect duplicates, a broker remembers only five per producer."""
 RECORDS_MAX: Final = 20_000
-"""The maximum number of records that a load test writes to its topic. They take about 4 MB."""
+"""The number of records in a load test's topic at which its producers stop. They take about 4 MB."""
 _NEW_IDS_MAX: Final = 2_000
 """The most producer ids to request after a restart, to see whether the server issues an old id again.
 
@@ -71,9 +71,10 @@ class Producer(Worker):
             raise failure
 
     def _is_full(self) -> bool:
-        """Return whether the producers should pause because they have sent their share of `RECORDS_MAX` for now.
+        """Return whether the topic's producers have reached their current record limit, and must pause.
 
-        They may send 40% of it before a server restart, and up to 70% during it. The rest is saved for afterwards.
+        The limit on the total sent is normally `RECORDS_MAX`. If the test restarts the server, the limit is 40% of
+        that before the restart and 70% during it, so that some records are left to send afterwards.
         """
         schedule = self._schedule
         share = 0.7 if schedule.is_restarting else 0.4 if schedule.has_restart and schedule.restart_ended_s < 0 else 1

@@ -12,7 +12,7 @@ class Cancelled(Exception):
 
 
 class Schedule:
-    """The state that tells load test clients when to stop, and whether the server is being restarted."""
+    """Tells load test clients when to stop, how long to wait for the server, and whether it is being restarted."""
 
     def __init__(self, timeout_s: float, *, has_restart: bool) -> None:
         self.timeout_s, self.has_restart = timeout_s, has_restart

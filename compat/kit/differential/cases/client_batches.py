@@ -2,7 +2,7 @@
 
 `client_batches.json` has a batch of three records for each client and codec. The second record has the lowest
 timestamp, a header, and no key (except with platformatic-kafka). The third has the highest timestamp. Some clients do
-not set the batch's max timestamp.
+not set the batch's max timestamp. The snappy batch of java-4.3.1 has only the second and the third record.
 """
 
 from __future__ import annotations

@@ -95,9 +95,11 @@ def _create(run: Run, *replicas: int) -> Topic:
 
 
 class _Layout(NamedTuple):
-    """Three topics with one partition each, placed differently on the real broker and a simulated one.
+    """Three single-partition topics, with replicas on the broker under test and on a fake broker (`Played`).
 
-    `elsewhere` is only on the simulated broker. The other two are on both, and `led_here` is led by the real one.
+    - `elsewhere` has its only replica on the fake broker.
+    - `led_elsewhere` has a replica on each broker, and the fake broker leads.
+    - `led_here` has a replica on each broker, and the broker under test leads.
     """
 
     elsewhere: Topic

@@ -1,4 +1,7 @@
-"""Cases that commit offsets and use classic, consumer and share groups in the way that real clients do."""
+"""Cases that commit offsets and use classic, consumer and share groups in the way that real clients do.
+
+`application.py` has the rules that all `everyday.*` cases follow.
+"""
 
 from __future__ import annotations
 

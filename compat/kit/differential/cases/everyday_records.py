@@ -1,4 +1,7 @@
-"""Cases that produce and consume records in the way that real clients do."""
+"""Cases that produce and consume records in the way that real clients do.
+
+`application.py` has the rules that all `everyday.*` cases follow.
+"""
 
 from __future__ import annotations
 

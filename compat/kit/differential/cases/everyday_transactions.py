@@ -1,4 +1,7 @@
-"""Cases that use transactions in the way that real clients do."""
+"""Cases that use transactions in the way that real clients do.
+
+`application.py` has the rules that all `everyday.*` cases follow.
+"""
 
 from __future__ import annotations
 

@@ -470,8 +470,8 @@ def wrong_requests_of_a_member(run: Run) -> None:
 def pending_member(run: Run) -> None:
     """Test a pending member: one that has received MEMBER_ID_REQUIRED, but has not joined with its new id yet.
 
-    It sends requests in that state, then joins the group's first member, and leaves. The two members prefer different
-    assignment protocols.
+    The group already has a leader, which prefers a different assignment protocol. The new member sends Heartbeat and
+    SyncGroup while it is pending. It then completes its join, gets an assignment, and leaves.
     """
     group = coordinator(run, run.new_name("group"))
     first, second = Member(run, group, "first").enter(), Member(run, group, "second", protocols=PROTOCOLS[::-1])

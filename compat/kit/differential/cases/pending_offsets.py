@@ -181,7 +181,10 @@ def produced(run: Run) -> None:
 
 @case
 def two_producers_in_a_request(run: Run) -> None:
-    """Send transactional batches with different producer ids or epochs in one Produce request. Kafka rejects both."""
+    """Send one Produce request with two transactional batches that differ in their producer id or epoch.
+
+    Kafka rejects both batches with INVALID_PRODUCER_ID_MAPPING, because a request must belong to one transaction.
+    """
     topic = run.topic(2)
     one, two = begin(run), begin(run)
     for version in run.versions(ProduceRequest):

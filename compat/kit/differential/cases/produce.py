@@ -153,7 +153,7 @@ def record(delta: int = 0, timestamp: int = 0, *, key: bytes | None = b"k", head
 
 
 TWO = record(0) + record(1, 1)
-"""Two valid encoded records, used as the default content of the batches that `careless` builds."""
+"""Two valid encoded records: the default content of the batches that `careless` builds, matching its default header."""
 
 
 def careless(body: bytes = TWO, codec: int = 0, *, first: int = TIMESTAMP, highest: int = TIMESTAMP + 1, count: int = 2,

@@ -127,7 +127,8 @@ def beside_each_other(run: Run) -> None:
 def transactional_without_a_transaction(run: Run) -> None:
     """Produce transactional batches for a transaction that was never started.
 
-    Kafka rejects them, because the leader verifies a transaction's first batch with the coordinator (KIP-890).
+    Kafka rejects a batch whose transactional id is unknown, empty or null. The leader verifies a transaction's first
+    batch with the coordinator (KIP-890), but accepts a batch that has no producer id or is not marked as transactional.
     """
     topic = run.topic()
     producer = run.producer_id()

@@ -145,7 +145,7 @@ def _admin_requests(topics: Sequence[Topic], groups: list[str]) -> Requests:
 
 
 def _ask(user: str, run: Run) -> None:
-    """Log in as `user`, grant that user's one ACL, and call each API in its lowest and its highest version."""
+    """Create the ACL of `user`, if it has one, and call each API as that user in its lowest and highest version."""
     right = USERS[user]
     group, txn = run.new_name("group"), run.new_name("txn")
     if right is not None:

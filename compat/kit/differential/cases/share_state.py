@@ -27,7 +27,7 @@ class ShareState:
         self.run, self.topic = run, topic
         self.group = run.new_name("group")
         self.leader_epoch = 0
-        """The leader epoch that `read` puts into its requests. Raising it simulates a new partition leader."""
+        """The leader epoch that `read` sends. Raising it simulates a new partition leader, and fences older ones."""
         for index in range(partitions):
             self._find(index)
 

@@ -174,7 +174,10 @@ def offsets(run: Run) -> None:
 
 
 def _started(run: Run, topic: Topic, before: str, version: int) -> Producer:
-    """Return a new transactional producer. If `before` is "commit" or "abort", it has already ended one that way."""
+    """Return a new transactional producer.
+
+    If `before` is "commit" or "abort", the producer has already committed or aborted one transaction.
+    """
     producer = begin(run)
     if not before:
         return producer

@@ -14,7 +14,10 @@ from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConf
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 
 SETTLED_S = 0.9
-"""How long a log must stay unchanged before a case assumes that retention has finished. It spans several runs."""
+"""How long a log must stay unchanged before a case assumes that retention has finished.
+
+The broker checks retention several times in this period.
+"""
 
 
 def settle(run: Run, topic: Topic, note: str) -> None:

@@ -1,4 +1,4 @@
-"""The base class of random request sequences that produce and read records, in a compacted topic."""
+"""The base class of random request sequences that produce, read and delete records in one compacted topic."""
 
 from __future__ import annotations
 

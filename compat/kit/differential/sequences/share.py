@@ -111,7 +111,7 @@ class Sharer(EpochMember):
     def acknowledge(self, partition: int, kind: int | None = None) -> None:
         """Send ShareAcknowledge with the type `kind` for all records that this member holds in `partition`.
 
-        Without `kind`, acknowledge only some of them, with random types, and sometimes repeat an acknowledgement.
+        Without `kind`, acknowledge some or all of them, with random types, and sometimes repeat an acknowledgement.
         """
         sequence, held = self.sequence, self.held.get(partition, [])
         types = dict.fromkeys(held, kind)
