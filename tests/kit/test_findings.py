@@ -405,3 +405,9 @@ def test_an_unusable_baseline_is_refused(tmp_path, content, message):
         (tmp_path / "baseline.json").write_text(content)
     with pytest.raises(ValueError, match=message):
         baseline.read(tmp_path / "baseline.json", run_with(OLD))
+
+
+def test_a_refused_retry_names_duplicates_as_its_effect():
+    row = ("Produce", 7, "a retry of batch 2 of 6", produced(-1, errors.OUT_OF_ORDER_SEQUENCE_NUMBER), produced(1))
+    (finding,) = verdict_of("everyday.five_batches_in_flight", row).findings
+    assert "stores duplicates" in finding.effect
