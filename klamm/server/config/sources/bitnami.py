@@ -76,12 +76,13 @@ def _add_bitnami(image: ImageSettings) -> None:
 
 
 def _mounted_dir(image: ImageSettings) -> str:
-    return image.variable("KAFKA_MOUNTED_CONF_DIR") or MOUNTED_DIR
+    return image.path(image.variable("KAFKA_MOUNTED_CONF_DIR") or MOUNTED_DIR)
 
 
 def _find(image: ImageSettings, name: str) -> str | None:
     """Return the path of a file in the image's mounted or built-in config directory, or None if it is in neither."""
-    return next(filter(os.path.isfile, (f"{_mounted_dir(image)}/{name}", f"{CONFIG_DIR}/{name}")), None)
+    paths = f"{_mounted_dir(image)}/{name}", image.path(f"{CONFIG_DIR}/{name}")
+    return next(filter(os.path.isfile, paths), None)
 
 
 def _value(image: ImageSettings, variable: str) -> str:
@@ -97,7 +98,8 @@ def _add_stores(image: ImageSettings) -> None:
     if kind not in ("JKS", "PEM"):
         raise ConfigError(_TYPE, image.variable(_TYPE), "JKS or PEM")
     key_name, trust_name = (f"certs/kafka.{store}.{kind.lower()}" for store in ("keystore", "truststore"))
-    key_store, trust_store = _find(image, key_name), image.variable(_TRUST_STORE) or _find(image, trust_name)
+    key_store = _find(image, key_name)
+    trust_store = image.path(image.variable(_TRUST_STORE)) if image.variable(_TRUST_STORE) else _find(image, trust_name)
     needs_key = any(image.listeners[name].endswith("SSL") for name in image.opened) and not image.has(*_KEY_STORE)
     if needs_key or (key_store and trust_store):
         # Bitnami's image does not add this default if a server.properties is mounted.

@@ -10,6 +10,7 @@ KAFKA_LOG4J_ROOT_LOGLEVEL sets the log level, and KAFKA_OPTS can name the JAAS f
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Mapping
 from typing import Final
@@ -22,6 +23,8 @@ from klamm.tuples import NamedTuple
 PREFIX: Final = "KAFKA_"
 BITNAMI_PREFIX: Final = "KAFKA_CFG_"
 CREATE_TOPICS: Final = "KAFKA_CREATE_TOPICS"
+CONTAINER_ROOT: Final = "klamm container root"
+"""The key under which `klamm testcontainers` adds the folder with a container's files to the container's variables."""
 
 # Variables that the startup scripts of Kafka and its images read. They are not broker settings.
 IMAGE_ONLY: Final = frozenset(
@@ -162,10 +165,16 @@ def with_file_contents(environ: Mapping[str, str]) -> dict[str, str]:
     for name, path in environ.items():
         if name.startswith(PREFIX) and name.endswith("_FILE") and path.strip() and re.fullmatch(_FROM_FILES, name):
             del result[name]
-            text = result[name.removesuffix("_FILE")] = file_content(name, path.strip())
+            text = result[name.removesuffix("_FILE")] = file_content(name, container_path(environ, path.strip()))
             if not text.strip() and "PASSWORD" in name and "CERTIFICATE" not in name:
                 raise ConfigError(name, path, "a file with a password, not an empty one")
     return result
+
+
+def container_path(environ: Mapping[str, str], path: str) -> str:
+    """Return where a container's file is on this machine. The path changes only under `klamm testcontainers`."""
+    root = environ.get(CONTAINER_ROOT)
+    return path if root is None else root + posixpath.normpath(f"/{path.lstrip('/')}")
 
 
 def file_content(variable: str, path: str) -> str:

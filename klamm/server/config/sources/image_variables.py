@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS, PROTOCOL_MAP, split_protocol_map
-from klamm.server.config.sources.environment import STORE_VARIABLES, Variable, file_content
+from klamm.server.config.sources.environment import STORE_VARIABLES, Variable, container_path, file_content
 from klamm.server.config.values import ConfigError, split_list
 
 SECRETS: Final = "/etc/kafka/secrets"
@@ -48,6 +48,10 @@ class ImageSettings:
     def variable(self, name: str) -> str:
         """Return the value of an environment variable, or "" if it is not set."""
         return self._environ.get(name, "").strip()
+
+    def path(self, path: str) -> str:
+        """Return where a file of the container is on this machine."""
+        return container_path(self._environ, path)
 
     def variables(self) -> list[str]:
         """Return the names of all non-empty environment variables."""
@@ -88,7 +92,7 @@ def add_stores(image: ImageSettings) -> None:
     for variable, name in STORE_VARIABLES.items():
         if not image.variable(variable):
             continue
-        path = f"{SECRETS}/{image.variable(variable)}"
+        path = image.path(f"{SECRETS}/{image.variable(variable)}")
         exists, is_trust = os.path.exists(path), "truststore" in name
         if not image.has_tls:
             image.ignore(variable, "no listener has TLS")
@@ -98,15 +102,14 @@ def add_stores(image: ImageSettings) -> None:
         elif is_trust and not asking and not exists:
             image.ignore(variable, f"{path} does not exist")
         elif name.endswith("password"):
-            image.add(variable, name, _password(variable, image.variable(variable)))
+            image.add(variable, name, _password(variable, path))
         elif exists:
             image.add(variable, name, path)
         else:
             raise ConfigError(variable, None, f"the name of a file in {SECRETS}, but {path} does not exist")
 
 
-def _password(variable: str, file: str) -> str:
-    path = f"{SECRETS}/{file}"
+def _password(variable: str, path: str) -> str:
     if not os.path.exists(path):
         # Do not show the file name, because people put the password itself into this variable by mistake.
         raise ConfigError(variable, None, f"the name of a file in {SECRETS} with the password; it has no such file")
