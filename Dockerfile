@@ -19,7 +19,7 @@ RUN python3 -m venv /opt/klamm \
 
 FROM python
 # Health checks in compose files call these programs of the other images.
-RUN apt-get update -q && apt-get install -y -q --no-install-recommends netcat-openbsd procps \
+RUN apt-get update -q && apt-get install -y -q --no-install-recommends curl netcat-openbsd procps \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/*.bin
 COPY --from=build /opt/klamm /opt/klamm
 COPY container/klamm-run container/klamm-health container/kafka-server-start /opt/klamm/bin/
@@ -36,6 +36,10 @@ RUN useradd --uid 1000 --gid 0 --create-home --shell /bin/bash appuser \
  && for tool in $(/opt/klamm/bin/python -c 'from klamm.cli.kafka_tools import TOOLS; print(*TOOLS)'); do \
       [ -e /opt/klamm/bin/$tool ] || ln -s klamm /opt/klamm/bin/$tool; \
       ln -s /opt/klamm/bin/$tool /usr/bin/$tool && ln -s /opt/klamm/bin/$tool /opt/kafka/bin/$tool.sh; \
+    done \
+ && mkdir -p /kafka /opt/bitnami/scripts/kafka && ln -s /opt/kafka/bin /kafka/bin \
+ && for folder in "" /opt/bitnami/scripts/kafka; do \
+      ln -s /usr/bin/env "$folder/entrypoint.sh" && ln -s /opt/klamm/bin/klamm-run "$folder/run.sh"; \
     done \
  && ln -s /opt/kafka/bin /opt/bitnami/kafka/bin && ln -s /opt/klamm/bin/klamm-run /etc/kafka/docker/run \
  && set -- /home/appuser /etc/kafka /etc/confluent /opt/kafka /opt/bitnami /mnt/shared /var/lib/kafka /bitnami \

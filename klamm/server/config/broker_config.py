@@ -31,7 +31,7 @@ from klamm.server.config.listeners import (
 )
 from klamm.server.config.setting import DEFAULT, DYNAMIC, ENVIRONMENT, OVERRIDE, PROFILE, PROPERTIES, Origin, Setting
 from klamm.server.config.sources import environment, profiles
-from klamm.server.config.sources.client_listener import listeners_for, with_address
+from klamm.server.config.sources.client_listener import OLD_ADVERTISED, advertised_at, listeners_for, with_address
 from klamm.server.config.sources.properties import Property
 from klamm.server.config.sources.system_properties import not_applied, system_properties
 from klamm.server.config.unsupported import refuse_unsupported
@@ -382,6 +382,21 @@ class _ConfigLoader:
                 changed.pop(ADVERTISED, None)  # keep it: the user maps the advertised port to the bound one
             for name, text in changed.items():
                 self.add(name, text, Origin(OVERRIDE, "--host and --port"))
+        self._advertise_as_before_kafka_3()
+
+    def _advertise_as_before_kafka_3(self) -> None:
+        """Apply the variables for advertised.host.name and advertised.port, which wurstmeister's image still has."""
+        found = (self.settings.get(name) for name in OLD_ADVERTISED)
+        host, port = (each if each is not None and each.origin.layer == ENVIRONMENT else None for each in found)
+        if (given := host or port) is None or ADVERTISED in self.settings:
+            return
+        if port is not None and not re.fullmatch("[0-9]{1,5}", port.text.strip()):
+            raise ConfigError(port.name, port.text, "a port", port.origin.place)
+        texts = [each and each.text.strip() for each in (host, port)]
+        if advertised := advertised_at(self._texts(), *texts):
+            self.add(ADVERTISED, advertised, given.origin)
+            applied = tuple(f"{each.name} (" for each in (host, port) if each is not None)
+            self.warnings = [each for each in self.warnings if not each.startswith(applied)]
 
     def keep_split_directories(self, exists: Callable[[str], bool]) -> None:
         """Keep using the log directories that an earlier klamm version created by splitting a path at its commas.

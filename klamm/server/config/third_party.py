@@ -78,6 +78,11 @@ def warning_for(name: str) -> str | None:
         return PLUGIN_KEYS[name]
     if name in definitions(BROKER_QUOTA):
         return "can only be set dynamically"
+    if name == "zookeeper.connect":
+        return (
+            "was removed from Kafka and has no effect: brokers that share a ZooKeeper are separate clusters. "
+            "For one cluster, set process.roles and controller.quorum.voters"
+        )
     if name in REMOVED_KEYS or name.startswith(REMOVED_PREFIXES):
         return "was removed from Kafka and has no effect"
     if listener_base_name(name) is not None or name.startswith(THIRD_PARTY_PREFIXES):

@@ -106,3 +106,17 @@ def test_directories_are_absolute(tmp_path, monkeypatch: pytest.MonkeyPatch) -> 
 )
 def test_the_advertised_host_is_reachable(advertised: str, bound: str, host: str) -> None:
     assert advertised_host(advertised, bound) == host
+
+
+@pytest.mark.parametrize(
+    ("variables", "advertised"),
+    [
+        ({"HOST_NAME": "kafka", "PORT": "29092"}, "PLAINTEXT://kafka:29092"),
+        ({"HOST_NAME": "kafka"}, "PLAINTEXT://kafka:9092"),
+        ({"PORT": "29092"}, "PLAINTEXT://127.0.0.1:29092"),
+        ({"HOST_NAME": "kafka", "LISTENERS": "PLAINTEXT://other:9092"}, "PLAINTEXT://other:9092"),
+    ],
+)
+def test_the_advertised_address_of_wurstmeisters_image(variables: dict[str, str], advertised: str) -> None:
+    config = BrokerConfig.load(environ={f"KAFKA_ADVERTISED_{name}": text for name, text in variables.items()})
+    assert (config.strings("advertised.listeners"), bool(config.warnings)) == ((advertised,), "LISTENERS" in variables)

@@ -10,7 +10,7 @@ from klamm.server.config.third_party import warning_for
 @pytest.mark.parametrize(
     ("name", "warning"),
     [
-        ("zookeeper.connect", "was removed from Kafka"),
+        ("zookeeper.connect", "was removed from Kafka and has no effect: brokers that share a ZooKeeper are separate"),
         ("zookeeper.session.timeout.ms", "was removed from Kafka"),
         ("inter.broker.protocol.version", "was removed from Kafka"),
         ("confluent.metrics.enable", "is not a setting of Kafka"),

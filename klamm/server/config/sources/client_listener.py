@@ -7,11 +7,14 @@ address.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Final
 
 from klamm.kproto.request import LOCALHOST, LOOPBACK
 from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES, LISTENERS
 from klamm.system.addresses import address_text
 from klamm.tuples import NamedTuple
+
+OLD_ADVERTISED: Final = ("advertised.host.name", "advertised.port")
 
 
 class _Entry(NamedTuple):
@@ -29,8 +32,7 @@ def with_address(settings: Mapping[str, str], host: str | None, port: int | None
     An advertised host or port that differs from the listener's is kept, because it belongs to a proxy or port mapping.
     """
     entries = _entries(settings.get(LISTENERS, ""))
-    controllers = {name.strip().upper() for name in settings.get(CONTROLLER_NAMES, "").split(",")}
-    index = next((i for i, entry in enumerate(entries) if entry and entry.name.upper() not in controllers), 0)
+    index = _first_for_clients(entries, settings)
     if not entries or (old := entries[index]) is None:
         return {}
     new = old._replace(
@@ -45,6 +47,19 @@ def with_address(settings: Mapping[str, str], host: str | None, port: int | None
             )
             changed[ADVERTISED] = _replaced(settings[ADVERTISED], position, advertised)
     return changed
+
+
+def advertised_at(settings: Mapping[str, str], host: str | None, port: str | None) -> str:
+    """Return `advertised.listeners` for the first client listener with another host or port, or "" if there is none."""
+    entries = _entries(settings.get(LISTENERS, ""))
+    if not entries or (own := entries[_first_for_clients(entries, settings)]) is None:
+        return ""
+    return str(_Entry(own.name, (host or advertised_host(own.host)).strip("[]"), port or own.port))
+
+
+def _first_for_clients(entries: list[_Entry | None], settings: Mapping[str, str]) -> int:
+    controllers = {name.strip().upper() for name in settings.get(CONTROLLER_NAMES, "").split(",")}
+    return next((index for index, entry in enumerate(entries) if entry and entry.name.upper() not in controllers), 0)
 
 
 def _is_obsolete(advertised: str, old: str, new: str) -> bool:
