@@ -26,6 +26,7 @@ GROUPS: Final = {
         "cluster": ("cluster", "show a cluster's state, restart it, or hand it over to Kafka"),
     },
     "Test an application": {
+        "testcontainers": ("testcontainers", "run Testcontainers tests on klamm, unchanged and without Docker"),
         "explore": ("explore", "find an application's bugs by injecting one fault at a time"),
         "control": ("control", "reset a test cluster, wait, inject faults, or make time pass"),
         "embed": ("embed", "run a cluster for tests written in another language"),
@@ -123,7 +124,7 @@ def parser(only: str | None = None) -> argparse.ArgumentParser:
 
 def _overview() -> str:
     groups = [
-        "\n".join([f"{title}:", *(f"  {name:12}{summary}" for name, (_, summary) in group.items())])
+        "\n".join([f"{title}:", *(f"  {name:16}{summary}" for name, (_, summary) in group.items())])
         for title, group in GROUPS.items()
     ]
     tools = list(TOOLS)

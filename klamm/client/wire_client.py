@@ -16,6 +16,7 @@ from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.schema import Message
 from klamm.system.addresses import split_address
 from klamm.system.calls import SYSTEM
+from klamm.system.port_map import real_address
 
 if TYPE_CHECKING:
     import ssl
@@ -39,7 +40,7 @@ class WireClient:
         tls: ssl.SSLContext | None = None,
     ) -> None:
         host, port = split_address(address)
-        self._socket = socket.create_connection((host, port), timeout=timeout_s)
+        self._socket = socket.create_connection(real_address(host, port), timeout=timeout_s)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         SYSTEM.disable_sigpipe(self._socket)
         if tls is not None:

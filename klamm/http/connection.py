@@ -273,6 +273,11 @@ class HttpConnection(asyncio.Protocol):
         if isinstance(response, Exception):
             log.error("an HTTP request failed", exc_info=response)
             response = text_response(500, "see the log of the server")
+        if response.take_over is not None:
+            transport = self._transport
+            self.connection_lost(None)
+            response.take_over(transport, bytes(self._http.trailing_data[0]))
+            return
         if response.stream is not None and not self._is_head:
             self._begin_stream(response, response.stream)
             return

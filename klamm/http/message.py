@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from functools import reduce
 from http import HTTPStatus
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 from urllib.parse import parse_qsl
 
 from klamm.http.streamed_body import StreamedBody
 from klamm.runtime.reply import Reply
 from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    import asyncio
 
 TEXT: Final = "text/plain; charset=utf-8"
 
@@ -53,6 +56,11 @@ class Response(NamedTuple):
     stream: Callable[[StreamedBody], None] | None = None
     problem: str = ""
     """The message that `text_response` has put into the body, for a caller that responds in another format."""
+    take_over: Callable[[asyncio.Transport, bytes], None] | None = None
+    """If set, nothing is sent. This callback gets the connection instead, and the bytes that followed the request.
+
+    It must give the transport its own protocol, and resume reading.
+    """
 
 
 class CloseConnection(Exception):

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import logging
 
+TEXT_FORMAT = logging.Formatter("%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s", "%H:%M:%S")
+
 
 class JsonFormatter(logging.Formatter):
     """One JSON object per line: time (ISO 8601, UTC), level, logger, message, and the traceback of an exception."""
@@ -27,5 +29,5 @@ def configure(form: str, level: str) -> None:
     if form == "json":
         handler.setFormatter(JsonFormatter())
     else:
-        handler.setFormatter(logging.Formatter("%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s", "%H:%M:%S"))
+        handler.setFormatter(TEXT_FORMAT)
     logging.basicConfig(level=level.upper(), handlers=[handler], force=True)

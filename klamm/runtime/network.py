@@ -9,6 +9,7 @@ import socket
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Protocol
 
+from klamm.system.port_map import CURRENT, PortMap, real_address
 from klamm.system.shared_process import keep_from_forks
 from klamm.system.tcp import BACKLOG, TcpListening, bind, not_a_host
 
@@ -76,6 +77,8 @@ class TcpNetwork:
     tls: ssl.SSLContext | None = None
     held_ports: Collection[int] = ()
     """Ports that other sockets, in this process or its parent, keep reserved for the node."""
+    port_map: PortMap | None = None
+    """The ports of a container to listen on. By default they are those of the calling thread, if it has any."""
 
     async def listen(
         self,
@@ -86,7 +89,13 @@ class TcpNetwork:
         is_serving: bool = True,
         tls: TlsContext | None = None,
     ) -> Listening:
-        listening = TcpListening(await bind(host, port, is_shared=port in self.held_ports), factory, self.backlog, tls)
+        if (port_map := self.port_map or CURRENT.port_map) is None:
+            sockets = await bind(host, port, is_shared=port in self.held_ports)
+            port = sockets[0].getsockname()[1]
+        else:
+            port, sockets = port_map.sockets(port)
+        listening = TcpListening(sockets, factory, self.backlog, tls)
+        listening.port = port
         if is_serving:
             try:
                 await listening.serve()
@@ -98,7 +107,8 @@ class TcpNetwork:
     async def connect(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> None:
         loop = asyncio.get_running_loop()
         try:
-            transport, _ = await loop.create_connection(factory if self.tls is None else asyncio.Protocol, host, port)
+            first_protocol = factory if self.tls is None else asyncio.Protocol
+            transport, _ = await loop.create_connection(first_protocol, *real_address(host, port))
             if not transport.is_closing():
                 keep_from_forks(transport.get_extra_info("socket"))
             if self.tls is not None:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.control.declarations import CONTROLS
 from klamm.control.errors import ClusterError
 from klamm.launch.node import NodeInfo, NodeInProcess, NodeRunner
-from klamm.launch.plan import NodePlan, nodes_in, plan_cluster
+from klamm.launch.plan import ClusterPlan, NodePlan, nodes_in, plan_cluster
 from klamm.launch.ports import Ports
 from klamm.launch.runner import NO_LIMIT_S, NodeExited, Runner, error_text
 from klamm.metadata.features import KRAFT_VERSION
@@ -81,13 +81,16 @@ class ClusterThread:
         environ: Mapping[str, str] | None = None,
         timeout_s: float | None = None,
         stop_timeout_s: float | None = None,
+        plan: Callable[[], ClusterPlan] | None = None,
     ) -> None:
         """Start the cluster, and wait until all nodes serve. Raises ClusterError.
 
         `on_begin` gets this object before the wait, so that another thread can stop a slow startup. `environ` replaces
         this process's environment variables for klamm's nodes. `timeout_s` limits this startup and `start_node`.
-        `stop_timeout_s` raises the limit of a clean stop, and defaults to `timeout_s`.
+        `stop_timeout_s` raises the limit of a clean stop, and defaults to `timeout_s`. `plan` is called on the
+        cluster's thread, and replaces the usual planning of `spec`, which chooses free ports.
         """
+        self._plan = plan
         self._spec, self._as_processes, self._kafka = spec, as_processes, kafka
         self._environ, self._is_killed, self._given_timeout_s = environ, False, timeout_s
         self._stop_timeout_s = stop_timeout_s or timeout_s
@@ -150,14 +153,15 @@ class ClusterThread:
         self._is_killed = True
         self._end(0)
 
-    def block_until(self, event: threading.Event) -> None:
+    def block_until(self, event: threading.Event, on_frozen: Callable[[], None] = lambda: None) -> None:
         """Freeze the cluster's event loop until `event` is set, as SIGSTOP freezes a process."""
         assert self._loop is not None
-        self._loop.call_soon_threadsafe(self._block_until, event)
+        self._loop.call_soon_threadsafe(self._block_until, event, on_frozen)
 
-    def _block_until(self, event: threading.Event) -> None:
+    def _block_until(self, event: threading.Event, on_frozen: Callable[[], None]) -> None:
         from klamm.server.network.injected_fault import hold_clients
 
+        on_frozen()
         event.wait()
         if self._is_killed:  # the kill takes several turns of the loop, which must not serve the waiting requests
             for node in self._runner.nodes:
@@ -237,6 +241,10 @@ class ClusterThread:
         is_cancellable = name in CONTROLS and CONTROLS[name].is_cancellable
         return self._call(run_control(self._controlled, name, arguments, variant), is_cancellable=is_cancellable)
 
+    def run_in_node(self, function: Callable[..., Any], *arguments: object) -> Any:
+        """Run a function inside the first node, as a control does, and return its result. Raises KafkaError."""
+        return self._call(self._runner.nodes[0].call(function, arguments))
+
     @property
     def _controlled(self) -> ControlledCluster:
         if self._is_stopped:
@@ -292,7 +300,10 @@ class ClusterThread:
     async def _serve(self, resources: contextlib.ExitStack) -> None:
         ports = Ports(is_for_test=True)
         resources.callback(ports.release)
-        if self._kafka is None:
+        if self._plan is not None:
+            plan = self._plan()
+            runner = self._runner = Runner(plan, map(NodeInProcess, plan.nodes), has_controls=True)
+        elif self._kafka is None:
             runner = self._runner = self._own_runner(ports, resources)
         else:
             from klamm.engine.runner import KafkaRunner

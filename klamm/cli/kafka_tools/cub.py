@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from klamm.cli.connecting import PAUSE_S, parse_bootstrap
 from klamm.cli.kafka_tools.options import ToolError, client_access
 from klamm.client.blocking import Unreachable
+from klamm.system.port_map import real_address
 
 _DEFAULT_BROKER = "localhost:9092"
 
@@ -67,7 +68,7 @@ def _await_port(servers: str, timeout_s: float) -> None:
     while True:
         for address in addresses:
             try:
-                socket.create_connection(address, timeout=5).close()
+                socket.create_connection(real_address(*address), timeout=5).close()
                 return
             except OSError as error:
                 reason = error

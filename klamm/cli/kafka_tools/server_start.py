@@ -27,10 +27,13 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
 
 def print_started(node_id: int) -> None:
-    """Print the Kafka log lines that startup scripts and Testcontainers wait for."""
-    announce(
+    announce(started_lines(node_id), sys.stdout)
+
+
+def started_lines(node_id: int) -> str:
+    """Return the Kafka log lines that startup scripts and Testcontainers wait for."""
+    return (
         f"[BrokerLifecycleManager id={node_id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.\n"
         f"[KafkaServer id={node_id}] started (kafka.server.KafkaServer)\n"
-        f"[KafkaRaftServer nodeId={node_id}] Kafka Server started (kafka.server.KafkaRaftServer)\n",
-        sys.stdout,
+        f"[KafkaRaftServer nodeId={node_id}] Kafka Server started (kafka.server.KafkaRaftServer)\n"
     )

@@ -1,0 +1,163 @@
+"""`klamm testcontainers`: runs a command with its own Docker endpoint, whose Kafka containers are klamm clusters."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from klamm.kproto.request import LOOPBACK
+from klamm.system.calls import SYSTEM
+from klamm.system.process_tree import start_watchdog
+
+_EPILOG: Final = """\
+examples:
+  klamm testcontainers -- pytest
+  klamm testcontainers -- mvn test
+  klamm testcontainers --image registry.example.com/our-kafka=kafka -- go test ./..."""
+_KINDS: Final = ("kafka", "redpanda", "zookeeper", "registry")
+_OF_THE_REAL_ENGINE: Final = ("DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_TLS", "DOCKER_CERT_PATH")
+_DOCKER_STUB: Final = """\
+#!/bin/sh
+case "$1" in
+  info | version | --version | ps) echo "Docker version 25.0.0, imitated by klamm testcontainers" ;;
+  *) echo "klamm testcontainers: 'docker $1' needs Docker's command, which is not installed" >&2; exit 1 ;;
+esac
+"""
+"""Stands in for the command `docker`, because some projects skip their tests if it is missing."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.epilog, parser.usage = _EPILOG, "klamm testcontainers [OPTION]... -- COMMAND [ARGUMENT]..."
+    parser.add_argument("words", nargs=argparse.REMAINDER, metavar="COMMAND", help="the command that runs the tests")
+    parser.add_argument(
+        "--image",
+        metavar="NAME=KIND",
+        type=_image,
+        action="append",
+        default=[],
+        help=f"also imitate the image NAME, with any tag; can be repeated\nKIND is one of {', '.join(_KINDS)}",
+    )
+    parser.add_argument(
+        "--docker-host",
+        metavar="URL",
+        type=_docker_host,
+        help="the container engine for other images, or none\n(default: DOCKER_HOST, or Docker's usual socket)",
+    )
+
+
+def _image(text: str) -> tuple[str, str]:
+    name, _, kind = text.rpartition("=")
+    if not name or kind not in _KINDS or re.search(r":[^/]*$", name):
+        raise argparse.ArgumentTypeError(f"expected a name without a tag, `=`, and one of {', '.join(_KINDS)}")
+    return name, kind
+
+
+def _docker_host(text: str) -> str:
+    if text != "none" and not re.fullmatch(r"unix:///.+|tcp://[^/\[\]]+:[0-9]{1,5}", text):
+        raise argparse.ArgumentTypeError("expected unix:///PATH, tcp://HOST:PORT or none")
+    return text
+
+
+def run(args: argparse.Namespace) -> int:
+    command = args.words[1:] if args.words[:1] == ["--"] else args.words
+    if problem := _problem(command, os.environ):
+        return _fail(problem, 2)
+    options = json.dumps({"images": dict(args.image), "docker_host": args.docker_host})
+    with SYSTEM.spawn_python(["-P", "-m", "klamm.testcontainers", options], os.environ) as endpoint:
+        assert endpoint.stdin is not None and endpoint.stdout is not None
+        if not (line := endpoint.stdout.readline()):
+            return _fail("the Docker endpoint did not start", 1)
+        folder = Path(os.fsdecode(line.rstrip(b"\n")))
+        status = _run_command(command, _environment(folder))
+        with contextlib.suppress(BrokenPipeError), endpoint.stdin:
+            endpoint.stdin.write(b"%d\n" % status)
+        if endpoint.wait():
+            shutil.rmtree(folder, ignore_errors=True)
+            return _fail("the Docker endpoint has ended too early, and its clusters with it", status or 1)
+    return status
+
+
+def _fail(message: str, status: int) -> int:
+    print(f"klamm testcontainers: {message}", file=sys.stderr)
+    return status
+
+
+def _problem(command: list[str], environ: Mapping[str, str]) -> str:
+    """Return why the tests would not reach klamm, or ""."""
+    if sys.platform == "win32":
+        return "Windows is not supported: use WSL, or klamm's image"
+    if not command:
+        return "name the command that runs the tests, as in 'klamm testcontainers -- pytest'"
+    for name in ("TESTCONTAINERS_HOST_OVERRIDE", "TC_HOST"):
+        if environ.get(name) and environ[name] not in LOOPBACK:
+            return f"{name} sends the tests to {environ[name]}, but klamm's containers are on localhost: unset it"
+    file = Path(environ.get("HOME", ""), ".testcontainers.properties")
+    with contextlib.suppress(OSError):
+        if re.search(rb"(?m)^\s*tc\.host\s*[=:]\s*\S", file.read_bytes()):
+            return f"tc.host in {file} overrides klamm's Docker endpoint: remove that line"
+    return ""
+
+
+def _environment(folder: Path) -> dict[str, str]:
+    environ = {name: value for name, value in os.environ.items() if name not in _OF_THE_REAL_ENGINE}
+    environ["DOCKER_HOST"] = f"unix://{folder}/docker.sock"
+    # Inside a container, the libraries would otherwise look for the ports on its gateway.
+    environ["TESTCONTAINERS_HOST_OVERRIDE"] = environ.get("TESTCONTAINERS_HOST_OVERRIDE") or "localhost"
+    environ["TESTCONTAINERS_CONNECTION_MODE"] = "docker_host"
+    if shutil.which("docker") is None:
+        (folder / "bin").mkdir()
+        (folder / "bin/docker").write_text(_DOCKER_STUB)
+        (folder / "bin/docker").chmod(0o700)
+        environ["PATH"] = f"{environ.get('PATH', os.defpath)}{os.pathsep}{folder}/bin"
+    return environ
+
+
+def _run_command(command: list[str], environ: Mapping[str, str]) -> int:
+    """Run the command, pass signals on to it, and return its exit status as a shell does.
+
+    On a terminal, the command stays in this process group, so that it can read from the terminal and gets Ctrl-C
+    directly. Otherwise it gets its own group, so that a signal reaches its child processes too.
+    """
+    has_terminal, early = _is_in_foreground(), list[int]()
+    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+    # A signal that is ignored, as under nohup, must stay ignored in the command.
+    numbers_to_pass = [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
+    for number in numbers_to_pass:
+        signal.signal(number, lambda number, _: early.append(number))
+    try:
+        process = subprocess.Popen(command, env=environ, process_group=None if has_terminal else 0, close_fds=False)
+    except OSError as error:
+        return _fail(f"cannot run {command[0]}: {error.strerror}", 127 if isinstance(error, FileNotFoundError) else 126)
+    target = process.pid if has_terminal else -process.pid
+
+    def pass_on(number: int, frame: object = None) -> None:
+        if process.returncode is None and not (has_terminal and number in (signal.SIGINT, signal.SIGQUIT)):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(target, number)
+
+    for number in numbers_to_pass:
+        signal.signal(number, pass_on)
+    for each in early:
+        pass_on(each)
+    with start_watchdog(target) as watchdog:
+        status = process.wait()
+        watchdog.kill()
+    return 128 - status if status < 0 else status
+
+
+def _is_in_foreground() -> bool:
+    try:
+        with open("/dev/tty", "rb", buffering=0) as terminal:
+            return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
+    except OSError:
+        return False

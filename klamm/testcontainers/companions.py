@@ -1,0 +1,149 @@
+"""The containers that tests start beside Kafka: ZooKeeper, a Schema Registry, and the cleaner of Testcontainers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import Final
+
+from klamm.http.client import HttpClient
+from klamm.http.message import Request
+from klamm.launch.spec import ClusterSpec
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
+from klamm.server.config.sources.profiles import DEFAULT_HOST
+from klamm.testcontainers.container import Container
+from klamm.testcontainers.errors import Refused
+from klamm.testcontainers.nodes import Node
+from klamm.testcontainers.shell.interpreter import Shell, Streams
+from klamm.testcontainers.shell.utilities import forever
+
+_REGISTRY: Final = "SCHEMA_REGISTRY_"
+_LEVELS: Final = ("SCHEMA_COMPATIBILITY_LEVEL", "AVRO_COMPATIBILITY_LEVEL")
+_HONOURED: Final = ("LISTENERS", "PORT", "HOST_NAME", "KAFKASTORE_BOOTSTRAP_SERVERS", "KAFKASTORE_TOPIC", *_LEVELS)
+_HARMLESS: Final = re.compile(r"KAFKASTORE_.*|LOG4J_.*|.*_OPTS|JMX_.*|DEBUG|CUB_.*|ACCESS_CONTROL_.*")
+"""The registry's variables that can be ignored with a warning. Others may be about security or validation."""
+_KAFKA_TIMEOUT_S: Final = 40
+"""How long a registry waits for its Kafka container. Confluent's image has the same limit."""
+_POLL_S: Final = 0.02
+
+
+async def _listen(
+    container: Container, port: int, serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+) -> None:
+    """Call `serve` for each connection to a port, until the container stops."""
+
+    async def serve_and_close(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.suppress(OSError, ValueError), contextlib.closing(writer):
+            await serve(reader, writer)
+            await writer.drain()
+
+    def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        container.background(serve_and_close(reader, writer))
+
+    for listening in container.ports.sockets(port)[1]:
+        container.resources.callback((await asyncio.start_server(connected, sock=listening)).close)
+    container.open_ports.add(port)
+
+
+async def zookeeper(shell: Shell, words: list[str], streams: Streams) -> int:
+    """Open ZooKeeper's port, and answer health checks. klamm's brokers do not use it."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        command = await reader.read(4)
+        if command in (b"ruok", b"srvr", b"stat"):
+            writer.write(b"imok" if command == b"ruok" else b"Mode: standalone\n")
+        elif command:
+            shell.container.warn("a client has connected to ZooKeeper, but klamm's only answers health checks")
+
+    variables = (shell.environ.get(name) for name in ("ZOOKEEPER_CLIENT_PORT", "ZOO_PORT_NUMBER"))
+    port = next(filter(None, variables), "2181")
+    with contextlib.suppress(OSError, IndexError):
+        port = re.findall(r"(?m)^clientPort=(\S+)", shell.read(words[1]).decode("latin-1"))[-1]
+    await _listen(shell.container, _port("ZooKeeper's client port", port), serve)
+    # The lines of ZooKeeper's log that tests wait for.
+    streams.out(f"binding to port 0.0.0.0/0.0.0.0:{port}\nCreating new log file: log.1\n".encode())
+    streams.out(b"Started AdminServer\nPrepRequestProcessor (sid:0) started\n")
+    if words[0] != "zookeeper-server-start":  # otherwise a broker follows
+        shell.container.set_ready()
+    return await forever()
+
+
+def _port(name: str, text: str) -> int:
+    if not re.fullmatch("[0-9]{1,5}", text) or not 0 < int(text) < 65536:
+        raise Refused(f"{name} must be a port, not {text!r}")
+    return int(text)
+
+
+async def start_registry(container: Container, port: int, store: Path, tls: Mapping[str, str] = {}) -> None:
+    """Serve a Schema Registry whose schemas are in the folder `store`. `tls` has Kafka's settings for a key store.
+
+    The registry has a node of its own. On the test's broker, it would require that broker's logins.
+    """
+    listener = f"{'SSL' if tls else 'PLAINTEXT'}://{DEFAULT_HOST}:0"
+    spec = ClusterSpec(data_dir=str(store), registry=port, settings={"listeners": listener, **tls})
+    await container.start_node(Node(spec, {}))
+
+
+async def schema_registry(shell: Shell, words: list[str], streams: Streams) -> int:
+    """Run Confluent's Schema Registry."""
+    container = shell.container
+    given = {name.removeprefix(_REGISTRY): text for name, text in shell.environ.items() if name.startswith(_REGISTRY)}
+    for name in sorted(given.keys() - _HONOURED):
+        if not _HARMLESS.fullmatch(name):
+            raise Refused(f"klamm's Schema Registry does not support {_REGISTRY}{name}")
+        container.warn(f"{_REGISTRY}{name} has no effect")
+    listeners = given.get("LISTENERS", f"http://:{given.get('PORT', '8081')}")
+    if (match := re.fullmatch(r"http://[^,]*:([^,/]*)/?", listeners.strip())) is None:
+        raise Refused(f"klamm's Schema Registry supports only one http listener in {_REGISTRY}LISTENERS")
+    port = _port(f"the port in {_REGISTRY}LISTENERS", match[1])
+    kafka = await _kafka_of(container, given)
+    store = kafka.files.root.with_name(f"{kafka.id}-{given.get('KAFKASTORE_TOPIC', '_schemas').encode().hex()[:99]}")
+    await start_registry(container, port, store)
+    if level := next(filter(None, map(given.get, _LEVELS)), None):
+        await _set_level(container.ports.address("localhost", port), level)
+    streams.out(b"Server started, listening for requests...\n")
+    container.set_ready()
+    return await forever()
+
+
+async def _kafka_of(container: Container, given: Mapping[str, str]) -> Container:
+    """Wait for the container in which a registry is told to store its schemas."""
+    servers = given.get("KAFKASTORE_BOOTSTRAP_SERVERS") or given.get("KAFKASTORE_CONNECTION_URL", "")
+    addresses = re.findall(r"([^\s/:,]+):([0-9]+)", servers)
+    if not addresses:
+        raise Refused(f"{_REGISTRY}KAFKASTORE_BOOTSTRAP_SERVERS must name a Kafka container")
+    for _ in range(int(_KAFKA_TIMEOUT_S / _POLL_S)):
+        for host, port in addresses:
+            if (peer := container.find(host)) is not None and int(port) in peer.open_ports:
+                return peer
+        await asyncio.sleep(_POLL_S)
+    raise Refused(f"the Schema Registry cannot reach {servers}: no container in its networks listens there")
+
+
+async def _set_level(address: tuple[str, int], level: str) -> None:
+    client = HttpClient(TcpNetwork(), SystemClock(asyncio.get_running_loop()), 30_000)
+    body = json.dumps({"compatibility": level.upper()}).encode()
+    response = await client.send(*address, Request("PUT", "/config", "", {"content-type": "application/json"}, body))
+    if response.status != 200:
+        raise Refused(f"the Schema Registry does not have the compatibility level {level!r}")
+
+
+async def ryuk(shell: Shell, words: list[str], streams: Streams) -> int:
+    """Run the cleaner of Testcontainers. A test process sends it the labels of its containers, and stays connected."""
+    container = shell.container
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with container.host.cleaner.client() as add_filter:
+            async for line in reader:
+                add_filter(line.decode(errors="replace").strip())
+                writer.write(b"ACK\n")
+
+    await _listen(container, _port("RYUK_PORT", shell.environ.get("RYUK_PORT", "8080")), serve)
+    streams.out(b"Started!\n")
+    container.set_ready()
+    return await forever()

@@ -1,0 +1,106 @@
+"""The ports of a container, as listening sockets on loopback."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import threading
+from collections.abc import Callable, Mapping, Sequence
+
+from klamm.server.config.sources.profiles import DEFAULT_HOST
+from klamm.system.port_map import look_up
+from klamm.system.tcp import BACKLOG, bind_loopback
+
+_HOST_NAMES = ("localhost", DEFAULT_HOST)
+
+
+class Ports:
+    """A container's `PortMap`. Its node calls `sockets` and `address` on another thread.
+
+    A published port accepts connections as soon as the container starts, as with Docker. The connections wait in the
+    backlog until the node listens.
+    """
+
+    def __init__(self, reachable: Callable[[], Mapping[str, Ports]], *, is_on_host: bool) -> None:
+        """`reachable` returns the ports of each host name. With `is_on_host`, every port keeps its number."""
+        self._reachable, self._is_on_host = reachable, is_on_host
+        self._lock = threading.Lock()
+        self._sockets: dict[int, list[socket.socket]] = {}
+        self._unused: list[socket.socket] = []
+        self.published: dict[int, list[int]] = {}
+        """The ports on this machine, by the container's port. A stopped container remembers them."""
+        self.used: set[int] = set()
+        """The container's ports on which a node or a service listens."""
+
+    def publish(self, wanted: Mapping[int, Sequence[int]]) -> None:
+        """Open the ports on this machine for each of the container's ports. 0 is any free port. Raises OSError."""
+        earlier, self.published = self.published, {}
+        for port, numbers in wanted.items():
+            self.published[port] = []
+            for index, number in enumerate(numbers):
+                try:
+                    # A start script advertises the port of the first start, so try to keep it.
+                    sockets = _listening(number or earlier[port][index])
+                except (LookupError, OSError):
+                    sockets = _listening(number)
+                self._sockets.setdefault(port, []).extend(sockets)
+                self.published[port].append(sockets[0].getsockname()[1])
+
+    def sockets(self, port: int) -> tuple[int, list[socket.socket]]:
+        with self._lock:
+            if port not in self._sockets:
+                sockets = _listening(port if self._is_on_host else 0)
+                port = port or sockets[0].getsockname()[1]
+                self._sockets[port] = sockets
+            self.used.add(port)
+            return port, [each.dup() for each in self._sockets[port]]
+
+    def addresses(self) -> dict[str, int]:
+        """Return the port on this machine for each `host:port` that the container can connect to."""
+        table: dict[str, int] = {}
+        for host, ports in self._reachable().items():
+            with ports._lock:
+                table |= {f"{host}:{port}": ports._sockets[port][0].getsockname()[1] for port in ports.used}
+        with self._lock:  # the broker may send its own tools to the address that it advertises to tests
+            own = [number for port in self.used for number in self.published.get(port, ())]
+        return {f"{host}:{number}": number for host in _HOST_NAMES for number in own} | table
+
+    def address(self, host: str, port: int) -> tuple[str, int]:
+        return look_up(self.addresses(), host, port)
+
+    def reject_on_unused(self) -> None:
+        """Close each connection to a published port on which nothing listens, so that its client does not hang."""
+        for port in self.published.keys() - self.used:
+            for listening in self._sockets[port]:
+                asyncio.get_running_loop().add_reader(listening, self._reject, port, listening)
+                self._unused.append(listening)
+
+    def _reject(self, port: int, listening: socket.socket) -> None:
+        if port in self.used:  # the container has started another service
+            asyncio.get_running_loop().remove_reader(listening)
+            return
+        with contextlib.suppress(OSError):
+            listening.accept()[0].close()
+
+    def close(self) -> None:
+        for listening in self._unused:
+            asyncio.get_running_loop().remove_reader(listening)
+        with self._lock:
+            for sockets in self._sockets.values():
+                for listening in sockets:
+                    listening.close()
+            self._sockets, self._unused, self.used = {}, [], set()
+
+
+def _listening(port: int) -> list[socket.socket]:
+    sockets = bind_loopback(port, is_shared=False)
+    try:
+        for each in sockets:
+            each.setblocking(False)
+            each.listen(BACKLOG)
+    except OSError:
+        for each in sockets:
+            each.close()
+        raise
+    return sockets

@@ -1,0 +1,151 @@
+"""The user's own container engine, which runs the images that klamm does not imitate."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import json
+import os
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Final, cast
+from urllib.parse import urlsplit
+
+from klamm.http.client import HttpClient
+from klamm.http.message import Request, Response
+from klamm.kproto.request import LOOPBACK
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
+from klamm.runtime.tasks import spawn
+from klamm.testcontainers.errors import ApiError
+
+NONE: Final = "none"
+_SOCKETS: Final = (
+    "/var/run/docker.sock", "$XDG_RUNTIME_DIR/docker.sock", "$HOME/.docker/run/docker.sock",
+    "$HOME/.docker/desktop/docker.sock", "$XDG_RUNTIME_DIR/podman/podman.sock",
+)  # fmt: skip
+_PING_TIMEOUT_MS: Final = 5000
+_TIMEOUT_MS: Final = 300_000
+
+
+def find_address(environ: Mapping[str, str]) -> str:
+    """Return the address of the engine that Docker's clients would use, or `NONE`."""
+    if address := environ.get("DOCKER_HOST"):
+        return address
+    folder = Path(environ.get("DOCKER_CONFIG") or Path(environ.get("HOME", ""), ".docker"))
+    with contextlib.suppress(OSError, ValueError, LookupError, TypeError, AttributeError):
+        context = environ.get("DOCKER_CONTEXT") or json.loads((folder / "config.json").read_bytes())["currentContext"]
+        meta = folder / "contexts/meta" / hashlib.sha256(context.encode()).hexdigest() / "meta.json"
+        return str(json.loads(meta.read_bytes())["Endpoints"]["docker"]["Host"])
+    return next((f"unix://{path}" for path in map(os.path.expandvars, _SOCKETS) if os.path.exists(path)), NONE)
+
+
+class RealEngine(TcpNetwork):
+    """An engine on this machine. As a `Network`, it connects to the engine, whatever the address that it is given."""
+
+    def __init__(self, address: str) -> None:
+        self._url = urlsplit(address)
+        self._splicing: set[asyncio.Task[None]] = set()
+
+    async def problem(self, environ: Mapping[str, str]) -> str:
+        """Return why the engine cannot be used, or "" if it can."""
+        address = self._url.geturl()
+        if address == NONE:
+            return "there is no container engine"
+        is_local = self._url.scheme in ("tcp", "http") and self._url.hostname in LOOPBACK
+        if self._url.scheme != "unix" and not (is_local and not environ.get("DOCKER_TLS_VERIFY")):
+            return f"klamm can use only a container engine on this machine and without TLS, not {address}"
+        try:
+            await self.send(Request("GET", "/_ping"), _PING_TIMEOUT_MS)
+        except (ApiError, ValueError) as error:
+            return str(error)
+        return ""
+
+    async def connect(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> None:
+        if self._url.scheme == "unix":
+            await asyncio.get_running_loop().create_unix_connection(factory, self._url.path)
+        else:
+            await super().connect(factory, self._url.hostname or "", self._url.port or 2375)
+
+    async def send(self, request: Request, timeout_ms: float = _TIMEOUT_MS) -> Response:
+        """Send a request, and return the whole response. Raises ApiError."""
+        client = HttpClient(self, SystemClock(asyncio.get_running_loop()), timeout_ms)
+        headers = {name: value for name, value in request.headers.items() if name != "connection"}
+        try:
+            return await client.send("localhost", 80, request._replace(headers=headers))
+        except OSError as error:
+            raise ApiError(500, self._failure(error)) from None
+
+    def _failure(self, error: OSError) -> str:
+        reason = str(error).removeprefix("localhost:80").lstrip(": ")
+        return f"the container engine at {self._url.geturl()} does not respond ({reason})"
+
+    def forward(self, request: Request) -> Response:
+        """Pass a request on, and connect its client to the engine for the response, which may be an endless stream."""
+        headers = {**request.headers, "content-length": str(len(request.body))}
+        for name in ("transfer-encoding", "expect"):
+            headers.pop(name, None)
+        if "upgrade" not in headers:
+            headers["connection"] = "close"  # the client's next request must come to klamm again
+        target = f"{request.path}?{request.query}" if request.query else request.path
+        lines = [f"{request.method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items())]
+        data = "\r\n".join([*lines, "", ""]).encode("latin-1") + request.body
+
+        def take_over(transport: asyncio.Transport, following: bytes) -> None:
+            splicing = spawn(self._splice(transport, data + following), "reach the container engine")
+            self._splicing.add(splicing)
+            splicing.add_done_callback(self._splicing.discard)
+
+        return Response(200, take_over=take_over)
+
+    async def _splice(self, client: asyncio.Transport, request: bytes) -> None:
+        to_engine = _Pipe(client)
+        client.set_protocol(asyncio.Protocol())
+        try:
+            await self.connect(lambda: to_engine, "", 0)
+        except OSError as error:
+            body = json.dumps({"message": self._failure(error)}).encode()
+            client.write(b"HTTP/1.1 500 Error\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n" + body)
+            client.close()
+            return
+        if client.is_closing():
+            to_engine.own.close()
+            return
+        client.set_protocol(_Pipe(to_engine.own))
+        to_engine.own.write(request)
+        client.resume_reading()
+
+
+class _Pipe(asyncio.Protocol):
+    """Writes what its own connection receives to the `other` one."""
+
+    own: asyncio.Transport
+
+    def __init__(self, other: asyncio.Transport) -> None:
+        self._other = other
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.own = cast(asyncio.Transport, transport)
+
+    def data_received(self, data: bytes) -> None:
+        if not self._other.is_closing():
+            self._other.write(data)
+
+    def eof_received(self) -> bool:
+        """Pass on the end of a client's input, after which `exec` still sends output. The engine's end closes both."""
+        is_client = not hasattr(self, "own")
+        if is_client and not self._other.is_closing():
+            self._other.write_eof()
+        return is_client
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._other.close()
+
+    def pause_writing(self) -> None:
+        if not self._other.is_closing():
+            self._other.pause_reading()
+
+    def resume_writing(self) -> None:
+        if not self._other.is_closing():
+            self._other.resume_reading()

@@ -1,0 +1,262 @@
+"""Translates the command line and the configuration files of a Redpanda container into Kafka's settings."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import ssl
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, Final
+
+from ruamel.yaml import YAML
+from ruamel.yaml.error import YAMLError
+
+from klamm.client.users import set_password
+from klamm.control.node_context import NodeContext
+from klamm.http.message import Request, Response
+from klamm.http.server import HttpServer
+from klamm.kproto.errors import KafkaError
+from klamm.launch.spec import ClusterSpec, setting_texts
+from klamm.metadata.scram_keys import MECHANISMS
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
+from klamm.runtime.steps import Work
+from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.server.config.listener_settings import jaas_config
+from klamm.testcontainers.companions import start_registry
+from klamm.testcontainers.errors import Refused
+from klamm.testcontainers.json_api import in_background, json_response
+from klamm.testcontainers.nodes import Node
+from klamm.testcontainers.shell.interpreter import Shell, Streams
+from klamm.testcontainers.shell.utilities import forever
+
+_NODE_FILE: Final = "/etc/redpanda/redpanda.yaml"
+_CLUSTER_FILE: Final = "/etc/redpanda/.bootstrap.yaml"
+_ADDRESS_FLAGS: Final = {
+    "kafka-addr": "redpanda.kafka_api",
+    "advertise-kafka-addr": "redpanda.advertised_kafka_api",
+    "schema-registry-addr": "schema_registry.schema_registry_api",
+    "pandaproxy-addr": "pandaproxy.pandaproxy_api",
+}
+_IRRELEVANT: Final = re.compile(
+    r"smp|memory|reserve-memory|overprovisioned|check|unsafe-bypass-fsync|lock-memory|default-log-level|"
+    r"(advertise-)?rpc-addr|advertise-pandaproxy-addr|(rpk|schema_registry_client|pandaproxy_client)\..*|"
+    r"pandaproxy\.advertised_pandaproxy_api|redpanda\.(data_directory|developer_mode|seed_servers|\w*rpc_\w+(\..*)?)"
+)
+"""The flags and properties about Redpanda's resources and internal connections, which tests cannot observe."""
+_SETTINGS: Final = {
+    "auto_create_topics_enabled": "auto.create.topics.enable",
+    "default_topic_partitions": "num.partitions",
+    "group_initial_rebalance_delay": "group.initial.rebalance.delay.ms",
+    "group_min_session_timeout_ms": "group.min.session.timeout.ms",
+    "group_topic_partitions": "offsets.topic.num.partitions",
+    "kafka_batch_max_bytes": "message.max.bytes",
+    "log_retention_ms": "log.retention.ms",
+    "node_id": "node.id",
+}
+"""Kafka's setting for each of Redpanda's properties that has one."""
+_IS_USED: Final = "is used by klamm"
+_FILE_WAIT_S: Final = 3.0
+_FILE_POLL_S: Final = 0.1
+
+
+class _Properties:
+    """Redpanda's properties, with names such as `redpanda.kafka_api`. Reading one removes it, so the rest is unused."""
+
+    def __init__(self, shell: Shell, arguments: list[str]) -> None:
+        self._shell = shell
+        self.rest: dict[str, Any] = {}
+        for path in (_CLUSTER_FILE, _NODE_FILE):
+            if shell.container.files.real(path).exists():
+                for name, value in _yaml(path, shell.read(path)).items():
+                    is_section = isinstance(value, dict) and path == _NODE_FILE
+                    pairs = value.items() if is_section else [(name, value)]
+                    self.rest |= {f"{name if is_section else 'redpanda'}.{key}": each for key, each in pairs}
+        self._add_flags(arguments)
+
+    def _add_flags(self, words: list[str]) -> None:
+        """Add the flags, which may be written as `--smp=1`, as `--smp 1` in one word, or as two words."""
+        for name, value in re.findall(r"(?:^|\s)--([\w-]+)(?:[=\s]+(?!--)(\S+))?", " ".join(words)):
+            if name in _ADDRESS_FLAGS:
+                self.rest[_ADDRESS_FLAGS[name]] = [_listener(name, each) for each in value.split(",")]
+            elif name == "set":
+                key, _, value = value.partition("=")
+                self.rest |= _yaml("--set", f"{key if '.' in key else f'redpanda.{key}'}: {value}".encode())
+            elif (name, value) == ("mode", "dev-container"):
+                self.rest.setdefault("redpanda.auto_create_topics_enabled", True)
+            else:
+                self.rest["redpanda.node_id" if name == "node-id" else name] = value
+
+    def take(self, name: str, default: Any = None) -> Any:
+        value = self.rest.pop(name, None)
+        return default if value is None else value
+
+    def listeners(self, name: str, default_port: int | None = None) -> list[dict[str, Any]]:
+        return _as_list(self.take(name, default_port and {"address": "127.0.0.1", "port": default_port}))
+
+    def tls(self, name: str, listener: Mapping[str, Any]) -> dict[str, str]:
+        """Return Kafka's settings for a listener's TLS, which are empty if it has none."""
+        for entry in _as_list(self.rest.get(name)):
+            if entry.get("enabled") and entry.get("name", listener.get("name")) == listener.get("name"):
+                entry[_IS_USED] = True
+                files = {"keystore.key": "key_file", "keystore.certificate.chain": "cert_file"}
+                settings = {"ssl.keystore.type": "PEM"}
+                if entry.get("require_client_auth"):
+                    files["truststore.certificates"] = "truststore_file"
+                    settings |= {"ssl.client.auth": "required", "ssl.truststore.type": "PEM"}
+                texts = {key: self._shell.read(entry[file]).decode() for key, file in files.items()}
+                return settings | {f"ssl.{key}": text for key, text in texts.items()}
+        return {}
+
+    def finish_tls(self, name: str) -> None:
+        """Refuse TLS settings that belong to no listener, because a listener that was meant would be unprotected."""
+        for entry in _as_list(self.take(name)):
+            if entry.get("enabled") and _IS_USED not in entry:
+                raise Refused(f"Redpanda's {name} has an entry for {entry.get('name')}, which is not a listener")
+
+
+def _as_list(value: Any) -> list[dict[str, Any]]:
+    return [value] if isinstance(value, dict) else list(value or ())
+
+
+def _yaml(source: str, content: bytes) -> dict[str, Any]:
+    try:
+        found = YAML(typ="safe", pure=True).load(content) or {}
+    except YAMLError:
+        found = None
+    if not isinstance(found, dict):
+        raise Refused(f"{source} must have a mapping in YAML")
+    return found
+
+
+def _listener(flag: str, text: str) -> dict[str, Any]:
+    if (match := re.fullmatch(r"(?:(\w+)://)?([^:/]*):([0-9]+)", text.strip())) is None:
+        raise Refused(f"--{flag} needs addresses of the form NAME://HOST:PORT")
+    return {"name": match[1], "address": match[2], "port": int(match[3])}
+
+
+def _kafka_settings(properties: _Properties) -> dict[str, str]:
+    """Return the settings for Redpanda's listeners, its authorization and the properties in `_SETTINGS`."""
+    has_sasl = properties.take("redpanda.enable_sasl", False)
+    settings: dict[str, Any] = {"auto.create.topics.enable": False, "node.id": 0}
+    for name, setting in _SETTINGS.items():
+        if (value := properties.take(f"redpanda.{name}")) is not None:
+            settings[setting] = value
+    superusers = properties.take("redpanda.superusers", ())
+    if properties.take("redpanda.kafka_enable_authorization", has_sasl):
+        settings["authorizer.class.name"] = STANDARD_AUTHORIZER
+        settings["super.users"] = ";".join(f"User:{name}" for name in superusers)
+    advertised = {each.get("name"): each for each in properties.listeners("redpanda.advertised_kafka_api")}
+    lists: dict[str, list[str]] = {"listeners": [], "advertised.listeners": [], "listener.security.protocol.map": []}
+    for index, listener in enumerate(properties.listeners("redpanda.kafka_api", 9092)):
+        name, public = f"LISTENER{index}", advertised.get(listener.get("name"), listener)
+        method = listener.get("authentication_method") or ("sasl" if has_sasl else "none")
+        if method not in ("none", "sasl"):
+            raise Refused(f"klamm does not support Redpanda's authentication_method {method}")
+        own = properties.tls("redpanda.kafka_api_tls", listener)
+        protocol = ("SASL_" if method == "sasl" else "") + ("SSL" if own else "PLAINTEXT")
+        if method == "sasl":
+            own["sasl.enabled.mechanisms"] = ",".join(MECHANISMS)
+            own |= {f"{each.lower()}.sasl.jaas.config": jaas_config(each, {}) for each in MECHANISMS}
+            settings["sasl.enabled.mechanisms"] = ",".join(MECHANISMS)
+        settings |= {f"listener.name.{name.lower()}.{key}": value for key, value in own.items()}
+        host = str(public["address"]).replace("0.0.0.0", "127.0.0.1")
+        entries = f"{name}://:{listener['port']}", f"{name}://{host}:{public['port']}", f"{name}:{protocol}"
+        for values, entry in zip(lists.values(), entries, strict=True):
+            values.append(entry)
+    properties.finish_tls("redpanda.kafka_api_tls")
+    return setting_texts(settings | {name: ",".join(values) for name, values in lists.items()})
+
+
+def _http_port(properties: _Properties, name: str, default: int) -> tuple[int, dict[str, str]]:
+    """Return the port and the TLS settings of one of Redpanda's HTTP services."""
+    first, *others = properties.listeners(name, default)
+    tls_name = f"{name.removesuffix('_api')}_api_tls"
+    if (method := first.get("authentication_method") or "none") != "none":
+        raise Refused(f"klamm does not support the authentication_method {method} in Redpanda's {name}")
+    if others:
+        raise Refused(f"klamm supports only one listener in Redpanda's {name}")
+    tls = properties.tls(tls_name, first)
+    properties.finish_tls(tls_name)
+    return int(first["port"]), tls
+
+
+async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
+    """Run `rpk redpanda start`."""
+    container, arguments = shell.container, words[1:] if words[0] != "redpanda" else words
+    if arguments[:2] != ["redpanda", "start"]:
+        raise Refused(f"klamm's containers cannot run `rpk {' '.join(arguments[:2])}`: use a Kafka client instead")
+    # Node's module copies the file just after its start script. That works because Redpanda starts slowly.
+    for _ in range(int(_FILE_WAIT_S / _FILE_POLL_S)):
+        if container.files.real(_NODE_FILE).exists() or not container.files.real(_CLUSTER_FILE).exists():
+            break
+        await container.sleep(_FILE_POLL_S)
+    try:
+        properties = _Properties(shell, arguments[2:])
+        settings = _kafka_settings(properties)
+        registry = _http_port(properties, "schema_registry.schema_registry_api", 8081)
+        rest_port, _ = _http_port(properties, "pandaproxy.pandaproxy_api", 8082)
+        admin_port, admin_tls = _http_port(properties, "redpanda.admin", 9644)
+    except OSError as error:
+        raise Refused(f"a file that Redpanda's configuration names cannot be read: {error.strerror}") from None
+    except (AttributeError, KeyError, TypeError, ValueError) as error:
+        raise Refused(f"klamm cannot read Redpanda's configuration: {error!r}") from None
+    for name in sorted(name for name in properties.rest if not _IRRELEVANT.fullmatch(name)):
+        if re.search("auth|sasl|tls|oidc|kerberos|seeds", name) and properties.rest[name] is not False:
+            raise Refused(f"klamm does not support Redpanda's {name.removeprefix('redpanda.')}")
+        container.warn(f"Redpanda's {name.removeprefix('redpanda.')} has no effect")
+    data = container.files.writable("/var/lib/redpanda/data")
+    node = Node(ClusterSpec(data_dir=str(data / "kafka"), settings=settings, rest=rest_port), {})
+    await asyncio.gather(
+        container.start_node(node), start_registry(container, registry[0], data / "schemas", registry[1])
+    )
+    if user := re.fullmatch("([^:]+):([^:]*)(?::(SCRAM-SHA-(?:256|512)))?", shell.environ.get("RP_BOOTSTRAP_USER", "")):
+        await _create_user(node, user[1], user[2], user[3] or "SCRAM-SHA-256")
+    await _serve_admin_api(shell, node, admin_port, admin_tls)
+    streams.out(b"Started Kafka API server\nSuccessfully started Redpanda!\n")
+    container.set_ready()
+    return await forever()
+
+
+async def _serve_admin_api(shell: Shell, node: Node, port: int, tls: Mapping[str, str]) -> None:
+    """Serve the few requests of Redpanda's Admin API that the modules send."""
+    container, context = shell.container, None
+    if "ssl.client.auth" in tls:
+        raise Refused("klamm does not support client certificates for Redpanda's Admin API")
+    if tls:
+        pem = container.files.writable("/var/lib/redpanda/admin.pem")
+        pem.write_text(f"{tls['ssl.keystore.key']}\n{tls['ssl.keystore.certificate.chain']}")
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(pem)
+
+    async def respond(request: Request) -> Response:
+        if (request.method, request.path) == ("POST", "/v1/security/users"):
+            try:
+                user = json.loads(request.body)
+                await _create_user(node, user["username"], user["password"], user["algorithm"])
+            except (AttributeError, KeyError, TypeError, ValueError, KafkaError):
+                return json_response({"message": "a user needs a username, a password and a SCRAM algorithm"}, 400)
+            return json_response({})
+        if request.path == "/v1/status/ready":
+            return json_response({"status": "ready"})
+        if request.path != "/":
+            container.warn(f"klamm does not have {request.method} {request.path} of Redpanda's Admin API")
+        return json_response({"message": "klamm does not have this part of Redpanda's Admin API"}, 404)
+
+    clock = SystemClock(asyncio.get_running_loop())
+    get_tls = None if context is None else lambda: context
+    network = TcpNetwork()
+    network.port_map = container.ports
+    server = HttpServer(network, clock, partial(in_background, respond), tls=get_tls)
+    container.resources.push_async_callback(server.close)
+    await server.start("", port)
+
+
+async def _create_user(node: Node, name: str, password: str, mechanism: str) -> None:
+    await asyncio.to_thread(node.cluster.run_in_node, _set_password, name, mechanism, password.encode())
+
+
+def _set_password(context: NodeContext, name: str, mechanism: str, password: bytes) -> Work[None]:
+    yield from context.run(set_password(name, mechanism, password, context.broker.entropy.uuid(), 4096))

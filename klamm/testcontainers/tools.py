@@ -1,0 +1,95 @@
+"""Runs klamm's versions of Kafka's command-line tools for a container, each in a child process."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import re
+import sys
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from klamm.server.config.sources.properties import escape_value
+from klamm.testcontainers.shell.interpreter import Shell, Streams, Write
+
+_FILE_OPTION: Final = re.compile(r"--(.+[-.]config|.+-file)")
+_CONFIG_IS_A_FILE: Final = ("cub", "ub", "kafka-storage")
+_LOCATION: Final = re.compile(r"^(\s*[\w.]+\.location\s*[=:]\s*)(\S.*?)\s*$", re.MULTILINE)
+_OWN_VARIABLES: Final = re.compile("KAFKA_.*|CLUSTER_ID")
+_REFRESH_S: Final = 0.1
+
+
+async def run_tool(shell: Shell, words: list[str], streams: Streams, variables: Mapping[str, str] = {}) -> int:
+    """Run a tool with the container's files and addresses, and return its exit status.
+
+    Of the container's variables, the tool gets only Kafka's. One such as PYTHONPATH could make it load other code.
+    """
+    environ = {name: value for name, value in os.environ.items() if not _OWN_VARIABLES.fullmatch(name)}
+    environ |= {name: value for name, value in shell.environ.items() if _OWN_VARIABLES.fullmatch(name)}
+    environ |= variables
+    with tempfile.TemporaryDirectory(dir=shell.container.files.root.parent) as name:
+        folder = Path(name)
+        addresses = _write_addresses(shell, folder)
+        (folder / "input").write_bytes(streams.stdin)
+        with open(folder / "input", "rb") as stdin:
+            process = await asyncio.create_subprocess_exec(
+                sys.executable, "-P", "-m", "klamm.testcontainers.tool", addresses, *_with_files(shell, words, folder),
+                stdin=stdin, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE, env=environ,
+            )  # fmt: skip
+        assert process.stdout is not None and process.stderr is not None
+        copying = asyncio.gather(_copy(process.stdout, streams.out), _copy(process.stderr, streams.err))
+        try:
+            while not (await asyncio.wait([copying], timeout=_REFRESH_S))[0]:
+                _write_addresses(shell, folder)  # the tool may be waiting for a broker that is still starting
+            return await process.wait()
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
+            await asyncio.gather(copying, process.wait(), return_exceptions=True)
+
+
+def _write_addresses(shell: Shell, folder: Path) -> Path:
+    (folder / "new").write_text(json.dumps(shell.container.ports.addresses()))
+    return (folder / "new").replace(folder / "addresses")
+
+
+async def _copy(source: asyncio.StreamReader, write: Write) -> None:
+    while data := await source.read(65536):
+        write(data)
+
+
+def _with_files(shell: Shell, words: list[str], folder: Path) -> list[str]:
+    """Return a tool's command line with this machine's paths in place of the container's."""
+
+    def real(path: str) -> Path:
+        return shell.container.files.real(shell.path(path))
+
+    def is_file_option(word: str) -> bool:
+        if word in ("--config", "-c"):
+            return words[0] in _CONFIG_IS_A_FILE
+        return bool(_FILE_OPTION.fullmatch(word)) and word not in ("--add-config", "--delete-config")
+
+    def copy_of(path: str) -> str:
+        """Copy a properties file, and change the paths of its key stores."""
+        try:
+            text = real(path).read_bytes().decode("latin-1")
+        except OSError:
+            return str(real(path))  # the tool reports the error
+        changed = _LOCATION.sub(lambda match: match[1] + escape_value(str(real(match[2]))), text)
+        (copy := folder / f"{len(result)}-{real(path).name}").write_bytes(changed.encode("latin-1", "replace"))
+        return str(copy)
+
+    result: list[str] = []
+    for before, word in zip(["", *words], words, strict=False):
+        option, equals, value = word.partition("=")
+        if is_file_option(before):
+            result.append(copy_of(word))
+        elif equals and is_file_option(option):
+            result.append(f"{option}={copy_of(value)}")
+        else:
+            result.append(_LOCATION.sub(lambda match: match[1] + str(real(match[2])), word))
+    return result

@@ -1,0 +1,344 @@
+"""The containers through Docker's API, with real Kafka clients."""
+
+import json
+import socket
+import ssl
+import urllib.request
+
+import pytest
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, ConfigResource
+
+from compat.harness.waiting import wait_until
+from klamm.presets.certificates import certificates
+from tests.testcontainers.conftest import copy, port_of
+
+errors = pytest.importorskip("docker.errors")
+SCRIPT = "/tmp/start.sh"
+WAITS_FOR_SCRIPT = ["sh", "-c", f"while [ ! -f {SCRIPT} ]; do sleep 0.1; done; {SCRIPT}"]
+TOOL = "--bootstrap-server localhost:9093"
+REDPANDA = "docker.redpanda.com/redpandadata/redpanda:v25.1.1"
+
+
+def wait_for_log(container, text="Kafka Server started", count=1):
+    wait_until(lambda: container.logs().count(text.encode()) >= count, f"{text} in the log", timeout_s=60)
+
+
+def kafka(endpoint, protocol="PLAINTEXT", variables=None, before="", **options):
+    """Start a broker as the modules do: its script is copied in once its port is known."""
+    environment = {
+        "KAFKA_LISTENERS": "OUTSIDE://0.0.0.0:9092,BROKER://0.0.0.0:9093",
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": f"OUTSIDE:{protocol},BROKER:PLAINTEXT",
+        "KAFKA_INTER_BROKER_LISTENER_NAME": "BROKER",
+        "KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS": "1",
+        **(variables or {}),
+    }
+    container = endpoint.run(command=WAITS_FOR_SCRIPT, environment=environment, ports={9092: None}, **options)
+    listeners = f"OUTSIDE://localhost:{port_of(container)},BROKER://$(hostname -i):9093"
+    copy(container, SCRIPT, f"{before}\nexport KAFKA_ADVERTISED_LISTENERS={listeners}\n/etc/confluent/docker/run\n")
+    wait_for_log(container)
+    return container
+
+
+def settings_for(container, **more):
+    return {"bootstrap.servers": f"localhost:{port_of(container)}", "log_level": 0} | {
+        name.replace("_", "."): value for name, value in more.items()
+    }
+
+
+def deliver(settings, value=b"tea", timeout_ms=30_000):
+    """Return the record's offset, or the name of the error."""
+    results = []
+    producer = Producer(settings | {"message.timeout.ms": timeout_ms})
+    producer.produce(
+        "orders", value, on_delivery=lambda error, m: results.append(error.name() if error else m.offset())
+    )
+    producer.flush()
+    return results[0]
+
+
+def refusal(settings):
+    """Return the first error that a client gets."""
+    seen = []
+    producer = Producer(settings | {"error_cb": lambda error: seen.append(error.name())})
+    producer.produce("orders", b"x")
+    wait_until(lambda: (producer.poll(0.05), seen)[1], "an error")
+    producer.purge()
+    return seen[0]
+
+
+def values(container, count):
+    tool = f"kafka-console-consumer {TOOL} --topic orders --from-beginning --max-messages {count}"
+    return container.exec_run(tool, demux=True).output[0].split()
+
+
+def http(port, path, body=None, method=None, context=None):
+    url = f"{'https' if context else 'http'}://localhost:{port}{path}"
+    request = urllib.request.Request(url, body and json.dumps(body).encode(), {"Content-Type": "application/json"})
+    request.method = method or request.get_method()
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
+    with opener.open(request, timeout=30) as response:
+        return json.load(response)
+
+
+def test_settings_come_from_variables_files_and_the_script(endpoint, tmp_path):
+    (tmp_path / "server.properties").write_text("num.partitions=3\nlog.retention.hours=5\n")
+    mounts = {str(tmp_path): {"bind": "/mnt/shared/config", "mode": "ro"}}
+    variables = {"KAFKA_NUM_PARTITIONS": "4", "KAFKA_CREATE_TOPICS": "seeded:2:1"}
+    container = kafka(endpoint, variables=variables, before="export KAFKA_MESSAGE_MAX_BYTES=777", volumes=mounts)
+    admin = AdminClient(settings_for(container))
+    (described,) = admin.describe_configs([ConfigResource("broker", "1")]).values()
+    found = [described.result()[name].value for name in ("num.partitions", "log.retention.hours", "message.max.bytes")]
+    assert (found, list(admin.list_topics(timeout=30).topics)) == (["4", "5", "777"], ["seeded"])
+    assert container.exec_run(["sh", "-c", "echo > /mnt/shared/config/new"]).exit_code == 1
+    container.remove(force=True)
+    assert [each.name for each in tmp_path.iterdir()] == ["server.properties"]
+
+
+def test_records_survive_a_stop_a_kill_and_a_restart(endpoint):
+    container = kafka(endpoint)
+    settings = settings_for(container)
+    for number, (end, exit_code) in enumerate([(container.stop, 143), (container.kill, 137)]):
+        assert deliver(settings, b"%d" % number) == number
+        end()
+        assert container.wait()["StatusCode"] == exit_code
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection(("127.0.0.1", int(settings["bootstrap.servers"].split(":")[1])))
+        container.start()
+        wait_for_log(container, count=number + 2)
+    container.restart()
+    wait_for_log(container, count=4)
+    assert values(container, 2) == [b"0", b"1"]
+
+
+def test_a_paused_broker_does_not_respond(endpoint):
+    container = kafka(endpoint)
+    settings = settings_for(container)
+    container.pause()
+    assert deliver(settings, timeout_ms=300) == "_MSG_TIMED_OUT"
+    with pytest.raises(errors.APIError, match="is paused"):
+        container.exec_run("true")
+    container.unpause()
+    assert deliver(settings) == 0
+    container.pause()
+    container.remove(force=True)
+    assert endpoint.docker.containers.list(all=True) == []
+
+
+def test_tls_and_sasl_use_the_copied_files(endpoint, tmp_path):
+    files = certificates(tmp_path, "localhost", "admin")
+    variables = {
+        "KAFKA_SSL_KEYSTORE_LOCATION": "/etc/kafka/secrets/server.pem",
+        "KAFKA_SSL_KEYSTORE_TYPE": "PEM",
+        "KAFKA_SASL_ENABLED_MECHANISMS": "PLAIN,SCRAM-SHA-512",
+        "KAFKA_OPTS": "-Djava.security.auth.login.config=/etc/kafka/jaas.conf",
+    }
+    module = "org.apache.kafka.common.security"
+    client = f"""security.protocol=SASL_SSL\nsasl.mechanism=PLAIN
+        ssl.truststore.type=PEM\nssl.truststore.location=/ca.pem
+        sasl.jaas.config={module}.plain.PlainLoginModule required username="ann" password="word";"""
+    copied = {
+        "/etc/kafka/secrets/server.pem": files.server.read_bytes(),
+        "/etc/kafka/jaas.conf": f'KafkaServer {{ {module}.plain.PlainLoginModule required user_ann="word"; }};',
+        "/ca.pem": files.authority.read_bytes(),
+        "/client.properties": client,
+    }
+    user = "kafka-storage format -g -t MkU3OEVBNTcwNTJENDM2Qk -c /etc/kafka/kafka.properties"
+    user += " --add-scram 'SCRAM-SHA-512=[name=bob,password=other]'"
+    container = kafka(
+        endpoint, "SASL_SSL", variables, f'echo "{user}" >> /etc/confluent/docker/configure', files=copied
+    )
+    secure = settings_for(container, security_protocol="SASL_SSL", ssl_ca_location=str(files.authority))
+    ann = secure | {"sasl.mechanism": "PLAIN", "sasl.username": "ann", "sasl.password": "word"}
+    bob = secure | {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "bob", "sasl.password": "other"}
+    assert [deliver(ann), deliver(bob), refusal(ann | {"sasl.password": "wrong"})] == [0, 1, "_AUTHENTICATION"]
+    assert deliver(settings_for(container), timeout_ms=300) == "_MSG_TIMED_OUT"
+    listed = container.exec_run(
+        "kafka-topics --bootstrap-server localhost:9092 --command-config /client.properties --list"
+    )
+    assert listed == (0, b"orders\n")
+
+
+def test_a_tool_cannot_reach_a_broker_of_this_machine(endpoint):
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        other.setblocking(False)
+        container = endpoint.run(command="sleep infinity")
+        status, output = container.exec_run(f"cub kafka-ready 1 0 -b localhost:{other.getsockname()[1]}")
+        assert (status, b"none of klamm's containers" in output) == (1, True), output
+        with pytest.raises(BlockingIOError):
+            other.accept()
+
+
+def test_older_modules_change_the_address_and_use_zookeeper_options(endpoint):
+    variables = {
+        "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:9092",
+        "KAFKA_ZOOKEEPER_CONNECT": "localhost:2181",
+    }
+    container = endpoint.run("confluentinc/cp-kafka:6.1.1", environment=variables, ports={9092: None})
+    wait_for_log(container)
+    change = "kafka-configs --alter --bootstrap-server 0.0.0.0:9092 --entity-type brokers --entity-name 1 --add-config"
+    assert container.exec_run(f"{change} advertised.listeners=[PLAINTEXT://localhost:{port_of(container)}]")[0] == 0
+    assert deliver(settings_for(container)) == 0
+    assert container.exec_run("/usr/bin/kafka-topics --zookeeper localhost:2181 --list") == (0, b"orders\n")
+
+
+def test_containers_form_a_cluster_by_their_aliases(endpoint):
+    network, containers = endpoint.docker.networks.create("cluster"), []
+    for number in (1, 2, 3):
+        variables = {
+            "KAFKA_NODE_ID": number, "KAFKA_PROCESS_ROLES": "broker,controller",
+            "KAFKA_LISTENERS": "PLAINTEXT://:9093,CONTROLLER://:9094", "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
+            "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://kafka-{number}:9093",
+            "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@kafka-1:9094,2@kafka-2:9094,3@kafka-3:9094",
+        }  # fmt: skip
+        containers.append(endpoint.docker.containers.create("apache/kafka", environment=variables))
+        network.connect(containers[-1], aliases=[f"kafka-{number}"])
+    for container in containers:
+        container.start()
+    for container in containers:
+        wait_for_log(container)
+    script = f"""cub kafka-ready 3 60 -b kafka-2:9093
+        kafka-topics {TOOL} --create --topic orders --replication-factor 3
+        echo tea | kafka-console-producer {TOOL} --topic orders && kafka-topics {TOOL} --describe --topic orders"""
+    status, output = containers[0].exec_run(["bash", "-ec", script])
+    assert (status, sorted(output.split(b"Isr: ")[1].split()[0].split(b","))) == (0, [b"1", b"2", b"3"]), output
+
+
+def test_zookeeper_and_a_registry_beside_kafka(endpoint):
+    endpoint.docker.networks.create("beside")
+    beside = {"network": "beside"}
+    health = {"test": "echo ruok | nc localhost 2182 | grep imok", "interval": 10**9}
+    zookeeper = endpoint.run(
+        "confluentinc/cp-zookeeper",
+        name="zk",
+        environment={"ZOOKEEPER_CLIENT_PORT": 2182},
+        healthcheck=health,
+        **beside,
+    )
+    wait_until(lambda: (zookeeper.reload(), zookeeper.health)[1] == "healthy", "a healthy ZooKeeper")
+    kafka(endpoint, variables={"KAFKA_ZOOKEEPER_CONNECT": "zk:2182"}, name="kafka", **beside)
+    with pytest.raises(errors.APIError, match="cannot form a cluster through ZooKeeper"):
+        kafka(endpoint, variables={"KAFKA_ZOOKEEPER_CONNECT": "zk:2182"}, **beside)
+    variables = {
+        "SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS": "PLAINTEXT://kafka:9093",
+        "SCHEMA_REGISTRY_LISTENERS": "http://0.0.0.0:8085",
+        "SCHEMA_REGISTRY_SCHEMA_COMPATIBILITY_LEVEL": "full",
+    }
+    for subjects in ([], ["orders-value"]):  # a second container finds the schemas of the first
+        registry = endpoint.run(
+            "confluentinc/cp-schema-registry:7.6.0", environment=variables, ports={8085: None}, **beside
+        )
+        wait_for_log(registry, "Server started")
+        port = port_of(registry, 8085)
+        assert (http(port, "/subjects"), http(port, "/config")["compatibilityLevel"]) == (subjects, "FULL")
+        assert http(port, "/subjects/orders-value/versions", {"schema": '"string"'})["id"] == 1
+        registry.remove(force=True)
+
+
+def test_redpanda_with_tls_users_and_authorization(endpoint, tmp_path):
+    files = certificates(tmp_path, "localhost", "admin")
+    script = "until grep -q ready /etc/redpanda/redpanda.yaml; do sleep 0.1; done; exec /entrypoint.sh $@"
+    copied = {
+        "/wait.sh": script,
+        "/etc/redpanda/server.pem": files.server.read_bytes(),
+        "/etc/redpanda/.bootstrap.yaml": "superusers:\n  - root\nkafka_enable_authorization: true\n",
+    }
+    ports = dict.fromkeys((9092, 8081, 9644))
+    container = endpoint.run(
+        REDPANDA, copied, entrypoint="/wait.sh", command="redpanda start --mode=dev-container", ports=ports
+    )
+    tls = [{"enabled": True, "cert_file": "/etc/redpanda/server.pem", "key_file": "/etc/redpanda/server.pem"}]
+    own = {
+        "kafka_api": [{"address": "0.0.0.0", "port": 9092, "name": "out", "authentication_method": "sasl"}],
+        "advertised_kafka_api": [{"address": "localhost", "port": port_of(container), "name": "out"}],
+        "kafka_api_tls": [tls[0] | {"name": "out"}],
+        "admin_api_tls": tls,
+    }
+    config = {"redpanda": own, "schema_registry": {"schema_registry_api_tls": tls}}
+    copy(container, "/etc/redpanda/redpanda.yaml", f"# ready\n{json.dumps(config)}")
+    wait_for_log(container, "Successfully started Redpanda!")
+    context = ssl.create_default_context(cafile=files.authority)
+    for name in ("root", "guest"):
+        user = {"username": name, "password": "word", "algorithm": "SCRAM-SHA-256"}
+        http(port_of(container, 9644), "/v1/security/users", user, context=context)
+    settings = settings_for(
+        container, security_protocol="SASL_SSL", ssl_ca_location=str(files.authority), sasl_mechanism="SCRAM-SHA-256",
+        sasl_username="root", sasl_password="word",
+    )  # fmt: skip
+    assert deliver(settings) == 0
+    assert deliver(settings | {"sasl.username": "guest"}) == "TOPIC_AUTHORIZATION_FAILED"
+    assert refusal(settings | {"sasl.password": "wrong"}) == "_AUTHENTICATION"
+    assert http(port_of(container, 8081), "/subjects", context=context) == []
+
+
+REGISTRY = {"image": "confluentinc/cp-schema-registry"}
+NODE_FILE = "/etc/redpanda/redpanda.yaml"
+START = "redpanda start --kafka-addr a://0.0.0.0:9092"
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        ({"image": "postgres:16"}, "postgres:16 needs a container engine"),
+        ({"image": "confluentinc/cp-kafka-connect:7.6.0"}, "cp-kafka-connect:7.6.0 needs a container engine"),
+        ({"command": "sh -c 'apt-get install x; /etc/kafka/docker/run'"}, "cannot run `apt-get`"),
+        ({"environment": {"KAFKA_NUM_PARTITIONS": "many"}}, "num.partitions"),
+        ({"environment": {"KAFKA_AUTHORIZER_CLASS_NAME": "com.example.Ours"}}, "com.example.Ours"),
+        ({"environment": {"KAFKA_LISTENERS": "SSL://:9092"}}, "ssl.keystore"),
+        ({"environment": {"KAFKA_CONFIG_PROVIDERS": "file"}}, "config.providers"),
+        ({"environment": {"KLAMM_SECURE": "tls"}}, "KLAMM_SECURE"),
+        ({"network_mode": "container:other"}, "share the network"),
+        ({"ports": {"9092/udp": None}}, "only single TCP ports"),
+        ({"volumes": ["a:/data", "b:/data/inside"]}, "overlaps another mount"),
+        (REGISTRY | {"environment": {"SCHEMA_REGISTRY_AUTHENTICATION_METHOD": "BASIC"}}, "AUTHENTICATION_METHOD"),
+        (REGISTRY | {"environment": {"SCHEMA_REGISTRY_LISTENERS": "https://0.0.0.0:8081"}}, "only one http listener"),
+        (
+            {"image": REDPANDA, "command": f"{START} --set redpanda.admin_api_require_auth=true"},
+            "admin_api_require_auth",
+        ),
+        ({"image": REDPANDA, "files": {NODE_FILE: "a: ["}}, "must have a mapping in YAML"),
+        (
+            {
+                "image": REDPANDA,
+                "files": {NODE_FILE: "redpanda: {kafka_api: [{port: 1, authentication_method: mtls}]}"},
+            },
+            "mtls",
+        ),
+        (
+            {
+                "image": REDPANDA,
+                "command": START,
+                "files": {NODE_FILE: "redpanda: {kafka_api_tls: [{name: b, enabled: true}]}"},
+            },
+            "kafka_api_tls",
+        ),
+    ],
+)
+def test_what_cannot_be_honoured_is_refused_by_name(endpoint, options, reason):
+    with pytest.raises(errors.APIError, match=reason):
+        endpoint.run(**options)
+    assert endpoint.docker.containers.list() == []
+
+
+def test_a_fixed_port_in_use_is_an_error_and_an_unused_port_does_not_hang(endpoint):
+    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(errors.APIError, match="already allocated"):
+        endpoint.run(ports={9092: taken.getsockname()[1]})
+    container = endpoint.run(ports={9999: None})
+    with socket.create_connection(("127.0.0.1", port_of(container, 9999)), 60) as client:
+        assert client.recv(1) == b""
+
+
+def test_logs_lists_and_files(endpoint):
+    script = "echo one; echo two >&2; echo text > /made; while [ ! -f /go ]; do sleep 0.1; done; echo three; exit 5"
+    container = endpoint.run(command=["sh", "-c", script], labels={"a": "1"}, name="lines")
+    following = container.logs(stream=True, follow=True)
+    assert [next(following), next(following)] == [b"one\n", b"two\n"]
+    found = [len(endpoint.docker.containers.list(filters=each)) for each in ({"label": "a=1"}, {"label": "a=2"})]
+    assert (found, b"text\n" in b"".join(container.get_archive("/made")[0])) == ([1, 0], True)
+    with pytest.raises(errors.APIError, match="already in use"):
+        endpoint.run(name="lines")
+    copy(container, "/go", "")
+    assert (list(following), container.wait()["StatusCode"]) == ([b"three\n"], 5)
+    assert (container.logs(stderr=False), container.logs(tail=1)) == (b"one\nthree\n", b"three\n")
+    with pytest.raises(errors.APIError, match=r"do not support GET /containers/\{id}/top"):
+        container.top()

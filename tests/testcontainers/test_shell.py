@@ -1,0 +1,78 @@
+"""klamm reads a script as bash runs it, and refuses what it cannot read."""
+
+import shutil
+import subprocess
+
+import pytest
+
+SCRIPTS = [
+    "A=1; B=\"$A  2\"; echo $B \"$B\" '$B' \\$B ${A}x ${C:-no $A} \"\" end # a comment",
+    "echo a\\\nb; echo $(echo one; echo two) \"`echo 3`\" \"$(echo \"in ner\")\" \"a\\\"b\\n\"",
+    "false && echo a || echo b; true || echo c && echo d; ! true; echo $?",
+    "if false; then echo a; elif [ x = x ]; then echo b; else echo c; fi; if false; then :; fi; echo $?",
+    "for word in a 'b c' $(echo d e); do echo \"<$word>\"; done",
+    "while [ ! -f made ]; do echo once; touch made; done; until true; do :; done; while true; do break; done",
+    "(A=1; exit 3); echo $? \"[$A]\"; { B=2; }; echo $B",
+    "A=1; sh -c 'echo [$A]'; export A; sh -c 'echo [$A]'; A=2 sh -c 'echo $A'; echo $A; unset A; echo [$A]",
+    "export A=$(echo 1 2) B=x://$(echo 'y z' | cut -d' ' -f1):9; echo \"$A|$B\"",
+    "sh -c 'echo $0 $# $2; for a in \"$@\"; do echo $a; done' name 'one two' three",
+    "set -e; false || true; if false; then :; fi; false && true; ! true; echo alive; false; echo dead",
+    "set -euo pipefail; echo a; (exit 4); echo b",
+    "echo a > f; echo b >> f; cat f | grep -c . ; cat < f; cat none 2>/dev/null; echo $?",
+    "echo a >&2; { echo b >&2; } 2>&1; echo c &> /dev/null; echo d 2>&1 >/dev/null; echo e 1>f2; cat f2",
+    "A=x; cat <<END\n$A \"q\" \\$A\nEND\ncat <<'END' | grep A\n$A\nEND\ncat <<< $A",
+    "printf '%s=%s\\n' a b c d; printf 'x\\ty'; echo -n z; echo -e '1\\n2'",
+    "printf 'a b\\nAB+\\nabc\\n' > f; grep -i 'ab+' f; grep -E '^(a|x)b' f; grep -vw a f; grep -q zz f; echo $?",
+    "echo 'a  b c' | awk '{print $2}'; printf 'keep\\ndrop\\n' > f; sed -i '/dr.p/d' f; cat f",
+    "[ -z '' ] && [ -n a ] && [ 10 -gt 9 ] && test a != b && [ ! -d none ] && [ a ] && echo all; [ '' ]",
+    "echo 'A=set; echo $1' > s.sh; sh s.sh arg; echo [$A]; . ./s.sh; echo [$A]; exec echo last; echo never",
+    "mkdir -p a/b; cd a/b; echo x > ../f; cd ..; cat f; (echo job > g) & wait; cat g",
+]  # fmt: skip
+
+
+@pytest.fixture(scope="module")
+def container(shared):
+    return shared.run(command="sleep infinity")
+
+
+@pytest.mark.skipif(
+    shutil.which("bash") is None or not shutil.which("/proc/self/exe"), reason="bash on Linux is the judge"
+)
+@pytest.mark.parametrize("number", range(len(SCRIPTS)))
+def test_a_script_has_the_same_result_as_in_bash(container, tmp_path, number):
+    real = subprocess.run(["bash", "-c", SCRIPTS[number]], cwd=tmp_path, capture_output=True, check=False)
+    status, (out, err) = container.exec_run(["bash", "-c", SCRIPTS[number]], workdir=f"/{number}", demux=True)
+    assert (status, out or b"", err or b"") == (real.returncode, real.stdout, real.stderr)
+
+
+@pytest.mark.parametrize(
+    ("script", "reason"),
+    [
+        ("curl -s localhost || true", "cannot run `curl`"),
+        ("/usr/bin/python3 -c 1", "cannot run `/usr/bin/python3`"),
+        ("echo '#!/usr/bin/env python3' > /p; /p", "not a shell script"),
+        ("echo '/again' > /again; /again", "calls itself endlessly"),
+        ("echo '. /self' > /self; . /self", "calls itself endlessly"),
+        ("case a in a) :;; esac", "`case` is not supported"),
+        ("f() { :; }", "functions"),
+        (":\necho $((1 + 1))", "line 2"),
+        ("echo ${A%b}", "only `${NAME}`"),
+        ("echo 'open", "a closing ' is missing"),
+        ("while true; do :", "`done` is missing"),
+        ("(" * 5000, "nested so deeply"),
+        ("sed -i s/a/b/ /etc/kafka/server.properties", "`sed` only as in"),
+        ("sed -i /a/d /opt/kafka/config/server.properties", "lack the image's file"),
+        ("grep -P a", "-P not recognized"),
+    ],
+)
+def test_anything_else_is_refused_by_name(container, script, reason):
+    status, output = container.exec_run(["sh", "-c", script])
+    assert (status, reason in output.decode()) == (127, True), output
+
+
+def test_a_script_cannot_reach_the_files_of_this_machine(container, tmp_path):
+    (tmp_path / "secret").write_text("secret")
+    up = "/.." * 20
+    script = f"cat {up}{tmp_path}/secret /{tmp_path}/secret; echo new > {up}{tmp_path}/secret; cat {tmp_path}/secret"
+    assert container.exec_run(["sh", "-c", script], demux=True).output[0] == b"new\n"
+    assert (tmp_path / "secret").read_text() == "secret"
