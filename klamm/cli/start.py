@@ -108,7 +108,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--secure",
         metavar="KIND",
         help="for tests: require TLS, a certificate or a password, or apply ACLs;\n"
-        "a comma-separated list of tls, mtls, plain, scram, oauth and acl; prints the client settings",
+        "a comma-separated list of tls, mtls, plain, scram, oauth, iam and acl; prints the client settings",
     )
     parser.add_argument(
         "--secure-dir",

@@ -733,7 +733,7 @@ class Controls(ABC, Generic[FaultHandle]):
     def expire_tokens(self, user: str = "*", *, timeout: Duration | None = None) -> results.ExpiredTokens:
         """Make the existing OAuth and delegation tokens expire now, together with their sessions.
 
-        A client can authenticate again only with a new token.
+        A client can authenticate again only with a new token. The signature of an IAM login counts as a token.
 
         Args:
             user: Expire only the tokens of the users whose name matches this pattern.

@@ -67,11 +67,13 @@ def kafka_choice(given: Mapping[str, Any], defaults: Mapping[str, Any]) -> Kafka
 def not_offered(spec: ClusterSpec) -> str:
     """Return the reason why Kafka cannot run this cluster, or "" if it can."""
     from klamm.metadata.features import KRAFT_VERSION
-    from klamm.presets.preset import CLIENT_TLS, TLS, parse_kinds
+    from klamm.presets.preset import CLIENT_TLS, IAM, TLS, parse_kinds
     from klamm.server.config.sources.local_cluster import RESERVED
 
     for name in spec.services:
         return f"{name} is not offered with Kafka: the HTTP services are klamm's"
+    if spec.secure is not None and IAM in parse_kinds(spec.secure):
+        return f"secure={IAM} is not offered with Kafka: Apache Kafka cannot verify the IAM logins of Amazon MSK"
     if spec.api_versions is not None:
         return "api_versions is not offered with Kafka: choose an older release, as with the engine kafka-3.9"
     for name, value in spec.settings.items():

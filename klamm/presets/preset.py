@@ -10,7 +10,7 @@ from typing import Final
 from klamm.kproto.request import ANONYMOUS
 from klamm.presets.certificates import CertificateFiles, certificates
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
-from klamm.server.config.listener_settings import jaas_config
+from klamm.server.config.listener_settings import AWS_MSK_IAM, OAUTHBEARER, jaas_config
 from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
 from klamm.server.security.node_secret import only_for_nodes
@@ -19,9 +19,9 @@ from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 
-TLS, CLIENT_TLS, PLAIN, SCRAM, OAUTH, ACL = "tls", "mtls", "plain", "scram", "oauth", "acl"
-KINDS: Final = (TLS, CLIENT_TLS, PLAIN, SCRAM, OAUTH, ACL)
-_LOGINS: Final = (PLAIN, SCRAM, OAUTH)
+TLS, CLIENT_TLS, PLAIN, SCRAM, OAUTH, IAM, ACL = "tls", "mtls", "plain", "scram", "oauth", "iam", "acl"
+KINDS: Final = (TLS, CLIENT_TLS, PLAIN, SCRAM, OAUTH, IAM, ACL)
+_LOGINS: Final = (PLAIN, SCRAM, OAUTH, IAM)
 USER: Final = "admin"
 """The super user."""
 USERS: Final = {USER: "admin-secret", "alice": "alice-secret", "bob": "bob-secret"}
@@ -29,7 +29,8 @@ USERS: Final = {USER: "admin-secret", "alice": "alice-secret", "bob": "bob-secre
 _VALIDATOR: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"
 INTERNAL: Final = "INTERNAL"
 SCRAM_MECHANISM: Final = "SCRAM-SHA-512"
-MECHANISMS: Final = {PLAIN: "PLAIN", SCRAM: SCRAM_MECHANISM, OAUTH: "OAUTHBEARER"}
+MECHANISMS: Final = {PLAIN: "PLAIN", SCRAM: SCRAM_MECHANISM, OAUTH: OAUTHBEARER, IAM: AWS_MSK_IAM}
+_OF_IAM: Final = (AWS_MSK_IAM, OAUTHBEARER)
 
 
 class Preset(NamedTuple):
@@ -49,6 +50,11 @@ class Preset(NamedTuple):
         """Whether SCRAM credentials for USERS must be written to the metadata log."""
         return self.mechanism == SCRAM_MECHANISM
 
+    @property
+    def is_iam(self) -> bool:
+        """Whether clients log in as to Amazon MSK. The listener then also has OAUTHBEARER, which more clients know."""
+        return self.mechanism == AWS_MSK_IAM
+
 
 def with_node_listeners(
     chosen: Preset, clients: Address | None, brokers: str, controllers: str, secret: str, given: Mapping[str, str]
@@ -67,12 +73,15 @@ def with_node_listeners(
 
 
 def login_settings(protocol: str, mechanism: str) -> dict[str, str]:
-    """Return the JAAS setting of the client listener."""
+    """Return the JAAS settings of the client listener."""
+    prefix, users = f"listener.name.{protocol.lower()}", {f"user_{name}": secret for name, secret in USERS.items()}
+    if mechanism == AWS_MSK_IAM:
+        return {f"{prefix}.{each.lower()}.sasl.jaas.config": jaas_config(mechanism, users) for each in _OF_IAM}
     # Kafka's OAUTHBEARER login module would treat any option as part of a token.
     options = {} if mechanism == MECHANISMS[OAUTH] else {"username": USER, "password": USERS[USER]}
     if mechanism == MECHANISMS[PLAIN]:
-        options |= {f"user_{name}": password for name, password in USERS.items()}
-    return {f"listener.name.{protocol.lower()}.{mechanism.lower()}.sasl.jaas.config": jaas_config(mechanism, options)}
+        options |= users
+    return {f"{prefix}.{mechanism.lower()}.sasl.jaas.config": jaas_config(mechanism, options)}
 
 
 def parse_kinds(text: str) -> list[str]:
@@ -103,7 +112,8 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
         if CLIENT_TLS in kinds:
             settings[f"listener.name.{protocol.lower()}.ssl.client.auth" if login else "ssl.client.auth"] = "required"
     if login is not None:
-        settings |= {"sasl.enabled.mechanisms": MECHANISMS[login], **login_settings(protocol, MECHANISMS[login])}
+        enabled = ",".join(_OF_IAM) if login == IAM else MECHANISMS[login]
+        settings |= {"sasl.enabled.mechanisms": enabled, **login_settings(protocol, MECHANISMS[login])}
     if login == OAUTH:
         from klamm.presets.token_issuer import AUDIENCE, ISSUER, key_set
 
@@ -116,6 +126,6 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
     if ACL in kinds:
         known = f"User:{USER}" if login or CLIENT_TLS in kinds else ANONYMOUS
         if known == ANONYMOUS:
-            log.warning("acl refuses nothing without mtls, plain, scram or oauth: all clients are the same super user")
+            log.warning("acl refuses nothing without mtls, plain, scram, oauth or iam: all clients are one super user")
         settings |= {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": known}
     return Preset(protocol, MECHANISMS.get(login or "", ""), settings, files, CLIENT_TLS in kinds)

@@ -8,7 +8,13 @@ from typing import Final
 
 from klamm.presets.certificates import STORE_PASSWORD, CertificateFiles
 from klamm.presets.preset import MECHANISMS, USER, USERS, Preset
-from klamm.server.config.listener_settings import jaas_config
+from klamm.server.config.listener_settings import (
+    AWS_MSK_IAM,
+    IAM_TOKEN_HANDLER,
+    LOGIN_HANDLER,
+    OAUTHBEARER,
+    jaas_config,
+)
 from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.server.config.sources.properties import escape_for_java
 
@@ -35,6 +41,8 @@ def is_generated(text: str, host: str) -> bool:
         and (protocol != "PLAINTEXT" or not bootstrap.startswith((DEFAULT_HOST, host)))
     ):
         return False
+    if mechanism and settings.get(LOGIN_HANDLER) == IAM_TOKEN_HANDLER:
+        mechanism = AWS_MSK_IAM
     token_url = settings.get("sasl.oauthbearer.token.endpoint.url", "")
     if (mechanism or token_url) and mechanism not in MECHANISMS.values():
         return False
@@ -65,6 +73,13 @@ def java_settings(preset: Preset, bootstrap: str) -> dict[str, str]:
             "sasl.login.callback.handler.class": _TOKENS,
             "sasl.jaas.config": jaas_config(preset.mechanism, {"clientId": USER, "clientSecret": USERS[USER]}),
         }
+    elif preset.is_iam:
+        lines |= {
+            "sasl.mechanism": OAUTHBEARER,
+            LOGIN_HANDLER: IAM_TOKEN_HANDLER,
+            # The options are for klamm's commands. AWS's library ignores them, and looks for AWS credentials.
+            "sasl.jaas.config": jaas_config(OAUTHBEARER, {"username": USER, "password": USERS[USER]}),
+        }
     elif preset.mechanism:
         lines |= {
             "sasl.mechanism": preset.mechanism,
@@ -89,6 +104,8 @@ def librdkafka(preset: Preset, bootstrap: str) -> dict[str, str]:
             "sasl.oauthbearer.client.id": USER,
             "sasl.oauthbearer.client.secret": USERS[USER],
         }
+    elif preset.is_iam:
+        settings["sasl.mechanism"] = OAUTHBEARER  # the token has to come from a callback
     elif preset.mechanism:
         settings |= {"sasl.mechanism": preset.mechanism, "sasl.username": USER, "sasl.password": USERS[USER]}
     return settings
@@ -98,9 +115,10 @@ def snippets(preset: Preset, bootstrap: str) -> str:
     """Return connection examples for Java, Python, JavaScript, Go and Rust."""
     return "\n\n".join(
         (
+            f"{_aws_variables() if preset.is_iam else ''}"
             f"# Java, and Kafka's tools with --command-config{_java_option(preset)}\n"
             f"{properties(preset, bootstrap).rstrip()}",
-            f"# Python (confluent-kafka)\nProducer({json.dumps(librdkafka(preset, bootstrap), indent=4)})",
+            f"# Python (confluent-kafka)\n{_python(preset, bootstrap)}",
             f"// JavaScript (kafkajs)\n{_kafkajs(preset, bootstrap)}",
             f"// Go (franz-go)\n{_franz_go(preset, bootstrap)}",
             f"// Rust (rdkafka)\n{_rust(preset, bootstrap)}",
@@ -108,7 +126,31 @@ def snippets(preset: Preset, bootstrap: str) -> str:
     )
 
 
+def _aws_variables() -> str:
+    from klamm.server.security.sasl.aws_signature import REGION
+
+    return (
+        "# All clients below need these variables, which AWS's libraries read:\n"
+        f"#   export AWS_ACCESS_KEY_ID={USER} AWS_SECRET_ACCESS_KEY={USERS[USER]} AWS_REGION={REGION} "
+        "AWS_EC2_METADATA_DISABLED=true\n"
+    )
+
+
+def _python(preset: Preset, bootstrap: str) -> str:
+    settings = json.dumps(librdkafka(preset, bootstrap), indent=4)
+    if not preset.is_iam:
+        return f"Producer({settings})"
+    return (
+        "def token(_):  # with aws-msk-iam-sasl-signer-python\n"
+        '    text, expires_ms = MSKAuthTokenProvider.generate_auth_token(os.environ["AWS_REGION"])\n'
+        "    return text, expires_ms / 1000\n"
+        f"Producer({settings}, oauth_cb=token)"
+    )
+
+
 def _java_option(preset: Preset) -> str:
+    if preset.is_iam:
+        return "; add software.amazon.msk:aws-msk-iam-auth to the class path"
     if not preset.token_url:
         return ""
     return f"; KAFKA_OPTS=-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={preset.token_url}"
@@ -126,6 +168,10 @@ def _kafkajs(preset: Preset, bootstrap: str) -> str:
         body = f"grant_type=client_credentials&client_id={USER}&client_secret={USERS[USER]}"
         fetched = f"await (await fetch({json.dumps(preset.token_url)}, {{ method: 'POST', body: '{body}' }})).json()"
         provider = f"async () => ({{ value: ({fetched}).access_token }})"
+        parts.append(f"sasl: {{ mechanism: 'oauthbearer', oauthBearerProvider: {provider} }}")
+    elif preset.is_iam:
+        signed = "await require('aws-msk-iam-sasl-signer-js').generateAuthToken({ region: process.env.AWS_REGION })"
+        provider = f"async () => ({{ value: ({signed}).token }})"
         parts.append(f"sasl: {{ mechanism: 'oauthbearer', oauthBearerProvider: {provider} }}")
     elif preset.mechanism:
         login = f"username: {json.dumps(USER)}, password: {json.dumps(USERS[USER])}"
@@ -157,6 +203,14 @@ def _franz_go(preset: Preset, bootstrap: str) -> str:
             "token, err := config.Token(ctx); if err != nil { return oauth.Auth{}, err }; "
             "return oauth.Auth{Token: token.AccessToken}, nil }))"
         )
+    elif preset.is_iam:
+        # franz-go's own AWS_MSK_IAM takes the region from the broker's host name, so it fails on 127.0.0.1.
+        lines.append("// signer is github.com/aws/aws-msk-iam-sasl-signer-go/signer")
+        options.append(
+            "kgo.SASL(oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) { "
+            'token, _, err := signer.GenerateAuthToken(ctx, os.Getenv("AWS_REGION")); '
+            "return oauth.Auth{Token: token}, err }))"
+        )
     elif preset.mechanism:
         login = f"{{User: {json.dumps(USER)}, Pass: {json.dumps(USERS[USER])}}}"
         kind = "plain.Auth" + login + ".AsMechanism()" if preset.mechanism == "PLAIN" else (
@@ -168,4 +222,6 @@ def _franz_go(preset: Preset, bootstrap: str) -> str:
 
 def _rust(preset: Preset, bootstrap: str) -> str:
     settings = librdkafka(preset, bootstrap).items()
-    return "ClientConfig::new()" + "".join(f"\n    .set({json.dumps(k)}, {json.dumps(v)})" for k, v in settings)
+    note = "// Return a token of aws-msk-iam-sasl-signer from ClientContext::generate_oauth_token.\n"
+    start = f"{note if preset.is_iam else ''}ClientConfig::new()"
+    return start + "".join(f"\n    .set({json.dumps(k)}, {json.dumps(v)})" for k, v in settings)

@@ -1,4 +1,4 @@
-"""The keyword arguments with which kafka-python and aiokafka connect to a `--secure` preset as the super user."""
+"""The settings with which Python's Kafka clients connect to a `--secure` preset as the super user."""
 
 from __future__ import annotations
 
@@ -12,8 +12,16 @@ from urllib.parse import urlencode
 from urllib.request import ProxyHandler, build_opener
 
 from klamm.presets.preset import USER, USERS, Preset
+from klamm.presets.snippets import librdkafka
+from klamm.runtime.clock import StoppedClock
+from klamm.server.config.listener_settings import OAUTHBEARER
 
 _TOKEN_S: Final = 10
+
+
+def confluent_kafka(preset: Preset, bootstrap: str) -> dict[str, Any]:
+    """Return librdkafka's settings. For IAM logins they include a callback, so they cannot be written as JSON."""
+    return librdkafka(preset, bootstrap) | ({"oauth_cb": lambda _: _iam_token()} if preset.is_iam else {})
 
 
 def kafka_python(preset: Preset) -> dict[str, Any]:
@@ -40,8 +48,8 @@ def _arguments(preset: Preset, token_provider: Callable[[], object]) -> dict[str
         context = arguments["ssl_context"] = ssl.create_default_context(cafile=preset.files.authority)
         if preset.has_client_certificate:
             context.load_cert_chain(preset.files.client, preset.files.client_key)
-    if preset.token_url:
-        arguments |= {"sasl_mechanism": preset.mechanism, "sasl_oauth_token_provider": token_provider()}
+    if preset.token_url or preset.is_iam:
+        arguments |= {"sasl_mechanism": OAUTHBEARER, "sasl_oauth_token_provider": token_provider()}
     elif preset.mechanism:
         arguments |= {
             "sasl_mechanism": preset.mechanism,
@@ -56,7 +64,17 @@ def _provider(base: type, token: Callable[[], object]) -> object:
     return type("TokenProvider", (base,), {"token": staticmethod(token)})()
 
 
+def _iam_token() -> tuple[str, int]:
+    """Return a new token for IAM logins, and the Unix time in seconds at which it expires."""
+    from klamm.server.security.sasl.aws_signature import LIFETIME_S, signed_token
+
+    now_ms = StoppedClock().time_ms()
+    return signed_token(USER, USERS[USER], now_ms), now_ms // 1000 + LIFETIME_S
+
+
 def _token(preset: Preset) -> str:
+    if preset.is_iam:
+        return _iam_token()[0]
     form = urlencode({"grant_type": "client_credentials", "client_id": USER, "client_secret": USERS[USER]})
     with build_opener(ProxyHandler({})).open(preset.token_url, form.encode(), _TOKEN_S) as response:
         return str(json.load(response)["access_token"])

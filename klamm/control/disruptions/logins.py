@@ -14,7 +14,7 @@ from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.kproto.formats.metadata_records import RemoveDelegationTokenRecord
 from klamm.log.state_machine import Decision
 from klamm.runtime.steps import Pace, Work, in_parts, waited
-from klamm.server.config.listener_settings import OAUTHBEARER
+from klamm.server.config.listener_settings import AWS_MSK_IAM, OAUTHBEARER
 from klamm.server.network.injected_fault import faults_of
 from klamm.server.network.request_counts import is_node
 from klamm.server.security.node_secret import is_for_nodes
@@ -53,13 +53,14 @@ async def expire_sessions(call: ControlCall, *, user: str, client_id: str) -> re
 
 async def expire_tokens(call: ControlCall, *, user: str) -> results.ExpiredTokens:
     mechanisms = await _mechanisms(call)
-    if OAUTHBEARER not in mechanisms and not await call.retry(lambda: call.run_on_any_broker(_has_delegation)):
+    has_tokens = OAUTHBEARER in mechanisms or AWS_MSK_IAM in mechanisms
+    if not has_tokens and not await call.retry(lambda: call.run_on_any_broker(_has_delegation)):
         raise ControlError(
             CONFLICT,
             f"the cluster has no tokens, only {', '.join(mechanisms)}: use expire_sessions, or start it with "
             'secure="oauth" or with delegation.token.secret.key',
         )
-    expiry = await _next_expiry(call, user) if OAUTHBEARER in mechanisms else None
+    expiry = await _next_expiry(call, user) if has_tokens else None
     removed = await _remove_delegation_tokens(call, user)
     expiries = call.cluster.singleton(_Expiries).by_user
     if expiry is not None:
@@ -80,7 +81,7 @@ async def _mechanisms(call: ControlCall) -> list[str]:
         raise ControlError(
             CONFLICT,
             f"the cluster has no SASL listener, only {', '.join(listeners)}: "
-            'start it with secure="plain", "scram" or "oauth"',
+            'start it with secure="plain", "scram", "oauth" or "iam"',
         )
     return mechanisms
 

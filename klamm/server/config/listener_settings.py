@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from klamm.server.config.broker_config import BrokerConfig
 
 OAUTHBEARER: Final = "OAUTHBEARER"
+AWS_MSK_IAM: Final = "AWS_MSK_IAM"
 CLIENT_AUTH: Final = "ssl.client.auth"
 JAAS_CONFIG: Final = "sasl.jaas.config"
 SERVER_HANDLER: Final = "sasl.server.callback.handler.class"
@@ -26,8 +27,11 @@ LOGIN_MODULES: Final = {
     "PLAIN": "org.apache.kafka.common.security.plain.PlainLoginModule",
     "SCRAM": "org.apache.kafka.common.security.scram.ScramLoginModule",
     OAUTHBEARER: "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
+    AWS_MSK_IAM: "software.amazon.msk.auth.iam.IAMLoginModule",
 }
-"""Kafka's login module class for each family of SASL mechanisms."""
+"""The login module class for each family of SASL mechanisms."""
+IAM_TOKEN_HANDLER: Final = "software.amazon.msk.auth.iam.IAMOAuthBearerLoginCallbackHandler"
+"""The login callback handler with which AWS's Java library creates OAUTHBEARER tokens."""
 STORE_KEYS: Final = ("ssl.keystore.", "ssl.key.password", "ssl.truststore.")
 """The prefixes of the settings that can be changed while a listener is open."""
 

@@ -13,6 +13,7 @@ from klamm.kproto.request import ANONYMOUS
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, keys_of, salted_password
 from klamm.runtime.reply import Reply, mapped
 from klamm.server.cluster_client import context_of
+from klamm.server.config.listener_settings import AWS_MSK_IAM
 from klamm.server.http_services import http_listener, requires_authentication
 from klamm.server.security.guarded_listener import guard_of
 from klamm.server.security.node_secret import NODE_PRINCIPAL
@@ -69,6 +70,8 @@ class HttpAccess:
             self._session_ms = min(filter(None, sasl.session_ms.values()), default=0)
             self.own_headers = self.own_headers or _own_login(broker, listener.name, self._mechanisms)
             self._passwords = Passwords(broker, [MECHANISMS[name] for name in self._mechanisms if name in MECHANISMS])
+            if AWS_MSK_IAM in self._mechanisms:
+                self._mechanisms.setdefault(_PLAIN, _access_keys_as_passwords(broker, listener.name))
 
     # -- authentication
 
@@ -236,6 +239,14 @@ def _own_login(broker: Broker, listener: str, mechanisms: Iterable[str]) -> dict
             pair = f"{options['username']}:{options['password']}"
             return {"authorization": f"Basic {b64encode(pair.encode()).decode()}"}
     return {}
+
+
+def _access_keys_as_passwords(broker: Broker, listener: str) -> Mechanism:
+    """Return a PLAIN mechanism for the listener's IAM users, because browsers and registry clients cannot sign."""
+    from klamm.server.security.sasl.mechanisms import login_modules, passwords
+    from klamm.server.security.sasl.plain import PlainExchange
+
+    return partial(PlainExchange, passwords(login_modules(broker.config, listener, AWS_MSK_IAM), AWS_MSK_IAM))
 
 
 def _exchange(mechanism: Mechanism, message: bytes) -> Identity | Reply[Identity | None] | None:

@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS
-from klamm.server.config.listener_settings import JAAS_CONFIG, LOGIN_MODULES, OAUTHBEARER, SERVER_HANDLER
+from klamm.server.config.listener_settings import AWS_MSK_IAM, JAAS_CONFIG, LOGIN_MODULES, OAUTHBEARER, SERVER_HANDLER
 from klamm.server.config.unsupported import SIGNED_TOKENS
 from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl import jaas
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from klamm.server.config.listener_settings import ListenerSettings
     from klamm.server.security.sasl.exchange import Mechanism
     from klamm.server.security.sasl.jaas import LoginModule
+    from klamm.server.security.sasl.msk_iam import IamLogins
     from klamm.server.security.sasl.oauthbearer import Validate
 
 PLAIN: Final = "PLAIN"
@@ -52,7 +53,7 @@ def sasl_settings(broker: Broker, settings: ListenerSettings) -> SaslSettings:
 def _mechanism(broker: Broker, settings: ListenerSettings) -> Mechanism:
     name, modules = settings.mechanism, jaas.login_modules(settings, broker.config.java_properties)
     if name == PLAIN:
-        return partial(PlainExchange, _passwords(modules))
+        return partial(PlainExchange, passwords(modules, PLAIN))
     if name in MECHANISMS:
         code, entropy = MECHANISMS[name], broker.entropy
         tokens = TokenCredentials(broker, code)
@@ -73,6 +74,10 @@ def _mechanism(broker: Broker, settings: ListenerSettings) -> Mechanism:
             return (bytes(16), ITERATIONS_MIN) if record is None else (bytes(record.salt), record.iterations)
 
         return partial(ScramExchange, code, credential, lambda: entropy.uuid().hex(), entropy.uuid(), usual)
+    if name == AWS_MSK_IAM:
+        return _iam_logins(broker, settings, modules).new_exchange
+    if name == OAUTHBEARER and any(module.name == LOGIN_MODULES[AWS_MSK_IAM] for module in modules):
+        return partial(OAuthBearerExchange, _iam_logins(broker, settings, modules).validate_token)
     if name == OAUTHBEARER:
         from klamm.server.security.sasl.token_expiry import validate_unexpired
 
@@ -84,8 +89,19 @@ def _mechanism(broker: Broker, settings: ListenerSettings) -> Mechanism:
 
         rules = parse_kerberos_rules(settings.get("sasl.kerberos.principal.to.local.rules"))
         return Keytab(jaas.options_of(modules, "Krb5LoginModule"), settings.name(JAAS_CONFIG), rules).new_exchange
-    known = ", ".join([PLAIN, *MECHANISMS, OAUTHBEARER, GSSAPI])
+    known = ", ".join([PLAIN, *MECHANISMS, OAUTHBEARER, GSSAPI, AWS_MSK_IAM])
     raise ConfigError(settings.name("sasl.enabled.mechanisms"), name, f"only {known}")
+
+
+def _iam_logins(broker: Broker, settings: ListenerSettings, modules: list[LoginModule]) -> IamLogins:
+    from klamm.server.security.sasl.msk_iam import IamLogins
+
+    if handler := settings.get(SERVER_HANDLER):
+        raise ConfigError(settings.name(SERVER_HANDLER), handler, "no value, as this listener verifies IAM logins")
+    if not (secret_keys := passwords(modules, AWS_MSK_IAM)):
+        expected = f'{LOGIN_MODULES[AWS_MSK_IAM]} with options of the form {_USER}ACCESS_KEY="SECRET_KEY"'
+        raise ConfigError(settings.name(JAAS_CONFIG), None, expected)
+    return IamLogins(broker, secret_keys)
 
 
 def _tokens(broker: Broker, settings: ListenerSettings, options: Mapping[str, str]) -> Validate:
@@ -127,11 +143,12 @@ def _tokens(broker: Broker, settings: ListenerSettings, options: Mapping[str, st
     return SignedTokens(broker.runtime, rules, partial(read_keys, issuer))
 
 
-def _passwords(modules: list[LoginModule]) -> Mapping[str, str]:
+def passwords(modules: list[LoginModule], mechanism: str) -> Mapping[str, str]:
+    """Return the passwords by user name, from the options of the mechanism's login modules."""
     return {
         option.removeprefix(_USER): value
         for module in reversed(modules)  # so that the first module that lists a user wins
-        if module.name == LOGIN_MODULES[PLAIN]
+        if module.name == LOGIN_MODULES[mechanism]
         for option, value in module.options.items()
         if option.startswith(_USER)
     }

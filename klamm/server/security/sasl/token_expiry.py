@@ -1,4 +1,4 @@
-"""Refuses the OAuth tokens that the `expire_tokens` control has expired."""
+"""Refuses the OAuth tokens and IAM signatures that the `expire_tokens` control has expired."""
 
 from __future__ import annotations
 
@@ -40,11 +40,16 @@ def is_user(principal: str, pattern: str) -> bool:
 
 def validate_unexpired(broker: Broker, validate: Validate, text: str) -> Token | Reply[Token]:
     """Validate a token with `validate`, and also against the broker's `token_expiries`."""
-    return mapped(validate(text), partial(_unexpired, broker, text))
+    return mapped(validate(text), partial(_unexpired_jwt, broker, text))
 
 
-def _unexpired(broker: Broker, text: str, token: Token) -> Token:
+def _unexpired_jwt(broker: Broker, text: str, token: Token) -> Token:
     bearer = BearerToken(time_ms(decode_token(text)[1], "iat"), hashlib.sha256(text.encode()).digest())
+    return unexpired(broker, token, bearer)
+
+
+def unexpired(broker: Broker, token: Token, bearer: BearerToken) -> Token:
+    """Return `token` with `bearer`. Raises InvalidTokenError if one of the broker's `token_expiries` covers it."""
     if any(expiry.covers(token.principal, bearer) for expiry in broker.token_expiries):
         raise InvalidTokenError("the control expire_tokens has expired it")
     return token._replace(bearer=bearer)

@@ -1,7 +1,7 @@
 """The client side of SASL/OAUTHBEARER, for commands and nodes. It obtains tokens in the same ways as Kafka's clients.
 
 A token comes from the issuer (client credentials grant, RFC 6749) or from a file. For tests, an unsecured token is
-generated locally.
+generated locally, and so is the token for a listener with IAM logins.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from klamm.client.sasl_login import choose, send
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.clock import StoppedClock
+from klamm.server.config.listener_settings import IAM_TOKEN_HANDLER, LOGIN_HANDLER
 from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl.issuer import Issuer
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError
@@ -55,7 +56,12 @@ class TokenLogin:
         self._settings, self._options, self._runtime = settings, options, runtime
         self._issuer = Issuer(URL, settings[URL], options, properties or {}) if settings.get(URL) else None
         self._token, self._renew_ms = "", 0.0
-        if self._issuer is None:
+        self._is_iam = settings.get(LOGIN_HANDLER) == IAM_TOKEN_HANDLER
+        if self._is_iam:
+            if not (options.get("username") and options.get("password")):
+                expected = "the access key and secret key as username and password: klamm does not read AWS credentials"
+                raise ConfigError(_JAAS, None, expected)
+        elif self._issuer is None:
             principal = options.get("unsecuredLoginPrincipalClaimName", "").strip() or "sub"
             if f"unsecuredLoginStringClaim_{principal}" not in options:
                 expected = f"the address of the token issuer, or a file: URL, or unsecuredLoginStringClaim_{principal}"
@@ -89,6 +95,10 @@ class TokenLogin:
     async def token(self) -> str:
         """Return a token that has not expired. Raises KafkaError."""
         now_ms = (StoppedClock() if self._runtime is None else self._runtime.clock).time_ms()
+        if self._is_iam:
+            from klamm.server.security.sasl.aws_signature import signed_token
+
+            return signed_token(self._options["username"], self._options["password"], now_ms)
         if self._issuer is None:
             return _unsecured(self._options, now_ms // 1000)
         if self._runtime is None:
