@@ -411,13 +411,13 @@ class Cluster(Controls["testing.Fault"]):
         return urls[service]
 
     @overridable
-    def client_config(self) -> dict[str, str]:
+    def client_config(self) -> dict[str, Any]:
         """The librdkafka settings of a super user client, as in `confluent_kafka.Producer(cluster.client_config)`."""
         if (preset := self._running().preset) is None:
             return {"bootstrap.servers": self.bootstrap_servers}
-        from klamm.presets.snippets import librdkafka
+        from klamm.testing.client_settings import confluent_kafka
 
-        return librdkafka(preset, self.bootstrap_servers)
+        return confluent_kafka(preset, self.bootstrap_servers)
 
     @overridable
     def kafka_python_config(self) -> dict[str, Any]:

@@ -98,7 +98,7 @@ _DESCRIPTIONS: Final = {
     },
     "Security": {
         "secure": "[Secures the cluster](../guides/security.md#a-secured-broker-for-tests). The value is a "
-        'comma-separated list of `tls`, `mtls`, `plain`, `scram`, `oauth` and `acl`, such as `"tls,scram"`.',
+        'comma-separated list of `tls`, `mtls`, `plain`, `scram`, `oauth`, `iam` and `acl`, such as `"tls,scram"`.',
         "secure_dir": "The directory for the generated certificates. `klamm start` defaults to "
         f"`./{DEFAULT_SECURE_DIR}`.",
     },

@@ -26,7 +26,6 @@ from klamm.server.security.sasl.exchange import AuthenticationError
 from klamm.server.security.sasl.msk_iam import IamExchange, IamLogins
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError
 from klamm.testing import Cluster, ClusterError
-from klamm.testing.client_settings import confluent_kafka
 from klamm.testing.wire import WireClient
 from tests.cli.test_start_command import run_here
 from tests.cluster_settings import LONG_TIMEOUTS
@@ -212,7 +211,7 @@ def test_http_services_take_a_token_or_the_keys_as_a_password(cluster):
 
 
 def test_the_settings_for_clients_and_commands_need_no_aws_library(cluster, tmp_path):
-    assert delivers(Producer(confluent_kafka(preset(["iam"], tmp_path, "127.0.0.1", 0), cluster.bootstrap_servers)))
+    assert delivers(Producer(cluster.client_config))
     producer = KafkaProducer(**cluster.kafka_python_config)
     assert producer.send("t", b"v").get(30).offset == 1
     producer.close()
