@@ -31,6 +31,7 @@ OUTSIDE_ALLOWED = (
     "launch/",
     "engine/",
     "testing/",
+    "testcontainers/",
     "presets/",
 )
 # Files of partitions, checkpoints and metadata are opened by `log/disk/disk.py` alone.
@@ -45,6 +46,7 @@ FILES_ALLOWED = (
     "launch/",
     "engine/",
     "testing/",
+    "testcontainers/",
     "presets/",
     "server/security/",
     "explore/command_run.py",
@@ -61,7 +63,7 @@ SYSTEM_ALLOWED = ("system/", "cli/record_streams.py")
 OWN_WORK = re.compile(
     r"\bthreading\.Thread\(|\bto_thread\(|\brun_in_executor\(|Executor\(|\b(?:Steps|ThreadIo|LanesIo)\("
 )
-OWN_WORK_ALLOWED = ("runtime/", "cli/", "explore/", "testing/", "launch/", "engine/", "system/")
+OWN_WORK_ALLOWED = ("runtime/", "cli/", "explore/", "testing/", "testcontainers/", "launch/", "engine/", "system/")
 # A task that nobody awaits can die unseen, unless it is started with `klamm.runtime.tasks.spawn`.
 BARE_TASKS = re.compile(r"\b(?:ensure_future|create_task)\(")
 BARE_TASKS_ALLOWED = (
@@ -75,6 +77,7 @@ BARE_TASKS_ALLOWED = (
         "engine/node.py",
         "engine/node_context.py",
         "launch/runner.py",
+        "testcontainers/nodes.py",
     ),  # await their tasks
 )
 

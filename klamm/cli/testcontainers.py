@@ -8,8 +8,6 @@ import json
 import os
 import re
 import shutil
-import signal
-import subprocess
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -17,7 +15,7 @@ from typing import Final
 
 from klamm.kproto.request import LOOPBACK
 from klamm.system.calls import SYSTEM
-from klamm.system.process_tree import start_watchdog
+from klamm.system.foreground import run_in_foreground
 
 _EPILOG: Final = """\
 examples:
@@ -78,7 +76,11 @@ def run(args: argparse.Namespace) -> int:
         if not (line := endpoint.stdout.readline()):
             return _fail("the Docker endpoint did not start", 1)
         folder = Path(os.fsdecode(line.rstrip(b"\n")))
-        status = _run_command(command, _environment(folder))
+        try:
+            status = run_in_foreground(command, _environment(folder))
+        except OSError as error:
+            is_missing = isinstance(error, FileNotFoundError)
+            status = _fail(f"cannot run {command[0]}: {error.strerror}", 127 if is_missing else 126)
         with contextlib.suppress(BrokenPipeError), endpoint.stdin:
             endpoint.stdin.write(b"%d\n" % status)
         if endpoint.wait():
@@ -120,44 +122,3 @@ def _environment(folder: Path) -> dict[str, str]:
         (folder / "bin/docker").chmod(0o700)
         environ["PATH"] = f"{environ.get('PATH', os.defpath)}{os.pathsep}{folder}/bin"
     return environ
-
-
-def _run_command(command: list[str], environ: Mapping[str, str]) -> int:
-    """Run the command, pass signals on to it, and return its exit status as a shell does.
-
-    On a terminal, the command stays in this process group, so that it can read from the terminal and gets Ctrl-C
-    directly. Otherwise it gets its own group, so that a signal reaches its child processes too.
-    """
-    has_terminal, early = _is_in_foreground(), list[int]()
-    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
-    # A signal that is ignored, as under nohup, must stay ignored in the command.
-    numbers_to_pass = [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
-    for number in numbers_to_pass:
-        signal.signal(number, lambda number, _: early.append(number))
-    try:
-        process = subprocess.Popen(command, env=environ, process_group=None if has_terminal else 0, close_fds=False)
-    except OSError as error:
-        return _fail(f"cannot run {command[0]}: {error.strerror}", 127 if isinstance(error, FileNotFoundError) else 126)
-    target = process.pid if has_terminal else -process.pid
-
-    def pass_on(number: int, frame: object = None) -> None:
-        if process.returncode is None and not (has_terminal and number in (signal.SIGINT, signal.SIGQUIT)):
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(target, number)
-
-    for number in numbers_to_pass:
-        signal.signal(number, pass_on)
-    for each in early:
-        pass_on(each)
-    with start_watchdog(target) as watchdog:
-        status = process.wait()
-        watchdog.kill()
-    return 128 - status if status < 0 else status
-
-
-def _is_in_foreground() -> bool:
-    try:
-        with open("/dev/tty", "rb", buffering=0) as terminal:
-            return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
-    except OSError:
-        return False

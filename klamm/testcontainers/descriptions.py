@@ -31,7 +31,7 @@ def info() -> dict[str, Any]:
     return {
         "Name": "klamm", "ServerVersion": _DOCKER_VERSION, "OperatingSystem": f"klamm {__version__}", "OSType": "linux",
         "Architecture": platform.machine(), "NCPU": os.cpu_count() or 1, "Labels": [], "Runtimes": {},
-        "MemTotal": os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"), "SecurityOptions": [],
+        "MemTotal": 0, "SecurityOptions": [],
         "IndexServerAddress": "https://index.docker.io/v1/",
     }  # fmt: skip
 
