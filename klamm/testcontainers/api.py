@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from typing import Any, Final
-from urllib.parse import unquote
+from urllib.parse import quote, unquote
 
 from klamm.http.message import TEXT, Request, Response
 from klamm.testcontainers import descriptions
@@ -49,7 +49,7 @@ class Api:
                 return self._containers.start_exec(exec_id, request)
             return self._containers.inspect_exec(exec_id) if action == "json" else Response(200)
         if self._inventory.engine is not None:
-            return await self._create_real(request, "volumes", "Name") if path == "volumes/create" else None
+            return await self._create_volume(request) if path == "volumes/create" else None
         if path == "_ping":
             return Response(200, b"OK", TEXT, _PING_HEADERS)
         if path == "volumes" and request.method == "GET":
@@ -64,6 +64,16 @@ class Api:
         if response.status < 300:
             self._inventory.real.append(RealResource(f"/{group}/{json.loads(response.body)[key]}", config))
         return response
+
+    async def _create_volume(self, request: Request) -> Response | None:
+        """Create a volume. Docker also succeeds if it exists, but then it is the user's and must not be removed."""
+        if name := json_object(request.body).get("Name"):
+            found = await self._inventory.require_engine("/volumes").send(
+                Request("GET", f"/volumes/{quote(str(name))}")
+            )
+            if found.status != 404:
+                return None
+        return await self._create_real(request, "volumes", "Name")
 
     # -- containers --
 

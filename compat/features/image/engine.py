@@ -109,10 +109,10 @@ class Engine:
             service.wait()
 
 
-def find_engine() -> Engine:
-    """Docker if its service responds, otherwise podman. Raises NoEngine."""
+def find_engine(programs: Sequence[str] = ("docker", "podman")) -> Engine:
+    """Return the first of `programs` that can run containers. Raises NoEngine."""
     reasons = []
-    for program in ("docker", "podman"):
+    for program in programs:
         if shutil.which(program) is None:
             reasons.append(f"{program} is not installed")
             continue
