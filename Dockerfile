@@ -24,6 +24,9 @@ RUN apt-get update -q && apt-get install -y -q --no-install-recommends curl netc
 COPY --from=build /opt/klamm /opt/klamm
 COPY container/klamm-run container/klamm-health container/kafka-server-start /opt/klamm/bin/
 COPY container/confluent /etc/confluent/docker/
+# These are no links, because users mount their own scripts at these paths, and a mount would cover the link's target.
+COPY container/bitnami /
+COPY container/bitnami /opt/bitnami/scripts/kafka/
 COPY container/server.properties /etc/kafka/kafka.properties
 COPY container/server.properties /opt/kafka/config/
 COPY container/server.properties /opt/kafka/config/kraft/
@@ -37,10 +40,7 @@ RUN useradd --uid 1000 --gid 0 --create-home --shell /bin/bash appuser \
       [ -e /opt/klamm/bin/$tool ] || ln -s klamm /opt/klamm/bin/$tool; \
       ln -s /opt/klamm/bin/$tool /usr/bin/$tool && ln -s /opt/klamm/bin/$tool /opt/kafka/bin/$tool.sh; \
     done \
- && mkdir -p /kafka /opt/bitnami/scripts/kafka && ln -s /opt/kafka/bin /kafka/bin \
- && for folder in "" /opt/bitnami/scripts/kafka; do \
-      ln -s /usr/bin/env "$folder/entrypoint.sh" && ln -s /opt/klamm/bin/klamm-run "$folder/run.sh"; \
-    done \
+ && mkdir /kafka && ln -s /opt/kafka/bin /kafka/bin \
  && ln -s /opt/kafka/bin /opt/bitnami/kafka/bin && ln -s /opt/klamm/bin/klamm-run /etc/kafka/docker/run \
  && set -- /home/appuser /etc/kafka /etc/confluent /opt/kafka /opt/bitnami /mnt/shared /var/lib/kafka /bitnami \
       /tmp/kafka-logs /tmp/kraft-combined-logs \

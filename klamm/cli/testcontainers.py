@@ -23,7 +23,7 @@ examples:
   klamm testcontainers -- mvn test
   klamm testcontainers --image registry.example.com/our-kafka=kafka -- go test ./..."""
 _KINDS: Final = ("kafka", "redpanda", "zookeeper", "registry")
-_OF_THE_REAL_ENGINE: Final = ("DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_TLS", "DOCKER_CERT_PATH")
+_REAL_ENGINE_VARIABLES: Final = ("DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_TLS", "DOCKER_CERT_PATH")
 _DOCKER_STUB: Final = """\
 #!/bin/sh
 case "$1" in
@@ -111,7 +111,7 @@ def _problem(command: list[str], environ: Mapping[str, str]) -> str:
 
 
 def _environment(folder: Path) -> dict[str, str]:
-    environ = {name: value for name, value in os.environ.items() if name not in _OF_THE_REAL_ENGINE}
+    environ = {name: value for name, value in os.environ.items() if name not in _REAL_ENGINE_VARIABLES}
     environ["DOCKER_HOST"] = f"unix://{folder}/docker.sock"
     # Inside a container, the libraries would otherwise look for the ports on its gateway.
     environ["TESTCONTAINERS_HOST_OVERRIDE"] = environ.get("TESTCONTAINERS_HOST_OVERRIDE") or "localhost"

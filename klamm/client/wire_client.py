@@ -14,9 +14,8 @@ from klamm.kproto.apis import API_VERSIONS, APIS
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.schema import Message
-from klamm.system.addresses import split_address
+from klamm.system.addresses import real_address, split_address
 from klamm.system.calls import SYSTEM
-from klamm.system.port_map import real_address
 
 if TYPE_CHECKING:
     import ssl

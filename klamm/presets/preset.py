@@ -30,7 +30,7 @@ _VALIDATOR: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerVal
 INTERNAL: Final = "INTERNAL"
 SCRAM_MECHANISM: Final = "SCRAM-SHA-512"
 MECHANISMS: Final = {PLAIN: "PLAIN", SCRAM: SCRAM_MECHANISM, OAUTH: OAUTHBEARER, IAM: AWS_MSK_IAM}
-_OF_IAM: Final = (AWS_MSK_IAM, OAUTHBEARER)
+_IAM_MECHANISMS: Final = (AWS_MSK_IAM, OAUTHBEARER)
 
 
 class Preset(NamedTuple):
@@ -76,7 +76,7 @@ def login_settings(protocol: str, mechanism: str) -> dict[str, str]:
     """Return the JAAS settings of the client listener."""
     prefix, users = f"listener.name.{protocol.lower()}", {f"user_{name}": secret for name, secret in USERS.items()}
     if mechanism == AWS_MSK_IAM:
-        return {f"{prefix}.{each.lower()}.sasl.jaas.config": jaas_config(mechanism, users) for each in _OF_IAM}
+        return {f"{prefix}.{each.lower()}.sasl.jaas.config": jaas_config(mechanism, users) for each in _IAM_MECHANISMS}
     # Kafka's OAUTHBEARER login module would treat any option as part of a token.
     options = {} if mechanism == MECHANISMS[OAUTH] else {"username": USER, "password": USERS[USER]}
     if mechanism == MECHANISMS[PLAIN]:
@@ -112,7 +112,7 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
         if CLIENT_TLS in kinds:
             settings[f"listener.name.{protocol.lower()}.ssl.client.auth" if login else "ssl.client.auth"] = "required"
     if login is not None:
-        enabled = ",".join(_OF_IAM) if login == IAM else MECHANISMS[login]
+        enabled = ",".join(_IAM_MECHANISMS) if login == IAM else MECHANISMS[login]
         settings |= {"sasl.enabled.mechanisms": enabled, **login_settings(protocol, MECHANISMS[login])}
     if login == OAUTH:
         from klamm.presets.token_issuer import AUDIENCE, ISSUER, key_set

@@ -9,12 +9,14 @@ import socket
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Protocol
 
-from klamm.system.port_map import CURRENT, PortMap, real_address
+from klamm.system.addresses import CURRENT, real_address
 from klamm.system.shared_process import keep_from_forks
 from klamm.system.tcp import BACKLOG, TcpListening, bind, not_a_host
 
 if TYPE_CHECKING:
     import ssl
+
+    from klamm.system.port_map import PortMap
 
 TlsContext = Callable[[], "ssl.SSLContext"]
 

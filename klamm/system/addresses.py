@@ -7,10 +7,14 @@ IPv6 addresses in brackets. Hosts are not resolved.
 from __future__ import annotations
 
 import re
+import threading
 from collections.abc import Iterable
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.system.port_map import PortMap
 
 _HOST_PORT: Final = r"(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)"
 _HOST: Final = r"[0-9a-zA-Z\-%._:]*"
@@ -20,6 +24,19 @@ PORT_MAX: Final = 65535
 class Address(NamedTuple):
     host: str
     port: int
+
+
+class _Current(threading.local):
+    port_map: PortMap | None = None
+
+
+CURRENT: Final = _Current()
+"""Has the calling thread's `port_map`, which is None outside a container of `klamm testcontainers`."""
+
+
+def real_address(host: str, port: int) -> tuple[str, int]:
+    """Return the address to which the calling thread must connect. Raises OSError."""
+    return (host, port) if CURRENT.port_map is None else CURRENT.port_map.address(host, port)
 
 
 def address_text(host: str, port: int | str) -> str:

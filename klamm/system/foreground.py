@@ -23,8 +23,7 @@ def run_in_foreground(command: list[str], environ: Mapping[str, str]) -> int:
     numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
     # A signal that is ignored, as under nohup, must stay ignored in the command.
     numbers_to_pass = [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
-    for number in numbers_to_pass:
-        signal.signal(number, lambda number, _: early.append(number))
+    former = {number: signal.signal(number, lambda number, _: early.append(number)) for number in numbers_to_pass}
     process = subprocess.Popen(command, env=environ, process_group=None if has_terminal else 0, close_fds=False)
     target = process.pid if has_terminal else -process.pid
 
@@ -40,6 +39,8 @@ def run_in_foreground(command: list[str], environ: Mapping[str, str]) -> int:
     with start_watchdog(target) as watchdog:
         status = process.wait()
         watchdog.kill()
+    for each, handler in former.items():
+        signal.signal(each, handler)
     return 128 - status if status < 0 else status
 
 

@@ -1,13 +1,12 @@
 """Lets a thread use ports and host names that exist only inside a container of `klamm testcontainers`.
 
 A node in such a container keeps the listeners of its settings, such as port 9092 and the host `kafka`. Its port map
-says which loopback sockets stand for them.
+says which loopback sockets stand for them. `addresses.CURRENT` has the port map of the calling thread.
 """
 
 from __future__ import annotations
 
 import errno
-import threading
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
@@ -25,19 +24,6 @@ class PortMap(Protocol):
     def address(self, host: str, port: int) -> tuple[str, int]:
         """Return the real address for an address inside the container. Raises OSError if it leads nowhere."""
         ...
-
-
-class _Current(threading.local):
-    port_map: PortMap | None = None
-
-
-CURRENT = _Current()
-"""Has the calling thread's `port_map`, which is None outside a container."""
-
-
-def real_address(host: str, port: int) -> tuple[str, int]:
-    """Return the address to which the calling thread must connect. Raises OSError."""
-    return (host, port) if CURRENT.port_map is None else CURRENT.port_map.address(host, port)
 
 
 def look_up(addresses: Mapping[str, int], host: str, port: int) -> tuple[str, int]:

@@ -34,6 +34,8 @@ from klamm.testcontainers.real_engine import RealEngine, find_address
 
 _LIMITS: Final = HttpLimits(body_bytes=2 << 30, all_bodies_bytes=4 << 30, request_ms=600_000, idle_ms=86_400_000)
 """A request may have the files for building an image, and clients keep their connections during a long test."""
+_PARENT_BYTES_MAX: Final = 70
+"""The longest path of a temporary directory that leaves room for a socket, whose path can have 103 bytes."""
 _THREADS_MAX: Final = 1000
 """Each node that waits for its quorum occupies a thread."""
 
@@ -88,9 +90,9 @@ def main() -> int:
     handler.setFormatter(TEXT_FORMAT)
     logging.root.addHandler(handler)
     logging.getLogger("klamm").setLevel(logging.INFO)
-    with tempfile.TemporaryDirectory(
-        prefix="klamm-", ignore_cleanup_errors=True
-    ) as folder:  # only the user can enter it
+    parent = None if len(os.fsencode(tempfile.gettempdir())) <= _PARENT_BYTES_MAX else "/tmp"
+    # Only the user can enter the folder.
+    with tempfile.TemporaryDirectory(prefix="klamm-", dir=parent, ignore_cleanup_errors=True) as folder:
         return run_main(_serve(Path(folder), json.loads(sys.argv[1])))
 
 

@@ -60,6 +60,8 @@ async def zookeeper(shell: Shell, words: list[str], streams: Streams) -> int:
         elif command:
             shell.container.warn("a client has connected to ZooKeeper, but klamm's only answers health checks")
 
+    for name in sorted(name for name in shell.environ if re.match("ZOO.*(SECURE|SSL|TLS|SASL|AUTH)", name)):
+        shell.container.warn(f"{name} has no effect")
     variables = (shell.environ.get(name) for name in ("ZOOKEEPER_CLIENT_PORT", "ZOO_PORT_NUMBER"))
     port = next(filter(None, variables), "2181")
     with contextlib.suppress(OSError, IndexError):

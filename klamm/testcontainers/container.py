@@ -62,6 +62,10 @@ class Container:
         self.nodes: list[Node] = []
         self.reports: list[str] = []
         """The reports of the nodes that have stopped."""
+        self.formatted_id = ""
+        """The cluster id that a script has given to `kafka-storage format`."""
+        self.is_initialized = False
+        """Whether the scripts for the first startup have run."""
         self.zookeeper = ""
         """The ZooKeeper that the container's broker is configured to use."""
         self.open_ports: set[int] = set()

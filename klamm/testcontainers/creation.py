@@ -15,23 +15,36 @@ from klamm.testcontainers.images import Image
 from klamm.testcontainers.output import STDERR, STDOUT
 from klamm.testcontainers.shell.interpreter import Shell, Streams
 
-_REFUSED_OPTIONS: Final = ("VolumesFrom", "Links")
-_LIMITS: Final = ("Memory", "NanoCpus", "CpuQuota", "CpusetCpus", "ReadonlyRootfs")
+_REFUSED_OPTIONS: Final = ("VolumesFrom", "Links", "NetworkDisabled")
+_HONOURED_OPTIONS: Final = (
+    "Image", "Env", "Cmd", "Entrypoint", "Hostname", "Labels", "ExposedPorts", "Healthcheck", "Tty", "WorkingDir",
+    "HostConfig", "NetworkingConfig", "NetworkMode", "PortBindings", "PublishAllPorts", "Binds", "Mounts", "AutoRemove",
+)  # fmt: skip
+_HARMLESS_OPTIONS: Final = (
+    "AttachStdin", "AttachStdout", "AttachStderr", "OpenStdin", "StdinOnce", "User", "Privileged", "Volumes", "name",
+    "platform", "StopTimeout", "SecurityOpt", "UsernsMode",
+)  # fmt: skip
+"""The options that make no difference, because klamm's containers have no users, permissions or standard input."""
 _CHECK_INTERVAL_S: Final = 0.1
 _CHECK_RETRIES: Final = 3
 
 
 def check_options(container: Container) -> None:
-    """Refuse the options that would change what a test sees, and warn about limits, which have no effect."""
-    options = container.options
-    for name in filter(options.get, _REFUSED_OPTIONS):
+    """Refuse the options that would change what a test sees, and warn about the others that have no effect."""
+    given = {name for name, value in {**container.config, **container.options}.items() if _is_given(value)}
+    for name in sorted(given.intersection(_REFUSED_OPTIONS)):
         raise Refused(f"klamm's containers do not support the option {name}")
-    if str(options.get("NetworkMode")).startswith("container:"):
+    if str(container.options.get("NetworkMode")).startswith("container:"):
         raise Refused("klamm's containers cannot share the network of another container")
-    ignored = [*filter(options.get, _LIMITS)]
-    ignored += ["RestartPolicy"] * ((options.get("RestartPolicy") or {}).get("Name") not in (None, "", "no"))
-    for name in ignored:
+    for name in sorted(given - {*_HONOURED_OPTIONS, *_HARMLESS_OPTIONS}):
         container.warn(f"the option {name} has no effect")
+
+
+def _is_given(value: Any) -> bool:
+    """Return whether an option differs from its default. Some clients send every option, with empty values."""
+    if isinstance(value, dict):
+        return any(name.startswith("/") or _is_given(each) for name, each in value.items())
+    return any(map(_is_given, value)) if isinstance(value, list) else bool(value) and value != "no"
 
 
 def mount(container: Container, volumes: Path) -> None:

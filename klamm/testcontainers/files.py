@@ -5,11 +5,22 @@ from __future__ import annotations
 import io
 import os
 import posixpath
+import re
 import tarfile
+from collections.abc import Callable
 from pathlib import Path
+from typing import Final
 
 from klamm.server.config.sources.environment import CONTAINER_ROOT, container_path
 from klamm.testcontainers.errors import ApiError, Refused
+
+_PATHS: Final = re.compile(
+    r"^([ \t]*(?:[\w.-]+\.location|java\.security\.auth\.login\.config)[ \t]*[=: ][ \t]*)(\S(?:.*\S)?)"
+    r"|(\.url[ \t]*[=: ][ \t]*file:)(\S+)"
+    r"|(-D[\w.]+(?:login\.config|Store|krb5\.conf)=)(\"[^\"]+\"|\S+)",
+    re.MULTILINE,
+)
+"""The settings whose values are paths. Each alternative has a group for the text before the path, and one for it."""
 
 
 class Files:
@@ -35,6 +46,20 @@ class Files:
         self.real(target).parent.mkdir(parents=True, exist_ok=True)
         self.real(target).symlink_to(source)
         self._mounts[target] = is_read_only
+
+    def with_real_paths(self, text: str, escape: Callable[[str], str] = str) -> str:
+        """Replace the container's paths in lines of `name=value`, or in Java's `-Dname=value` options."""
+        if re.search(r"(?i)\bkeytab\s*=", text):
+            raise Refused("klamm's containers do not support Kerberos")
+
+        def real(match: re.Match[str]) -> str:
+            before, path = filter(None, match.groups())
+            return before + escape(str(self.real(path.strip('"'))))
+
+        return _PATHS.sub(real, text)
+
+    def is_in_mount(self, path: str) -> bool:
+        return self._mount_of(path) is not None
 
     def is_mount(self, path: str) -> bool:
         return path in self._mounts

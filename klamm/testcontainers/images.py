@@ -13,6 +13,8 @@ from klamm.tuples import NamedTuple
 
 _CONFLUENT: Final = "/etc/confluent/docker"
 _RUN: Final = f"{_CONFLUENT}/run"
+_STEPS: Final = ("bash-config", "configure", "ensure")
+"""The scripts that Confluent's `run` calls before `launch`. Here they are empty, unless a test has written them."""
 _OTHER_STARTS: Final = (
     "/etc/kafka/docker/run", "/etc/kafka/docker/launch", "/opt/bitnami/scripts/kafka/run.sh", "/run.sh", "start-kafka",
 )  # fmt: skip
@@ -32,11 +34,12 @@ class Image(NamedTuple):
 
 async def _run(shell: Shell, words: list[str], streams: Streams) -> int:
     """Run the start script of Confluent's images. The modules append commands to its first step."""
-    return await shell.run_text(f"{_CONFLUENT}/configure && {_CONFLUENT}/ensure && {_CONFLUENT}/launch", streams)
+    script = ". " + " && ".join(f"{_CONFLUENT}/{name}" for name in (*_STEPS, "launch"))
+    return await shell.run_process(lambda child: child.run_text(script, streams))
 
 
 def _programs(launch: Program) -> dict[str, Program]:
-    steps = {f"{_CONFLUENT}/{name}": returning(0) for name in ("bash-config", "configure", "ensure")}
+    steps = {f"{_CONFLUENT}/{name}": returning(0) for name in _STEPS}
     return {**UTILITIES, **steps, _RUN: _run, f"{_CONFLUENT}/launch": launch}
 
 

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Mapping
 from itertools import pairwise
+from pathlib import Path
 from typing import Final
 
 from klamm.cli.kafka_tools import TOOLS
 from klamm.cli.kafka_tools.server_start import started_lines
 from klamm.kproto.uuids import uuid_text
 from klamm.launch import image
+from klamm.launch.plan import plan_cluster
 from klamm.launch.runner import START_ERRORS, error_text
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.entropy import SystemEntropy
@@ -20,15 +23,25 @@ from klamm.server.config.sources.environment import JAAS_FILE, with_file_content
 from klamm.server.config.values import Paths
 from klamm.testcontainers.container import KILLED, LOCAL_NAMES, Container
 from klamm.testcontainers.errors import Refused
+from klamm.testcontainers.files import Files
 from klamm.testcontainers.nodes import Node
 from klamm.testcontainers.shell.interpreter import Program, Shell, Streams
 from klamm.testcontainers.shell.utilities import forever
 from klamm.testcontainers.tools import run_tool
 
-_FORMATTED_ID: Final = "/etc/kafka/formatted-cluster-id"
-"""A file in which `kafka-storage format` leaves the cluster id for the broker, which formats its own directories."""
-_PLAIN_FORMAT: Final = re.compile(r"-[tcgs]|--(cluster-id|config|ignore-formatted|standalone)|[^-].*")
-_STOCK_FILES: Final = re.compile(r"/(opt/(bitnami/)?kafka/config|etc/kafka)/(kraft/)?(server|kafka)\.properties")
+_FORMAT_OPTIONS: Final = ("-t", "--cluster-id", "-c", "--config", "-g", "--ignore-formatted", "-s", "--standalone")
+"""The options of `kafka-storage format` that only ask for what a broker does anyway when it first starts."""
+_OTHER_FORMAT_OPTIONS: Final = (
+    "-S", "--add-scram", "-f", "--feature", "-r", "--release-version", "-I", "--initial-controllers", "-N",
+    "--no-initial-controllers",
+)  # fmt: skip
+_STOCK_FILES: Final = tuple(
+    f"{folder}/{name}.properties"
+    for folder in ("/etc/kafka", "/opt/kafka/config", image.BITNAMI_CONFIG)
+    for name in ("kafka", "server", "kraft/server")
+)
+"""The settings files that come with the images. Here they are empty, unless a test has written them."""
+_REFUSED_VARIABLES: Final = re.compile("KLAMM_.*|(HOSTNAME|PORT|BROKER_ID|RACK)_COMMAND")
 _SET_BY_MODULES: Final = re.compile(r"zookeeper\.|rest\.bootstrap\.servers|confluent\.support\.metrics\.enable")
 """Settings without effect that are not worth a warning, because the modules of Testcontainers always set them."""
 _BALANCING_LINE: Final = "Checking need to trigger auto leader balancing"
@@ -38,31 +51,45 @@ _BALANCING_LINE: Final = "Checking need to trigger auto leader balancing"
 def _plan(shell: Shell, file: str | None, overrides: Mapping[str, str]) -> Node:
     """Return a container's node, with this machine's paths in its settings. Raises one of `START_ERRORS`."""
     container, files = shell.container, shell.container.files
-    for name in sorted(name for name in shell.environ if name.startswith("KLAMM_")):
-        raise Refused(f"{name} works only in klamm's image")
+    for name in sorted(filter(_REFUSED_VARIABLES.fullmatch, shell.environ)):
+        raise Refused(f"klamm's containers do not support the variable {name}")
     environ = with_file_contents(shell.environ | files.variables)
-    image.link_mounted_files(environ)
-    if file is None or (_STOCK_FILES.fullmatch(file) and not files.real(file).exists()):
-        file = image.mounted_settings_file(environ)
+    if not files.is_in_mount(image.BITNAMI_CONFIG) and not files.is_in_mount(f"{image.BITNAMI_CONFIG}/certs"):
+        image.link_mounted_files(environ)
+    if file is None or (file in _STOCK_FILES and not files.real(file).exists()):
+        file = _settings_file(files, environ)
     settings = image.read_settings(file, environ) | dict(overrides)
     if settings.get("config.providers", "").strip():
         raise Refused("config.providers is not supported, because it would read the files of this machine")
     directories = image.add_defaults(environ, settings, files.is_mount)
-    if files.real(_FORMATTED_ID).exists():
-        environ["CLUSTER_ID"] = files.real(_FORMATTED_ID).read_text()
+    if container.formatted_id:
+        environ["CLUSTER_ID"] = container.formatted_id
     if warning := image.choose_cluster_id(environ, directories):
         container.log(warning)
     paths: dict[str, str] = {"log.dirs": Paths.of(*(str(files.writable(shell.path(each))) for each in directories))}
+    if directory := settings.get("metadata.log.dir", "").strip():
+        paths["metadata.log.dir"] = str(files.writable(shell.path(directory)))
     for name, value in settings.items():
-        if name.endswith(".location") or name in (JAAS_FILE, "metadata.log.dir"):
-            paths[name] = str(files.real(shell.path(value.strip())))
-        elif name.endswith(".url") and value.startswith("file:"):
-            paths[name] = files.real(value.removeprefix("file:").strip()).as_uri()
+        if (real := files.with_real_paths(f"{name}={value}").partition("=")[2]) != value:
+            paths[name] = real
+    if JAAS_FILE in paths and os.path.isfile(paths[JAAS_FILE]):
+        files.with_real_paths(Path(paths[JAAS_FILE]).read_text("latin-1"))  # refuses a keytab
+    environ["KAFKA_OPTS"] = files.with_real_paths(environ.get("KAFKA_OPTS", ""))
     if "process.roles" not in settings:
         _claim_zookeeper(container, settings.get("zookeeper.connect", ""))
     config_file = None if file is None else str(files.real(file))
     profile = image.default_profile(settings)
     return Node(ClusterSpec(profile=profile, config_file=config_file, settings={**overrides, **paths}), environ)
+
+
+def _settings_file(files: Files, environ: Mapping[str, str]) -> str | None:
+    """Return the one settings file that the test has put into the container, or None."""
+    written = [path for path in _STOCK_FILES if files.real(path).is_file() and files.real(path).stat().st_size]
+    paths = filter(None, [image.mounted_settings_file(environ), *written])
+    found = list({files.real(path).resolve(): path for path in paths}.values())
+    if len(found) > 1:
+        raise Refused(f"the broker can read only one settings file, not {' and '.join(found)}")
+    return found[0] if found else None
 
 
 def _claim_zookeeper(container: Container, address: str) -> None:
@@ -104,13 +131,13 @@ async def _serve(shell: Shell, file: str | None, overrides: Mapping[str, str], s
 
 async def _run_init_scripts(shell: Shell, streams: Streams) -> None:
     """Run the scripts of Bitnami's image after the container's first startup."""
-    folder, done = shell.container.files.real(image.INIT_SCRIPTS), shell.container.files.real("/.initialized")
-    if folder.is_dir() and not done.exists():
+    folder = shell.container.files.real(image.INIT_SCRIPTS)
+    if folder.is_dir() and not shell.container.is_initialized:
         shell.container.open_ports |= shell.container.ports.used
         for script in sorted(folder.glob("*.sh")):
             if status := await shell.run(["sh", f"{image.INIT_SCRIPTS}/{script.name}"], streams):
                 raise Refused(f"{image.INIT_SCRIPTS}/{script.name} has failed with status {status}")
-        done.touch()
+        shell.container.is_initialized = True
 
 
 async def launch(shell: Shell, words: list[str], streams: Streams) -> int:
@@ -132,50 +159,58 @@ async def _server_start(shell: Shell, words: list[str], streams: Streams) -> int
 
 async def _storage(shell: Shell, words: list[str], streams: Streams) -> int:
     """Run `kafka-storage`. The commands in the modules' scripts are handled here, which saves starting a process."""
-    files = shell.container.files
+    container = shell.container
     if words[1:] == ["random-uuid"]:
         streams.out(f"{uuid_text(SystemEntropy().uuid())}\n".encode())
         return 0
+    words = [part for word in words for part in (word.split("=", 1) if word.startswith("--") else [word])]
     values = dict(pairwise(words))
     cluster_id = values.get("-t") or values.get("--cluster-id")
+    given = {word for word in words if word.startswith("-") and word != cluster_id}
+    for option in sorted(given - {*_FORMAT_OPTIONS, *_OTHER_FORMAT_OPTIONS}):
+        raise Refused(f"klamm's containers cannot run `kafka-storage` with {option[:30]}")
     if words[1:2] == ["format"] and cluster_id:
-        if not files.real(_FORMATTED_ID).exists():
-            files.writable(_FORMATTED_ID).write_text(cluster_id)
-        if all(_PLAIN_FORMAT.fullmatch(word) or word == cluster_id for word in words[2:]):
+        container.formatted_id = container.formatted_id or cluster_id
+        if given.issubset(_FORMAT_OPTIONS):
             return 0
-    file = shell.path(values.get("-c") or values.get("--config") or "/etc/kafka/kafka.properties")
+    file = shell.path(values.get("-c") or values.get("--config") or _STOCK_FILES[0])
     try:
         node = _plan(shell, file, {})
     except START_ERRORS as error:
         raise Refused(f"kafka-storage: {error_text(error)}") from None
-    if not files.real(file).exists():
-        files.writable(file).touch()
+    if not container.files.real(file).exists():
+        container.files.writable(file).touch()
     paths = {f"KAFKA_{name.upper().replace('.', '_')}": str(value) for name, value in node.spec.settings.items()}
-    if status := await run_tool(shell, words, streams, {**files.variables, **paths}):
+    if status := await run_tool(shell, words, streams, {**container.files.variables, **paths}):
         raise Refused(f"kafka-storage has failed with status {status}: see the container's log")
     return 0
 
 
 async def _tool(shell: Shell, words: list[str], streams: Streams) -> int:
-    container = shell.container
-    changed = re.fullmatch(r"advertised\.listeners=\[?(.*?)\]?", words[-1])
-    if words[0] == "kafka-configs" and changed and "--add-config" in words and container.nodes:
-        return await _advertise(container, changed[1])
+    container, values = shell.container, dict(pairwise(words))
+    changed = re.fullmatch(r"advertised\.listeners=\[([^][=]+)\]", values.get("--add-config", ""))
+    if words[0] == "kafka-configs" and changed and "--alter" in words and values.get("--entity-type") == "brokers":
+        for node in container.nodes:
+            await node.await_ready()
+            if values.get("--entity-name") == str(config_of(node).node_id):
+                return await _advertise(container, node, changed[1])
     if "--zookeeper" in words[:-1]:
         at = words.index("--zookeeper")
         words = [*words[:at], "--bootstrap-server", await _plain_address(container), *words[at + 2 :]]
     return await run_tool(shell, words, streams)
 
 
-async def _advertise(container: Container, listeners: str) -> int:
+async def _advertise(container: Container, node: Node, listeners: str) -> int:
     """Restart the broker with other advertised listeners. Older modules change them while ZooKeeper's broker runs."""
-    node = container.nodes[0]
-    await node.await_ready()
+    spec = node.spec._replace(settings={**node.spec.settings, ADVERTISED: listeners})
+    try:
+        plan_cluster(spec, node.environ).nodes[0].config()
+    except START_ERRORS as error:
+        raise Refused(f"kafka-configs: {error_text(error)}") from None
     await node.stop(is_clean=True)
     container.nodes.remove(node)
-    settings = {**node.spec.settings, ADVERTISED: listeners}
     try:
-        await container.start_node(Node(node.spec._replace(settings=settings), node.environ))
+        await container.start_node(Node(spec, node.environ))
     except Refused:
         container.exit(KILLED)
         raise

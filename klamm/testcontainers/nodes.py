@@ -15,7 +15,8 @@ from klamm.launch.plan import ClusterPlan, plan_cluster
 from klamm.launch.runner import NO_LIMIT_S
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.io_thread import owner_thread
-from klamm.system.port_map import CURRENT, PortMap
+from klamm.system.addresses import CURRENT
+from klamm.system.port_map import PortMap
 from klamm.testcontainers.errors import Refused
 from klamm.testing.cluster_thread import ClusterThread
 

@@ -24,7 +24,9 @@ from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
 from klamm.runtime.steps import Work
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.listener_settings import jaas_config
+from klamm.server.http_services import http_listener
 from klamm.testcontainers.companions import start_registry
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.json_api import in_background, json_response
@@ -40,6 +42,7 @@ _ADDRESS_FLAGS: Final = {
     "schema-registry-addr": "schema_registry.schema_registry_api",
     "pandaproxy-addr": "pandaproxy.pandaproxy_api",
 }
+_FLAG: Final = re.compile(r"(?:^|\s)--([\w-]+)(?:[=\s]+(?!-)(\S+))?")
 _IRRELEVANT: Final = re.compile(
     r"smp|memory|reserve-memory|overprovisioned|check|unsafe-bypass-fsync|lock-memory|default-log-level|"
     r"(advertise-)?rpc-addr|advertise-pandaproxy-addr|(rpk|schema_registry_client|pandaproxy_client)\..*|"
@@ -58,39 +61,40 @@ _SETTINGS: Final = {
 }
 """Kafka's setting for each of Redpanda's properties that has one."""
 _IS_USED: Final = "is used by klamm"
-_FILE_WAIT_S: Final = 3.0
 _FILE_POLL_S: Final = 0.1
 
 
 class _Properties:
-    """Redpanda's properties, with names such as `redpanda.kafka_api`. Reading one removes it, so the rest is unused."""
+    """Redpanda's properties, with names such as `redpanda.kafka_api`. Taking one removes it from `unread`."""
 
     def __init__(self, shell: Shell, arguments: list[str]) -> None:
         self._shell = shell
-        self.rest: dict[str, Any] = {}
+        self.unread: dict[str, Any] = {}
         for path in (_CLUSTER_FILE, _NODE_FILE):
             if shell.container.files.real(path).exists():
                 for name, value in _yaml(path, shell.read(path)).items():
                     is_section = isinstance(value, dict) and path == _NODE_FILE
                     pairs = value.items() if is_section else [(name, value)]
-                    self.rest |= {f"{name if is_section else 'redpanda'}.{key}": each for key, each in pairs}
+                    self.unread |= {f"{name if is_section else 'redpanda'}.{key}": each for key, each in pairs}
         self._add_flags(arguments)
 
     def _add_flags(self, words: list[str]) -> None:
         """Add the flags, which may be written as `--smp=1`, as `--smp 1` in one word, or as two words."""
-        for name, value in re.findall(r"(?:^|\s)--([\w-]+)(?:[=\s]+(?!--)(\S+))?", " ".join(words)):
+        if leftover := _FLAG.sub("", " ".join(words)).split():
+            raise Refused(f"klamm does not support `{leftover[0][:30]}` in Redpanda's command")
+        for name, value in _FLAG.findall(" ".join(words)):
             if name in _ADDRESS_FLAGS:
-                self.rest[_ADDRESS_FLAGS[name]] = [_listener(name, each) for each in value.split(",")]
+                self.unread[_ADDRESS_FLAGS[name]] = [_listener(name, each) for each in value.split(",")]
             elif name == "set":
                 key, _, value = value.partition("=")
-                self.rest |= _yaml("--set", f"{key if '.' in key else f'redpanda.{key}'}: {value}".encode())
+                self.unread |= _yaml("--set", f"{key if '.' in key else f'redpanda.{key}'}: {value}".encode())
             elif (name, value) == ("mode", "dev-container"):
-                self.rest.setdefault("redpanda.auto_create_topics_enabled", True)
+                self.unread.setdefault("redpanda.auto_create_topics_enabled", True)
             else:
-                self.rest["redpanda.node_id" if name == "node-id" else name] = value
+                self.unread["redpanda.node_id" if name == "node-id" else name] = value
 
     def take(self, name: str, default: Any = None) -> Any:
-        value = self.rest.pop(name, None)
+        value = self.unread.pop(name, None)
         return default if value is None else value
 
     def listeners(self, name: str, default_port: int | None = None) -> list[dict[str, Any]]:
@@ -98,7 +102,7 @@ class _Properties:
 
     def tls(self, name: str, listener: Mapping[str, Any]) -> dict[str, str]:
         """Return Kafka's settings for a listener's TLS, which are empty if it has none."""
-        for entry in _as_list(self.rest.get(name)):
+        for entry in _as_list(self.unread.get(name)):
             if entry.get("enabled") and entry.get("name", listener.get("name")) == listener.get("name"):
                 entry[_IS_USED] = True
                 files = {"keystore.key": "key_file", "keystore.certificate.chain": "cert_file"}
@@ -183,28 +187,47 @@ def _http_port(properties: _Properties, name: str, default: int) -> tuple[int, d
     return int(first["port"]), tls
 
 
+def _check_proxy(settings: Mapping[str, str], tls: Mapping[str, str]) -> None:
+    """Refuse TLS for the HTTP proxy unless the Kafka listener whose protection the REST API inherits has the same."""
+    if tls:
+        name = http_listener(BrokerConfig.load(overrides=settings)).name.lower()
+        if any(settings.get(f"listener.name.{name}.{key}") != value for key, value in tls.items()):
+            raise Refused("klamm supports pandaproxy_api_tls only with the same TLS settings as in kafka_api_tls")
+
+
+def _awaits_node_file(shell: Shell) -> bool:
+    cluster_file, node_file = map(shell.container.files.real, (_CLUSTER_FILE, _NODE_FILE))
+    return (
+        not node_file.exists() and cluster_file.is_file() and b"Injected by testcontainers" in cluster_file.read_bytes()
+    )
+
+
 async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
     """Run `rpk redpanda start`."""
     container, arguments = shell.container, words[1:] if words[0] != "redpanda" else words
     if arguments[:2] != ["redpanda", "start"]:
         raise Refused(f"klamm's containers cannot run `rpk {' '.join(arguments[:2])}`: use a Kafka client instead")
     # Node's module copies the file just after its start script. That works because Redpanda starts slowly.
-    for _ in range(int(_FILE_WAIT_S / _FILE_POLL_S)):
-        if container.files.real(_NODE_FILE).exists() or not container.files.real(_CLUSTER_FILE).exists():
-            break
+    while _awaits_node_file(shell):
         await container.sleep(_FILE_POLL_S)
+    for name in sorted(name for name in shell.environ if name.startswith(("REDPANDA_", "RPK_"))):
+        raise Refused(f"klamm does not support Redpanda's variable {name}")
+    user = re.fullmatch("(?:([^:]+):([^:]*)(?::(SCRAM-SHA-(?:256|512)))?)?", shell.environ.get("RP_BOOTSTRAP_USER", ""))
+    if user is None:
+        raise Refused("RP_BOOTSTRAP_USER must have the form NAME:PASSWORD or NAME:PASSWORD:MECHANISM")
     try:
         properties = _Properties(shell, arguments[2:])
         settings = _kafka_settings(properties)
         registry = _http_port(properties, "schema_registry.schema_registry_api", 8081)
-        rest_port, _ = _http_port(properties, "pandaproxy.pandaproxy_api", 8082)
+        rest_port, rest_tls = _http_port(properties, "pandaproxy.pandaproxy_api", 8082)
+        _check_proxy(settings, rest_tls)
         admin_port, admin_tls = _http_port(properties, "redpanda.admin", 9644)
     except OSError as error:
         raise Refused(f"a file that Redpanda's configuration names cannot be read: {error.strerror}") from None
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise Refused(f"klamm cannot read Redpanda's configuration: {error!r}") from None
-    for name in sorted(name for name in properties.rest if not _IRRELEVANT.fullmatch(name)):
-        if re.search("auth|sasl|tls|oidc|kerberos|seeds", name) and properties.rest[name] is not False:
+    for name in sorted(name for name in properties.unread if not _IRRELEVANT.fullmatch(name)):
+        if re.search("auth|sasl|tls|oidc|kerberos|seeds|config", name) and properties.unread[name] is not False:
             raise Refused(f"klamm does not support Redpanda's {name.removeprefix('redpanda.')}")
         container.warn(f"Redpanda's {name.removeprefix('redpanda.')} has no effect")
     data = container.files.writable("/var/lib/redpanda/data")
@@ -212,7 +235,7 @@ async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
     await asyncio.gather(
         container.start_node(node), start_registry(container, registry[0], data / "schemas", registry[1])
     )
-    if user := re.fullmatch("([^:]+):([^:]*)(?::(SCRAM-SHA-(?:256|512)))?", shell.environ.get("RP_BOOTSTRAP_USER", "")):
+    if user[1]:
         await _create_user(node, user[1], user[2], user[3] or "SCRAM-SHA-256")
     await _serve_admin_api(shell, node, admin_port, admin_tls)
     streams.out(b"Started Kafka API server\nSuccessfully started Redpanda!\n")

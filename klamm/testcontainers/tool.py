@@ -11,7 +11,8 @@ import sys
 from pathlib import Path
 
 from klamm.cli.kafka_tools import run_tool
-from klamm.system.port_map import CURRENT, look_up
+from klamm.system.addresses import CURRENT
+from klamm.system.port_map import look_up
 
 
 class _PortsInFile:

@@ -18,7 +18,6 @@ from klamm.testcontainers.shell.interpreter import Shell, Streams, Write
 
 _FILE_OPTION: Final = re.compile(r"--(.+[-.]config|.+-file)")
 _CONFIG_IS_A_FILE: Final = ("cub", "ub", "kafka-storage")
-_LOCATION: Final = re.compile(r"^(\s*[\w.]+\.location\s*[=:]\s*)(\S.*?)\s*$", re.MULTILINE)
 _OWN_VARIABLES: Final = re.compile("KAFKA_.*|CLUSTER_ID")
 _REFRESH_S: Final = 0.1
 
@@ -30,6 +29,7 @@ async def run_tool(shell: Shell, words: list[str], streams: Streams, variables: 
     """
     environ = {name: value for name, value in os.environ.items() if not _OWN_VARIABLES.fullmatch(name)}
     environ |= {name: value for name, value in shell.environ.items() if _OWN_VARIABLES.fullmatch(name)}
+    environ["KAFKA_OPTS"] = shell.container.files.with_real_paths(environ.get("KAFKA_OPTS", ""))
     environ |= variables
     with tempfile.TemporaryDirectory(dir=shell.container.files.root.parent) as name:
         folder = Path(name)
@@ -64,9 +64,10 @@ async def _copy(source: asyncio.StreamReader, write: Write) -> None:
 
 def _with_files(shell: Shell, words: list[str], folder: Path) -> list[str]:
     """Return a tool's command line with this machine's paths in place of the container's."""
+    files = shell.container.files
 
     def real(path: str) -> Path:
-        return shell.container.files.real(shell.path(path))
+        return files.real(shell.path(path))
 
     def is_file_option(word: str) -> bool:
         if word in ("--config", "-c"):
@@ -79,7 +80,7 @@ def _with_files(shell: Shell, words: list[str], folder: Path) -> list[str]:
             text = real(path).read_bytes().decode("latin-1")
         except OSError:
             return str(real(path))  # the tool reports the error
-        changed = _LOCATION.sub(lambda match: match[1] + escape_value(str(real(match[2]))), text)
+        changed = files.with_real_paths(text, escape_value)
         (copy := folder / f"{len(result)}-{real(path).name}").write_bytes(changed.encode("latin-1", "replace"))
         return str(copy)
 
@@ -90,6 +91,8 @@ def _with_files(shell: Shell, words: list[str], folder: Path) -> list[str]:
             result.append(copy_of(word))
         elif equals and is_file_option(option):
             result.append(f"{option}={copy_of(value)}")
+        elif equals and option.startswith("--"):
+            result.append(f"{option}={files.with_real_paths(value)}")
         else:
-            result.append(_LOCATION.sub(lambda match: match[1] + str(real(match[2])), word))
+            result.append(files.with_real_paths(word))
     return result

@@ -95,6 +95,36 @@ def test_settings_come_from_variables_files_and_the_script(endpoint, tmp_path):
     assert [each.name for each in tmp_path.iterdir()] == ["server.properties"]
 
 
+def test_a_script_can_write_the_files_of_confluents_image(endpoint):
+    script = """echo log.retention.hours=5 >> /etc/kafka/kafka.properties
+        echo export KAFKA_NUM_PARTITIONS=7 >> /etc/confluent/docker/bash-config"""
+    admin = AdminClient(settings_for(kafka(endpoint, before=script)))
+    (described,) = admin.describe_configs([ConfigResource("broker", "1")]).values()
+    assert [described.result()[name].value for name in ("num.partitions", "log.retention.hours")] == ["7", "5"]
+
+
+def test_klamm_writes_nothing_into_a_read_only_mount_or_outside_the_container(endpoint, tmp_path):
+    mounted, outside = tmp_path / "mounted", tmp_path / "outside"
+    mounted.mkdir()
+    mounts = {str(mounted): {"bind": "/opt/bitnami/kafka/config", "mode": "ro"}}
+    with pytest.raises(errors.APIError, match="Read-only"):
+        endpoint.run(environment={"KAFKA_METADATA_LOG_DIR": "/opt/bitnami/kafka/config/meta"}, volumes=mounts)
+    files = {"/s.properties": f"metadata.log.dir={outside}", "/bitnami/kafka/config/other": ""}
+    container = endpoint.run(command="sleep infinity", volumes=mounts, files=files)
+    formatting = "kafka-storage format -t MkU3OEVBNTcwNTJENDM2Qk --config=/s.properties --feature group.version=1"
+    assert container.exec_run(formatting).exit_code == 0
+    assert container.exec_run("touch /opt/bitnami/kafka/config/new") == (1, b"touch: Read-only file system\n")
+    assert container.exec_run(f"test -d {outside}").exit_code == 0
+    assert list(tmp_path.rglob("*")) == [mounted]
+
+
+def test_options_without_effect_are_named(endpoint):
+    container = endpoint.run(command="sleep infinity", tmpfs={"/data": ""}, mem_limit="1g", user="root")
+    assert container.logs().decode().splitlines() == [
+        f"klamm: the option {each} has no effect" for each in ("Memory", "Tmpfs")
+    ]
+
+
 def test_records_survive_a_stop_a_kill_and_a_restart(endpoint):
     container = kafka(endpoint)
     settings = settings_for(container)
@@ -178,6 +208,7 @@ def test_older_modules_change_the_address_and_use_zookeeper_options(endpoint):
     wait_for_log(container)
     change = "kafka-configs --alter --bootstrap-server 0.0.0.0:9092 --entity-type brokers --entity-name 1 --add-config"
     assert container.exec_run(f"{change} advertised.listeners=[PLAINTEXT://localhost:{port_of(container)}]")[0] == 0
+    assert container.exec_run(f"{change} advertised.listeners=[UNKNOWN://a:1]")[0] == 127
     assert deliver(settings_for(container)) == 0
     assert container.exec_run("/usr/bin/kafka-topics --zookeeper localhost:2181 --list") == (0, b"orders\n")
 
@@ -273,6 +304,7 @@ def test_redpanda_with_tls_users_and_authorization(endpoint, tmp_path):
 
 REGISTRY = {"image": "confluentinc/cp-schema-registry"}
 NODE_FILE = "/etc/redpanda/redpanda.yaml"
+PROXY_WITH_TLS = "pandaproxy: {pandaproxy_api_tls: [{enabled: true, cert_file: /pem, key_file: /pem}]}"
 START = "redpanda start --kafka-addr a://0.0.0.0:9092"
 
 
@@ -287,6 +319,17 @@ START = "redpanda start --kafka-addr a://0.0.0.0:9092"
         ({"environment": {"KAFKA_LISTENERS": "SSL://:9092"}}, "ssl.keystore"),
         ({"environment": {"KAFKA_CONFIG_PROVIDERS": "file"}}, "config.providers"),
         ({"environment": {"KLAMM_SECURE": "tls"}}, "KLAMM_SECURE"),
+        ({"environment": {"HOSTNAME_COMMAND": "hostname"}}, "HOSTNAME_COMMAND"),
+        ({"environment": {"KAFKA_SASL_JAAS_CONFIG": 'Krb5 required keyTab="/k";'}}, "Kerberos"),
+        (
+            {"files": {"/etc/kafka/kafka.properties": "a", "/etc/kafka/server.properties": "b"}},
+            "only one settings file",
+        ),
+        ({"network_disabled": True}, "NetworkDisabled"),
+        ({"image": REDPANDA, "command": f"{START} --config /own.yaml"}, "Redpanda's config"),
+        ({"image": REDPANDA, "command": f"{START} -v"}, "`-v`"),
+        ({"image": REDPANDA, "environment": {"REDPANDA_KAFKA_ADDRESS": "a:1"}}, "REDPANDA_KAFKA_ADDRESS"),
+        ({"image": REDPANDA, "files": {NODE_FILE: PROXY_WITH_TLS, "/pem": "text"}}, "pandaproxy_api_tls"),
         ({"network_mode": "container:other"}, "share the network"),
         ({"ports": {"9092/udp": None}}, "only single TCP ports"),
         ({"volumes": ["a:/data", "b:/data/inside"]}, "overlaps another mount"),

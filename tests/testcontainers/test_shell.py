@@ -26,6 +26,9 @@ SCRIPTS = [
     "echo 'a  b c' | awk '{print $2}'; printf 'keep\\ndrop\\n' > f; sed -i '/dr.p/d' f; cat f",
     "[ -z '' ] && [ -n a ] && [ 10 -gt 9 ] && test a != b && [ ! -d none ] && [ a ] && echo all; [ '' ]",
     "echo 'A=set; echo $1' > s.sh; sh s.sh arg; echo [$A]; . ./s.sh; echo [$A]; exec echo last; echo never",
+    "false | cat; echo $?; set -o pipefail; (exit 3) | cat; echo $?; set +o pipefail; false | true",
+    "set -u; echo ${NONE:-x}; (echo $NONE) 2>/dev/null || echo failed; bash -eo pipefail -c 'false | cat; echo no'",
+    "touch a.conf b.conf c; for f in *.conf '*.conf' *.none; do echo \"$f\"; done",
     "mkdir -p a/b; cd a/b; echo x > ../f; cd ..; cat f; (echo job > g) & wait; cat g",
 ]  # fmt: skip
 
@@ -62,6 +65,10 @@ def test_a_script_has_the_same_result_as_in_bash(container, tmp_path, number):
         ("(" * 5000, "nested so deeply"),
         ("sed -i s/a/b/ /etc/kafka/server.properties", "`sed` only as in"),
         ("sed -i /a/d /opt/kafka/config/server.properties", "lack the image's file"),
+        ("echo {1..3}", "lists in braces"),
+        ("cat ~/a", "home directories"),
+        ("echo a 3>/f", "other file descriptors"),
+        ("[[ abc == a* ]]", "only as in"),
         ("grep -P a", "-P not recognized"),
     ],
 )

@@ -45,7 +45,8 @@ def test_a_database_runs_in_the_engine_and_is_removed(podman, tmp_path_factory, 
     image = make_postgres_image(podman)
     with podman.service(tmp_path_factory.mktemp("engine")) as service:
         environment = {name: value for name, value in service.items() if not name.startswith("TESTCONTAINERS_")}
-        command = [sys.executable, "-m", "klamm", "testcontainers", "--", sys.executable, "-c", PROGRAM, image]
+        command = [sys.executable, "-m", "klamm", "testcontainers", "--docker-host", service["DOCKER_HOST"]]
+        command += ["--", sys.executable, "-c", PROGRAM, image]
         pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         with subprocess.Popen(command, env=environment, text=True, **pipes) as process:
             line = process.stdout.readline()

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from klamm.cli.connecting import PAUSE_S, parse_bootstrap
 from klamm.cli.kafka_tools.options import ToolError, client_access
 from klamm.client.blocking import Unreachable
-from klamm.system.port_map import real_address
+from klamm.system.addresses import real_address
 
 _DEFAULT_BROKER = "localhost:9092"
 

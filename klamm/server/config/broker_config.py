@@ -390,8 +390,6 @@ class _ConfigLoader:
         host, port = (each if each is not None and each.origin.layer == ENVIRONMENT else None for each in found)
         if (given := host or port) is None or ADVERTISED in self.settings:
             return
-        if port is not None and not re.fullmatch("[0-9]{1,5}", port.text.strip()):
-            raise ConfigError(port.name, port.text, "a port", port.origin.place)
         texts = [each and each.text.strip() for each in (host, port)]
         if advertised := advertised_at(self._texts(), *texts):
             self.add(ADVERTISED, advertised, given.origin)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
+import glob
 import posixpath
 import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -54,7 +55,9 @@ class Shell:
         self.unexported: dict[str, str] = {}
         self.arguments = ["sh"]
         self.directory: str = container.config.get("WorkingDir") or "/"
-        self.status, self.exits_on_error = 0, False
+        self.status = 0
+        self.modes = frozenset[str]()
+        """The active options of `set`, such as "errexit"."""
         self.jobs: list[asyncio.Task[int]] = []
         self._conditions = self._depth = 0
 
@@ -109,7 +112,11 @@ class Shell:
             return await self.programs["sh"](self, ["sh", *words], streams)
         if (program := self.programs.get(path) or self.programs.get(name.removesuffix(".sh"))) is None:
             raise Refused(f"klamm's containers cannot run `{words[0][:80]}`")
-        return await program(self, [name.removesuffix(".sh"), *words[1:]], streams)
+        try:
+            return await program(self, [name.removesuffix(".sh"), *words[1:]], streams)
+        except OSError as error:
+            streams.err(f"{name}: {error.strerror}\n".encode())
+            return 1
 
     async def _script(self, script: Script, streams: Streams) -> int:
         self.status = self.status if script else 0
@@ -130,7 +137,7 @@ class Shell:
                 continue
             with self._as_condition(pipeline is not statement.pipelines[-1] or pipeline.is_negated):
                 self.status = await self._pipeline(pipeline, streams)
-                if self.status and self.exits_on_error and not self._conditions:
+                if self.status and "errexit" in self.modes and not self._conditions:
                     raise Exit(self.status)
         return self.status
 
@@ -144,9 +151,11 @@ class Shell:
             self._conditions -= is_condition
 
     async def _pipeline(self, pipeline: Pipeline, streams: Streams) -> int:
+        earlier = 0
         for command in pipeline.commands[:-1]:
             streams = streams._replace(stdin=await self._output([_alone(command)], streams))
-        status = await self._command(pipeline.commands[-1], streams)
+            earlier = self.status or earlier
+        status = await self._command(pipeline.commands[-1], streams) or earlier * ("pipefail" in self.modes)
         return int(not status) if pipeline.is_negated else status
 
     async def _output(self, script: Script, streams: Streams) -> bytes:
@@ -236,8 +245,18 @@ class Shell:
             elif len(word) == 1 and word[0].variable == "@":
                 fields += self.arguments[1:]
             else:
-                fields += await self._split(word, streams)
+                has_pattern = any(re.search("[*?]", part.text) for part in word if not part.is_quoted)
+                for field in await self._split(word, streams):
+                    fields += self._matching(field) if has_pattern and fields[:1] != ["[["] else [field]
         return fields
+
+    def _matching(self, pattern: str) -> list[str]:
+        """Return the paths that match a pattern, or the pattern itself if there are none."""
+        found = sorted(glob.glob(self.path(pattern).lstrip("/"), root_dir=self.container.files.root))
+        paths = [
+            f"/{each}" if pattern.startswith("/") else posixpath.relpath(f"/{each}", self.directory) for each in found
+        ]
+        return paths or [pattern]
 
     async def _split(self, word: Word, streams: Streams) -> list[str]:
         fields, current, exists = [], "", False
@@ -261,7 +280,10 @@ class Shell:
         given = " ".join(self.arguments[1:])
         special = {"?": str(self.status), "#": str(len(self.arguments) - 1), "@": given, "*": given}
         numbered = {str(index): value for index, value in enumerate(self.arguments)}
-        value = (self.unexported | self.environ | special | numbered).get(part.variable, "")
+        value = (self.unexported | self.environ | special | numbered).get(part.variable)
+        if value is None and part.default is None and "nounset" in self.modes:
+            streams.err(f"sh: {part.variable}: unbound variable\n".encode())
+            raise Exit(1)
         return value or await self._text(part.default or [], streams)
 
 

@@ -69,6 +69,10 @@ _REDIRECTION: Final = re.compile(r"<<<|<<-?|&>|[12]?>>|[12]?>&|[12]?>|<")
 _VARIABLE: Final = re.compile(r"[A-Za-z_]\w*|[0-9@*#?]", re.ASCII)
 _WORD_ENDS: Final = " \t\r\n;&|()<>"
 _UNSUPPORTED: Final = ("case", "function", "select")
+_UNSUPPORTED_WORD: Final = re.compile(
+    r"(?P<home_directories>~)|(?P<other_file_descriptors>[0-9]+[<>])"
+    r"|(?P<lists_in_braces>[^\s'\"$]*\{[^\s{}'\"]*(,|\.\.)[^\s{}]*\})"
+)
 
 
 def parse(text: str) -> Script:
@@ -201,6 +205,8 @@ class _Parser:
     def _word(self) -> Word:
         """Parse a word. The result is empty if none follows."""
         self._match(_BLANK)
+        if unsupported := _UNSUPPORTED_WORD.match(self._text, self._at):
+            self._fail(f"{unsupported.lastgroup} are not supported".replace("_", " "))
         return self._parts(_WORD_ENDS, is_quoted=False)
 
     def _parts(self, ends: str, *, is_quoted: bool) -> Word:

@@ -13,6 +13,7 @@ from klamm.system.text_files import decode_text
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.shell.interpreter import Break, Exit, Program, Shell, Streams
 
+_MODES: Final = {"e": "errexit", "u": "nounset"}
 _UNITS_S: Final = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86400}
 _COMPARISONS: Final[Mapping[str, Callable[[int, int], bool]]] = {
     f"-{name}": getattr(operator, name) for name in ("eq", "ne", "lt", "le", "gt", "ge")
@@ -50,15 +51,16 @@ async def forever() -> int:
 
 
 async def _sh(shell: Shell, words: list[str], streams: Streams) -> int:
-    flags, rest = "", words[1:]
-    while rest and rest[0].startswith("-"):
-        flags += rest.pop(0)
+    flags, rest = list[str](), words[1:]
+    while rest and (rest[0].startswith("-") or (flags[-1:] and flags[-1].endswith("o"))):
+        flags.append(rest.pop(0))
 
     async def run(child: Shell) -> int:
-        child.unexported, child.exits_on_error = {}, "e" in flags
+        child.unexported, child.modes = {}, frozenset()
+        await _set(child, ["set", *(re.sub("[cl]", "", each) if each[0] == "-" else each for each in flags)], streams)
         if not rest:
             return await child.run_text(decode_text(streams.stdin), streams._replace(stdin=b""))
-        if "c" in flags:
+        if any(each[0] == "-" and "c" in each for each in flags):
             child.arguments = rest[1:] or words[:1]
             return await child.run_text(rest[0], streams)
         child.arguments = rest
@@ -76,6 +78,8 @@ async def _source(shell: Shell, words: list[str], streams: Streams) -> int:
         return await shell.run(words[1:], streams)
     if b"\0" in content or re.match(rb"#!(?!.*\b(ba|da|a)?sh\b)", content):
         raise Refused(f"klamm's containers cannot run `{words[1]}`, which is not a shell script")
+    if first_line := re.match(rb"#!.*sh (-[eux]+)", content):
+        await _set(shell, ["set", first_line[1].decode()], streams)
     return await shell.run_text(decode_text(content), streams)
 
 
@@ -109,11 +113,14 @@ async def _unset(shell: Shell, words: list[str], streams: Streams) -> int:
 
 
 async def _set(shell: Shell, words: list[str], streams: Streams) -> int:
+    is_on = True
     for word in words[1:]:
-        if not re.fullmatch("[-+][euxvo]+|errexit|nounset|pipefail|xtrace", word):
+        if not re.fullmatch("[-+][euxvo]*|errexit|nounset|pipefail|xtrace", word):
             raise _only(words, "set -eux -o pipefail")
-        if word == "errexit" or (word[0] in "-+" and "e" in word):
-            shell.exits_on_error = word[0] != "+"
+        modes = {word}
+        if word[0] in "-+":
+            is_on, modes = word[0] == "-", {mode for letter, mode in _MODES.items() if letter in word}
+        shell.modes = shell.modes | modes if is_on else shell.modes - modes
     return 0
 
 
@@ -165,7 +172,7 @@ async def _test(shell: Shell, words: list[str], streams: Streams) -> int:
             holds = results.get(kind, real.exists())
         case ["-z" | "-n" as kind, text]:
             holds = bool(text) == (kind == "-n")
-        case [left, "=" | "==" | "!=" as kind, right]:
+        case [left, "=" | "==" | "!=" as kind, right] if words[0] != "[[" or not re.search("[*?[]", right):
             holds = (left == right) == (kind != "!=")
         case [left, kind, right] if kind in _COMPARISONS and left.isdecimal() and right.isdecimal():
             holds = _COMPARISONS[kind](int(left), int(right))

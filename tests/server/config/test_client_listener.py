@@ -120,3 +120,17 @@ def test_the_advertised_host_is_reachable(advertised: str, bound: str, host: str
 def test_the_advertised_address_of_wurstmeisters_image(variables: dict[str, str], advertised: str) -> None:
     config = BrokerConfig.load(environ={f"KAFKA_ADVERTISED_{name}": text for name, text in variables.items()})
     assert (config.strings("advertised.listeners"), bool(config.warnings)) == ((advertised,), "LISTENERS" in variables)
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        {"KAFKA_ADVERTISED_HOST_NAME": "0.0.0.0"},
+        {"KAFKA_ADVERTISED_PORT": "${PORT}"},
+        {"KAFKA_ADVERTISED_PORT": "70000"},
+        {"KAFKA_ADVERTISED_HOST_NAME": "kafka", "KAFKA_LISTENERS": "PLAINTEXT://:1,SASL_PLAINTEXT://:2"},
+    ],
+)
+def test_wurstmeisters_variables_only_cause_a_warning_if_they_do_not_fit(variables: dict[str, str]) -> None:
+    config = BrokerConfig.load(environ=variables)
+    assert (config.is_set("advertised.listeners"), "has no effect" in config.warnings[0]) == (False, True)

@@ -11,7 +11,7 @@ from typing import Final
 
 from klamm.kproto.request import LOCALHOST, LOOPBACK
 from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES, LISTENERS
-from klamm.system.addresses import address_text
+from klamm.system.addresses import PORT_MAX, address_text, parse_address
 from klamm.tuples import NamedTuple
 
 OLD_ADVERTISED: Final = ("advertised.host.name", "advertised.port")
@@ -32,7 +32,7 @@ def with_address(settings: Mapping[str, str], host: str | None, port: int | None
     An advertised host or port that differs from the listener's is kept, because it belongs to a proxy or port mapping.
     """
     entries = _entries(settings.get(LISTENERS, ""))
-    index = _first_for_clients(entries, settings)
+    index = next(iter(_for_clients(entries, settings)), 0)
     if not entries or (old := entries[index]) is None:
         return {}
     new = old._replace(
@@ -50,16 +50,23 @@ def with_address(settings: Mapping[str, str], host: str | None, port: int | None
 
 
 def advertised_at(settings: Mapping[str, str], host: str | None, port: str | None) -> str:
-    """Return `advertised.listeners` for the first client listener with another host or port, or "" if there is none."""
+    """Return `advertised.listeners` for the only client listener, with another host or port.
+
+    The result is "" if there are several client listeners, or if the address cannot be advertised.
+    """
     entries = _entries(settings.get(LISTENERS, ""))
-    if not entries or (own := entries[_first_for_clients(entries, settings)]) is None:
+    indexes = _for_clients(entries, settings)
+    if len(indexes) != 1 or (own := entries[indexes[0]]) is None:
         return ""
-    return str(_Entry(own.name, (host or advertised_host(own.host)).strip("[]"), port or own.port))
+    entry = _Entry(own.name, (host or advertised_host(own.host)).strip("[]"), port or own.port)
+    address = parse_address(address_text(entry.host, entry.port))
+    return "" if address is None or address.host in ANY_HOST or address.port > PORT_MAX else str(entry)
 
 
-def _first_for_clients(entries: list[_Entry | None], settings: Mapping[str, str]) -> int:
+def _for_clients(entries: list[_Entry | None], settings: Mapping[str, str]) -> list[int]:
+    """Return the indexes of the listeners that are not for controllers."""
     controllers = {name.strip().upper() for name in settings.get(CONTROLLER_NAMES, "").split(",")}
-    return next((index for index, entry in enumerate(entries) if entry and entry.name.upper() not in controllers), 0)
+    return [index for index, entry in enumerate(entries) if entry and entry.name.upper() not in controllers]
 
 
 def _is_obsolete(advertised: str, old: str, new: str) -> bool:
