@@ -55,12 +55,17 @@ def test_node(full_service: dict[str, str], mode: str) -> None:
     check([kafka_jars.program("node"), node_package(HERE / "node") / "main.js", mode], full_service)
 
 
-@pytest.mark.needs("cargo")
-def test_rust(full_service: dict[str, str]) -> None:
+def cargo_program(source: Path, name: str) -> Path:
+    """Build the Rust package in `source`, and return its executable `name`."""
     target = kafka_jars.cache_dir() / "rust"
     done = subprocess.run(
-        [kafka_jars.program("cargo"), "build", "--quiet", "--locked"], cwd=HERE / "rust",
+        [kafka_jars.program("cargo"), "build", "--quiet", "--locked"], cwd=source,
         env={**os.environ, "CARGO_TARGET_DIR": str(target)}, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr[-4000:]
-    check([target / "debug" / "klamm-container"], full_service)
+    return target / "debug" / name
+
+
+@pytest.mark.needs("cargo")
+def test_rust(full_service: dict[str, str]) -> None:
+    check([cargo_program(HERE / "rust", "klamm-container")], full_service)

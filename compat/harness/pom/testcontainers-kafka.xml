@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The Kafka module of testcontainers, and the Java clients. Read by compat/harness/kafka_jars.py. -->
+<!-- The Kafka and Redpanda modules of testcontainers, and the Java clients. Read by compat/harness/kafka_jars.py. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>klamm.compat</groupId>
@@ -10,6 +10,11 @@
     <dependency>
       <groupId>org.testcontainers</groupId>
       <artifactId>testcontainers-kafka</artifactId>
+      <version>2.0.5</version>
+    </dependency>
+    <dependency>
+      <groupId>org.testcontainers</groupId>
+      <artifactId>testcontainers-redpanda</artifactId>
       <version>2.0.5</version>
     </dependency>
     <dependency>
