@@ -146,6 +146,6 @@ async def ryuk(shell: Shell, words: list[str], streams: Streams) -> int:
                 writer.write(b"ACK\n")
 
     await _listen(container, _port("RYUK_PORT", shell.environ.get("RYUK_PORT", "8080")), serve)
-    streams.out(b"Started!\n")
+    streams.out(b"ryuk: Started!\n")  # Python's module waits for " Started!", with the space
     container.set_ready()
     return await forever()

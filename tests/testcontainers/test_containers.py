@@ -385,3 +385,7 @@ def test_logs_lists_and_files(endpoint):
     assert (container.logs(stderr=False), container.logs(tail=1)) == (b"one\nthree\n", b"three\n")
     with pytest.raises(errors.APIError, match=r"do not support GET /containers/\{id}/top"):
         container.top()
+
+
+def test_ryuk_logs_the_line_that_pythons_module_waits_for(endpoint):
+    assert b" Started!\n" in endpoint.run("testcontainers/ryuk:0.7.0", ports={8080: None}).logs()
