@@ -112,15 +112,17 @@ def test_java(jars: str, scenario: str, folder: Path) -> None:
 @pytest.mark.soak
 @pytest.mark.needs("go")
 @pytest.mark.parametrize("scenario", ["kraft", "redpanda", "redpanda-sasl"])
-@pytest.mark.parametrize("version", ["0.44", "0.33"])
-def test_go(version: str, scenario: str, folder: Path, tmp_path: Path) -> None:
-    source = shutil.copytree(HERE / "go" / version, tmp_path / f"testcontainers-{version}")
-    shutil.copy(HERE / "go" / "main.go", source)
+@pytest.mark.parametrize(("version", "pins"), [("0.44", "go"), ("0.33", "go/0.33")], ids=["0.44", "0.33"])
+def test_go(version: str, pins: str, scenario: str, folder: Path, tmp_path: Path) -> None:
+    (source := tmp_path / f"testcontainers-{version}").mkdir()
+    for path in (HERE / "go" / "main.go", HERE / pins / "go.mod", HERE / pins / "go.sum"):
+        shutil.copy(path, source)
     check([go_program(source)], scenario, folder)
 
 
 @pytest.mark.soak
 @pytest.mark.needs("cargo")
+@pytest.mark.timeout(900)  # the first run compiles the crates
 @pytest.mark.parametrize("scenario", ["apache", "confluent"])
 @pytest.mark.parametrize("version", ["0.16", "0.11"])
 def test_rust(version: str, scenario: str, folder: Path) -> None:
