@@ -40,6 +40,10 @@ EXPECTED = {
 _TIMEOUT_S = 90
 
 
+def soak(*values: str) -> list[object]:
+    return [pytest.param(value, marks=pytest.mark.soak) for value in values]
+
+
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with a self-signed certificate for localhost, as PEM files and as a key store."""
@@ -88,8 +92,8 @@ def test_older_python(scenario: str, folder: Path) -> None:
 
 
 @pytest.mark.needs("node", "npm")
-@pytest.mark.parametrize("scenario", ["zookeeper", "kraft", "zookeeper-sasl", "kraft-sasl", "redpanda"])
-@pytest.mark.parametrize("version", ["10", pytest.param("12", marks=pytest.mark.soak)])
+@pytest.mark.parametrize("scenario", ["zookeeper", "kraft-sasl", "redpanda", *soak("kraft", "zookeeper-sasl")])
+@pytest.mark.parametrize("version", ["10", *soak("12")])
 def test_node(version: str, scenario: str, folder: Path) -> None:
     packages = node_package(HERE / "node" / version) / "node_modules"
     # Version 12 needs Node 22, so its package.json has that for Linux.
