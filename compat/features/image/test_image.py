@@ -194,3 +194,20 @@ def test_a_wrong_argument_and_a_wrong_setting(engine: Engine) -> None:
 def test_a_ready_file_of_the_user(engine: Engine) -> None:
     with running(engine, command=["/etc/kafka/docker/run", "--ready-file=/tmp/mine.json"]) as container:
         wait_until(lambda: engine.succeeds("exec", container, "grep", "-q", "cluster_id", "/tmp/mine.json"), "the file")
+
+
+def test_the_paths_of_bitnami_and_debezium_and_curl(engine: Engine) -> None:
+    with running(engine, "--entrypoint", "/entrypoint.sh", command=["/run.sh", "--registry"]) as container:
+        listed = engine.run("exec", container, "/kafka/bin/kafka-topics.sh", *_TOPICS.split()[1:], "--list")
+        subjects = engine.run("exec", container, "curl", "-sf", "--noproxy", "*", "localhost:8081/subjects")
+        assert (set(listed.split()) - {"_schemas"}, json.loads(subjects)) == (set(), [])
+
+
+@pytest.mark.parametrize("path", ["/entrypoint.sh", "/run.sh"])
+def test_a_script_of_the_user_can_be_mounted_at_bitnamis_paths(engine: Engine, tmp_path: Path, path: str) -> None:
+    (script := tmp_path / "script").write_text(
+        "#!/usr/bin/env bash\nexec /etc/kafka/docker/run KAFKA_NUM_PARTITIONS=7\n"
+    )
+    script.chmod(0o755)
+    with running(engine, "--volume", f"{script}:{path}", command=[path]) as container:
+        assert settings(engine, container, 1)["num.partitions"] == "7"
