@@ -145,7 +145,10 @@ def test_three_controllers_and_three_brokers(engine: Engine, service: dict[str, 
         admin = KafkaAdminClient(bootstrap_servers=servers)
         wait_until(lambda: len(admin.describe_cluster()["brokers"]) == 3, "three brokers are registered")
         admin.create_topics([NewTopic("orders", num_partitions=3, replication_factor=3)])
-        (topic,) = admin.describe_topics(["orders"])
-        assert {len(partition["replica_nodes"]) for partition in topic["partitions"]} == {3}
+
+        def replica_counts() -> set[int]:  # the broker that responds may not know the topic yet
+            return {len(each["replica_nodes"]) for each in admin.describe_topics(["orders"])[0]["partitions"]}
+
+        wait_until(lambda: replica_counts() == {3}, "each partition has three replicas")
         admin.close()
         send_and_read(servers, "orders")
