@@ -14,6 +14,8 @@ from pathlib import Path
 from typing import Final
 
 from klamm.kproto.request import LOOPBACK
+from klamm.server.config.broker_config import parse_overrides
+from klamm.server.config.sources.profiles import PROFILES
 from klamm.system.calls import SYSTEM
 from klamm.system.foreground import run_in_foreground
 
@@ -46,6 +48,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help=f"also imitate the image NAME, with any tag; can be repeated\nKIND is one of {', '.join(_KINDS)}",
     )
     parser.add_argument(
+        "--profile",
+        choices=sorted(PROFILES, reverse=True),
+        help="the default settings of all brokers (default: test for a single broker)",
+    )
+    parser.add_argument(
+        "--override",
+        metavar="KEY=VALUE",
+        action="append",
+        default=[],
+        help="set one setting in all brokers; can be repeated",
+    )
+    parser.add_argument(
         "--docker-host",
         metavar="URL",
         type=_docker_host,
@@ -70,8 +84,17 @@ def run(args: argparse.Namespace) -> int:
     command = args.words[1:] if args.words[:1] == ["--"] else args.words
     if problem := _problem(command, os.environ):
         return _fail(problem, 2)
-    options = json.dumps({"images": dict(args.image), "docker_host": args.docker_host})
-    with SYSTEM.spawn_python(["-P", "-m", "klamm.testcontainers", options], os.environ) as endpoint:
+    try:
+        overrides = parse_overrides(args.override)
+    except ValueError as error:
+        return _fail(str(error), 2)
+    options = {
+        "images": dict(args.image),
+        "docker_host": args.docker_host,
+        "profile": args.profile,
+        "overrides": overrides,
+    }
+    with SYSTEM.spawn_python(["-P", "-m", "klamm.testcontainers", json.dumps(options)], os.environ) as endpoint:
         assert endpoint.stdin is not None and endpoint.stdout is not None
         if not (line := endpoint.stdout.readline()):
             return _fail("the Docker endpoint did not start", 1)

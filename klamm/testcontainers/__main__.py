@@ -61,7 +61,7 @@ async def _serve(folder: Path, options: Mapping[str, Any]) -> int:
     processes.watch_parent(statuses.append, stopping.set)
     processes.on_stop(stopping.set)
     engine = RealEngine(options["docker_host"] or find_address(os.environ))
-    inventory = Inventory(folder / "containers", options["images"], engine, await engine.problem(os.environ))
+    inventory = Inventory(folder / "containers", options, engine, await engine.problem(os.environ))
     network = TcpNetwork()
     network.port_map = _UnixSocket(folder / "docker.sock")
     server = HttpServer(network, SystemClock(loop), partial(in_background, Api(inventory).respond), _LIMITS)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from typing import Any, Final
+from typing import Final
 from urllib.parse import quote, unquote
 
 from klamm.http.message import TEXT, Request, Response
@@ -24,6 +24,7 @@ class Api:
 
     def __init__(self, inventory: Inventory) -> None:
         self._inventory, self._containers = inventory, ContainerApi(inventory)
+        self._image_names: dict[str, str] = {}
 
     async def respond(self, request: Request) -> Response:
         path = unquote(re.sub(r"^/v[0-9.]+/", "/", request.path)).strip("/")
@@ -96,8 +97,10 @@ class Api:
         config = json_object(request.body)
         if not isinstance(image := config.get("Image"), str):
             raise ApiError(400, "the container has no image")
+        config["Image"] = image = self._image_name(image)
         try:
             if self._inventory.image(image) is not None:
+                self._image_names[descriptions.image_id(image)] = image
                 container = self._inventory.create(request.parameters().get("name", "").lstrip("/"), config)
                 return json_response({"Id": container.id, "Warnings": []}, 201)
             self._inventory.check_real_container(config)
@@ -121,6 +124,10 @@ class Api:
 
     # -- images --
 
+    def _image_name(self, key: str) -> str:
+        """Return the name for an image id that klamm has given out. Any other key is returned unchanged."""
+        return self._image_names.get(f"sha256:{key.removeprefix('sha256:')}", key)
+
     def _for_images(self, request: Request, path: str) -> Response | None:
         inventory = self._inventory
         if path == "create":
@@ -130,18 +137,13 @@ class Api:
                 return None
             return json_response({"status": f"Status: Image is up to date for {name}"})
         if request.method == "GET" and path.endswith("/json"):
-            name = path.removesuffix("/json")
-            if (image := inventory.image(name) or self._image_by_id(name)) is not None:
+            name = self._image_name(path.removesuffix("/json"))
+            if (image := inventory.image(name)) is not None:
+                self._image_names[descriptions.image_id(name)] = name
                 return json_response(descriptions.image_details(name, image))
             if inventory.engine is None:
                 raise ApiError(404, f"No such image: {name}")
         return json_response([]) if path == "json" and inventory.engine is None else None
-
-    def _image_by_id(self, key: str) -> Any:
-        for container in self._inventory.containers.values():
-            if descriptions.image_id(container.config["Image"]).endswith(key):
-                return self._inventory.image_of(container)
-        return None
 
     # -- networks --
 

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+from klamm.launch.spec import ClusterSpec
 from klamm.runtime.tasks import spawn
 from klamm.system import real_time
 from klamm.testcontainers.cleaner import Cleaner
@@ -30,6 +31,9 @@ class Host(Protocol):
     """What a container needs from the endpoint."""
 
     cleaner: Cleaner
+    profile: str | None
+    overrides: Mapping[str, str]
+    """The settings that the user has given for all brokers."""
 
     def peers(self, container: Container) -> Iterable[tuple[Container, Iterable[str]]]:
         """Return the running containers that `container` can reach, each with its host names."""
@@ -62,6 +66,8 @@ class Container:
         self.nodes: list[Node] = []
         self.reports: list[str] = []
         """The reports of the nodes that have stopped."""
+        self.has_served = False
+        """Whether one of those nodes has received a request."""
         self.formatted_id = ""
         """The cluster id that a script has given to `kafka-storage format`."""
         self.is_initialized = False
@@ -125,6 +131,11 @@ class Container:
     async def start_node(self, node: Node) -> None:
         self.nodes.append(node)
         await node.start(self.ports, partial(self.output.write, STDOUT))
+
+    def broker(self, spec: ClusterSpec, environ: Mapping[str, str]) -> Node:
+        """Return the node for the container's broker, with the options of `klamm testcontainers` applied."""
+        settings = {**spec.settings, **self.host.overrides}
+        return Node(spec._replace(profile=self.host.profile or spec.profile, settings=settings), environ)
 
     def set_ready(self) -> None:
         """Declare that all of the container's services listen."""
@@ -197,6 +208,7 @@ class Container:
             nodes, self.nodes = self.nodes, []
             await asyncio.gather(*(node.stop(is_clean=exit_code != KILLED) for node in nodes))
             self.reports += [node.report for node in nodes if node.report]
+            self.has_served |= any(node.has_served for node in nodes)
             await self.resources.aclose()
             self.ports.close()
             self.open_ports, self.zookeeper, self._is_polling = set(), "", False

@@ -96,9 +96,20 @@ class ContainerApi:
         return NO_CONTENT
 
     async def _wait(self, container: Container, request: Request) -> Response:
-        if container.is_up or request.parameters().get("condition", "not-running") != "not-running":
-            await container.exited.wait()
-        return json_response({"StatusCode": container.exit_code})
+        """Send the head at once, because `docker run` waits for it before it starts the container."""
+
+        def wait(body: StreamedBody) -> None:
+            def on_line(line: Line | None) -> None:
+                if line is None:
+                    body.write(json_response({"StatusCode": container.exit_code}).body)
+                    body.close()
+
+            container.output.followers.add(on_line)
+            body.on_closed = lambda: container.output.followers.discard(on_line)
+            if not container.is_up and request.parameters().get("condition", "") in ("", "not-running"):
+                on_line(None)
+
+        return Response(200, content_type="application/json", stream=wait)
 
     # -- files --
 

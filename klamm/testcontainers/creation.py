@@ -34,8 +34,8 @@ def check_options(container: Container) -> None:
     given = {name for name, value in {**container.config, **container.options}.items() if _is_given(value)}
     for name in sorted(given.intersection(_REFUSED_OPTIONS)):
         raise Refused(f"klamm's containers do not support the option {name}")
-    if str(container.options.get("NetworkMode")).startswith("container:"):
-        raise Refused("klamm's containers cannot share the network of another container")
+    if (mode := str(container.options.get("NetworkMode")).partition(":")[0]) in ("container", "none"):
+        raise Refused(f"klamm's containers do not support the network mode `{mode}`")
     for name in sorted(given - {*_HONOURED_OPTIONS, *_HARMLESS_OPTIONS}):
         container.warn(f"the option {name} has no effect")
 
@@ -44,7 +44,7 @@ def _is_given(value: Any) -> bool:
     """Return whether an option differs from its default. Some clients send every option, with empty values."""
     if isinstance(value, dict):
         return any(name.startswith("/") or _is_given(each) for name, each in value.items())
-    return any(map(_is_given, value)) if isinstance(value, list) else bool(value) and value != "no"
+    return any(map(_is_given, value)) if isinstance(value, list) else bool(value) and value not in ("no", -1)
 
 
 def mount(container: Container, volumes: Path) -> None:

@@ -38,8 +38,11 @@ class RealResource(NamedTuple):
 class Inventory:
     """The state of the endpoint. It is the `Host` of its containers."""
 
-    def __init__(self, folder: Path, more_images: Mapping[str, str], engine: RealEngine, engine_problem: str) -> None:
-        self._folder, self._more_images, self._engine_problem = folder, more_images, engine_problem
+    def __init__(self, folder: Path, options: Mapping[str, Any], engine: RealEngine, engine_problem: str) -> None:
+        """`options` has those of `klamm testcontainers`."""
+        self._folder, self._more_images, self._engine_problem = folder, options["images"], engine_problem
+        self.profile: str | None = options["profile"]
+        self.overrides: Mapping[str, str] = options["overrides"]
         self.engine = None if engine_problem else engine
         self.cleaner = Cleaner(self._remove_abandoned)
         self.containers: dict[str, Container] = {}
@@ -129,6 +132,7 @@ class Inventory:
 
     def _forget(self, container: Container) -> None:
         self.containers.pop(container.id, None)
+        container.output.end()
         container.output.lines.clear()
         shutil.rmtree(container.files.root, ignore_errors=True)
 
@@ -175,6 +179,9 @@ class Inventory:
         brokers = [each for each in self._created if self.image_of(each) in (IMAGES["kafka"], IMAGES["redpanda"])]
         if not any(each.started_s for each in brokers):
             yield "the command has not started a Kafka or Redpanda container, so nothing has run on klamm"
+        elif not any(each.has_served for each in brokers):
+            hint = " If a test waits for a line in a container's log, klamm may not print that line." * has_failed
+            yield f"no client has sent a request to a broker, so nothing has run on klamm.{hint}"
         if not has_failed:
             return
         for container in self._created:

@@ -44,6 +44,11 @@ _STOCK_FILES: Final = tuple(
 _REFUSED_VARIABLES: Final = re.compile("KLAMM_.*|(HOSTNAME|PORT|BROKER_ID|RACK)_COMMAND")
 _SET_BY_MODULES: Final = re.compile(r"zookeeper\.|rest\.bootstrap\.servers|confluent\.support\.metrics\.enable")
 """Settings without effect that are not worth a warning, because the modules of Testcontainers always set them."""
+_BEFORE_KAFKA_4: Final = re.compile(r"confluentinc/[\w-]+:[3-7]\.|/kafka(-native)?:[0-3]\b|wurstmeister/")
+TIMESTAMPS_BEFORE_KAFKA_4: Final = {"log.message.timestamp.after.max.ms": str(2**63 - 1)}
+"""Kafka 4 refuses a timestamp that is more than an hour ahead. Earlier releases and Redpanda accept it."""
+_MORE_LINES: Final = "[Controller id={0}] Ready to serve as the new controller with epoch 1\nKafka startTimeMs: {1}\n"
+"""More lines of Kafka's log that tests wait for."""
 _BALANCING_LINE: Final = "Checking need to trigger auto leader balancing"
 """The line of Kafka's log that Rust's module waits for after it has changed the advertised listeners."""
 
@@ -79,7 +84,9 @@ def _plan(shell: Shell, file: str | None, overrides: Mapping[str, str]) -> Node:
         _claim_zookeeper(container, settings.get("zookeeper.connect", ""))
     config_file = None if file is None else str(files.real(file))
     profile = image.default_profile(settings)
-    return Node(ClusterSpec(profile=profile, config_file=config_file, settings={**overrides, **paths}), environ)
+    older = TIMESTAMPS_BEFORE_KAFKA_4 if _BEFORE_KAFKA_4.search(container.config["Image"]) else {}
+    added = {name: value for name, value in older.items() if name not in settings} | dict(overrides) | paths
+    return container.broker(ClusterSpec(profile=profile, config_file=config_file, settings=added), environ)
 
 
 def _settings_file(files: Files, environ: Mapping[str, str]) -> str | None:
@@ -123,8 +130,11 @@ async def _serve(shell: Shell, file: str | None, overrides: Mapping[str, str], s
     for warning in config.warnings:
         if not _SET_BY_MODULES.search(warning):
             container.host.tell(container, warning)
+    if "-javaagent" in shell.environ.get("KAFKA_OPTS", ""):
+        container.warn("-javaagent in KAFKA_OPTS has no effect")
     await _run_init_scripts(shell, streams)
-    streams.out(started_lines(config.node_id).encode())
+    more_lines = _MORE_LINES.format(config.node_id, int(container.started_s * 1000))
+    streams.out((more_lines + started_lines(config.node_id)).encode())
     container.set_ready()
     return await forever()
 

@@ -44,7 +44,7 @@ class Node:
 
     def __init__(self, spec: ClusterSpec, environ: Mapping[str, str]) -> None:
         self.spec, self.environ = spec, environ
-        self.is_ready = False
+        self.is_ready = self.has_served = False
         self.report = ""
         """The text of the node's latest report, if that had findings."""
         self._starting: asyncio.Future[ClusterThread] | None = None
@@ -114,6 +114,8 @@ class Node:
         try:
             report = await asyncio.to_thread(self.cluster.control, "report", {"timeout": _REPORT_TIMEOUT_S})
         except ClusterError as error:
+            self.has_served = True  # it is unknown, so do not claim the opposite
             self.report = f"klamm could not build the report: {error}"
         else:
+            self.has_served = bool(report["text"])
             self.report = report["text"] if any(map(report.get, _FINDINGS)) else ""

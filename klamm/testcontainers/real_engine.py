@@ -52,7 +52,7 @@ class RealEngine(TcpNetwork):
         """Return why the engine cannot be used, or "" if it can."""
         address = self._url.geturl()
         if address == NONE:
-            return "there is no container engine"
+            return "none was found, or --docker-host is none"
         is_local = self._url.scheme in ("tcp", "http") and self._url.hostname in LOOPBACK
         if self._url.scheme != "unix" and not (is_local and not environ.get("DOCKER_TLS_VERIFY")):
             return f"klamm can use only a container engine on this machine and without TLS, not {address}"

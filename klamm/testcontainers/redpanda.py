@@ -30,6 +30,7 @@ from klamm.server.http_services import http_listener
 from klamm.testcontainers.companions import start_registry
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.json_api import in_background, json_response
+from klamm.testcontainers.kafka import TIMESTAMPS_BEFORE_KAFKA_4
 from klamm.testcontainers.nodes import Node
 from klamm.testcontainers.shell.interpreter import Shell, Streams
 from klamm.testcontainers.shell.utilities import forever
@@ -144,7 +145,7 @@ def _listener(flag: str, text: str) -> dict[str, Any]:
 def _kafka_settings(properties: _Properties) -> dict[str, str]:
     """Return the settings for Redpanda's listeners, its authorization and the properties in `_SETTINGS`."""
     has_sasl = properties.take("redpanda.enable_sasl", False)
-    settings: dict[str, Any] = {"auto.create.topics.enable": False, "node.id": 0}
+    settings: dict[str, Any] = {"auto.create.topics.enable": False, "node.id": 0, **TIMESTAMPS_BEFORE_KAFKA_4}
     for name, setting in _SETTINGS.items():
         if (value := properties.take(f"redpanda.{name}")) is not None:
             settings[setting] = value
@@ -231,7 +232,7 @@ async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
             raise Refused(f"klamm does not support Redpanda's {name.removeprefix('redpanda.')}")
         container.warn(f"Redpanda's {name.removeprefix('redpanda.')} has no effect")
     data = container.files.writable("/var/lib/redpanda/data")
-    node = Node(ClusterSpec(data_dir=str(data / "kafka"), settings=settings, rest=rest_port), {})
+    node = container.broker(ClusterSpec(data_dir=str(data / "kafka"), settings=settings, rest=rest_port), {})
     await asyncio.gather(
         container.start_node(node), start_registry(container, registry[0], data / "schemas", registry[1])
     )

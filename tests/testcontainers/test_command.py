@@ -84,7 +84,7 @@ def test_nothing_is_left_behind(is_killed):
             wait_until(lambda: not folder.exists(), "the endpoint has removed its folder")
             endpoint.process.communicate()
         else:
-            assert endpoint.end() == ""
+            assert "no client has sent a request" in endpoint.end()
         assert (folder.exists(), is_open(port)) == (False, False)
 
 
@@ -97,5 +97,14 @@ def test_only_a_failed_command_gets_the_reports_that_have_findings(status):
         assert noisy.exec_run(tool).exit_code == 1
         noisy.remove(force=True)
         printed = endpoint.end(status)
+    assert "nothing has run" not in printed
     expected = [True, True, False] if status else [False] * 3
     assert [each in printed for each in ("(noisy)", "INVALID_REPLICATION_FACTOR", "(quiet)")] == expected
+
+
+def test_options_apply_to_every_broker():
+    with running("--profile", "kafka", "--override", "num.partitions=5") as endpoint:
+        container = endpoint.run(environment={"KAFKA_NUM_PARTITIONS": "2"})
+        tool = "kafka-configs --bootstrap-server localhost:9092 --describe --all --entity-type brokers --entity-name 1"
+        settings = container.exec_run(tool).output.split()
+    assert {b"num.partitions=5", b"group.initial.rebalance.delay.ms=3000"} <= set(settings)

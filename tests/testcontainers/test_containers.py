@@ -46,12 +46,12 @@ def settings_for(container, **more):
     }
 
 
-def deliver(settings, value=b"tea", timeout_ms=30_000):
+def deliver(settings, value=b"tea", timeout_ms=30_000, **record):
     """Return the record's offset, or the name of the error."""
     results = []
     producer = Producer(settings | {"message.timeout.ms": timeout_ms})
     producer.produce(
-        "orders", value, on_delivery=lambda error, m: results.append(error.name() if error else m.offset())
+        "orders", value, on_delivery=lambda error, m: results.append(error.name() if error else m.offset()), **record
     )
     producer.flush()
     return results[0]
@@ -263,6 +263,8 @@ def test_zookeeper_and_a_registry_beside_kafka(endpoint):
         port = port_of(registry, 8085)
         assert (http(port, "/subjects"), http(port, "/config")["compatibilityLevel"]) == (subjects, "FULL")
         assert http(port, "/subjects/orders-value/versions", {"schema": '"string"'})["id"] == 1
+        checks = [f"curl -fs localhost:{path}" for path in ("8085/subjects", "8085/subjects/no/versions", "1/")]
+        assert [registry.exec_run(each)[0] for each in checks] == [0, 22, 7]
         registry.remove(force=True)
 
 
@@ -330,7 +332,8 @@ START = "redpanda start --kafka-addr a://0.0.0.0:9092"
         ({"image": REDPANDA, "command": f"{START} -v"}, "`-v`"),
         ({"image": REDPANDA, "environment": {"REDPANDA_KAFKA_ADDRESS": "a:1"}}, "REDPANDA_KAFKA_ADDRESS"),
         ({"image": REDPANDA, "files": {NODE_FILE: PROXY_WITH_TLS, "/pem": "text"}}, "pandaproxy_api_tls"),
-        ({"network_mode": "container:other"}, "share the network"),
+        ({"network_mode": "container:other"}, "network mode `container`"),
+        ({"network_mode": "none"}, "network mode `none`"),
         ({"ports": {"9092/udp": None}}, "only single TCP ports"),
         ({"volumes": ["a:/data", "b:/data/inside"]}, "overlaps another mount"),
         (REGISTRY | {"environment": {"SCHEMA_REGISTRY_AUTHENTICATION_METHOD": "BASIC"}}, "AUTHENTICATION_METHOD"),
@@ -389,3 +392,20 @@ def test_logs_lists_and_files(endpoint):
 
 def test_ryuk_logs_the_line_that_pythons_module_waits_for(endpoint):
     assert b" Started!\n" in endpoint.run("testcontainers/ryuk:0.7.0", ports={8080: None}).logs()
+
+
+def test_an_image_has_an_id_and_a_wait_can_begin_before_the_start(endpoint):
+    """Compose creates containers by the image's id, and `docker run` needs the head of the response to go on."""
+    api, image = endpoint.docker.api, endpoint.docker.images.get("apache/kafka:4.0.0")
+    container = endpoint.docker.containers.create(endpoint.docker.images.get(image.id).id, "sh -c 'exit 4'")
+    response = api.post(f"{api.base_url}/containers/{container.id}/wait?condition=next-exit", stream=True, timeout=60)
+    container.start()
+    assert response.json() == {"StatusCode": 4}
+
+
+@pytest.mark.parametrize(
+    ("image", "result"),
+    [("confluentinc/cp-kafka:7.6.0", 0), ("apache/kafka:3.9.1", 0), ("apache/kafka:4.0.0", "INVALID_TIMESTAMP")],
+)
+def test_an_image_before_kafka_4_accepts_timestamps_in_the_future(endpoint, image, result):
+    assert deliver(settings_for(kafka(endpoint, image=image)), timestamp=2**42) == result

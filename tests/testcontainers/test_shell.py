@@ -29,6 +29,7 @@ SCRIPTS = [
     "false | cat; echo $?; set -o pipefail; (exit 3) | cat; echo $?; set +o pipefail; false | true",
     "set -u; echo ${NONE:-x}; (echo $NONE) 2>/dev/null || echo failed; bash -eo pipefail -c 'false | cat; echo no'",
     "touch a.conf b.conf c; for f in *.conf '*.conf' *.none; do echo \"$f\"; done",
+    "timeout 0.05 sleep 60; echo $?; timeout 60 sh -c 'exit 3'",
     "mkdir -p a/b; cd a/b; echo x > ../f; cd ..; cat f; (echo job > g) & wait; cat g",
 ]  # fmt: skip
 
@@ -51,7 +52,8 @@ def test_a_script_has_the_same_result_as_in_bash(container, tmp_path, number):
 @pytest.mark.parametrize(
     ("script", "reason"),
     [
-        ("curl -s localhost || true", "cannot run `curl`"),
+        ("keytool -list || true", "cannot run `keytool`"),
+        ("curl -X POST localhost:1", "-X not recognized"),
         ("/usr/bin/python3 -c 1", "cannot run `/usr/bin/python3`"),
         ("echo '#!/usr/bin/env python3' > /p; /p", "not a shell script"),
         ("echo '/again' > /again; /again", "calls itself endlessly"),

@@ -111,7 +111,7 @@ class Shell:
         if "/" in words[0] and self.container.files.real(path).is_file():
             return await self.programs["sh"](self, ["sh", *words], streams)
         if (program := self.programs.get(path) or self.programs.get(name.removesuffix(".sh"))) is None:
-            raise Refused(f"klamm's containers cannot run `{words[0][:80]}`")
+            raise Refused(f"klamm's containers cannot run `{words[0][:80]}`. If a test needs it, use a real container")
         try:
             return await program(self, [name.removesuffix(".sh"), *words[1:]], streams)
         except OSError as error:

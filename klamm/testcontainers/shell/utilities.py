@@ -9,10 +9,15 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from klamm.http.client import HttpClient
+from klamm.http.message import Request
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
 from klamm.system.text_files import decode_text
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.shell.interpreter import Break, Exit, Program, Shell, Streams
 
+_CURL_TIMEOUT_MS: Final = 30_000
 _MODES: Final = {"e": "errexit", "u": "nounset"}
 _UNITS_S: Final = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86400}
 _COMPARISONS: Final[Mapping[str, Callable[[int, int], bool]]] = {
@@ -20,10 +25,10 @@ _COMPARISONS: Final[Mapping[str, Callable[[int, int], bool]]] = {
 }
 
 
-def options(words: list[str], letters: str) -> tuple[dict[str, str], list[str]]:
+def options(words: list[str], letters: str, *names: str) -> tuple[dict[str, str], list[str]]:
     """Split a program's arguments into its options and the rest, as `getopt` does. Raises Refused."""
     try:
-        found, rest = getopt.gnu_getopt(words[1:], letters)
+        found, rest = getopt.gnu_getopt(words[1:], letters, list(names))
     except getopt.GetoptError as error:
         raise Refused(f"klamm's containers cannot run `{words[0]}`: {error.msg}") from None
     return dict(found), rest
@@ -148,12 +153,24 @@ async def _wait(shell: Shell, words: list[str], streams: Streams) -> int:
 
 
 async def _sleep(shell: Shell, words: list[str], streams: Streams) -> int:
-    match = re.fullmatch(r"(\d*\.?\d+|infinity|inf)([smhd]?)", " ".join(words[1:]), re.ASCII)
-    if match is None:
+    if (seconds := _seconds(" ".join(words[1:]))) is None:
         raise _only(words, "sleep 0.5")
-    seconds = min(float(match[1]) * _UNITS_S[match[2]], 1e9)
     await (shell.container.sleep(seconds) if shell.is_main else asyncio.sleep(seconds))
     return 0
+
+
+async def _timeout(shell: Shell, words: list[str], streams: Streams) -> int:
+    if len(words) < 3 or (seconds := _seconds(words[1])) is None:
+        raise _only(words, "timeout 10 PROGRAM")
+    try:
+        return await asyncio.wait_for(shell.run_process(lambda child: child.run(words[2:], streams)), seconds or None)
+    except TimeoutError:
+        return 124
+
+
+def _seconds(text: str) -> float | None:
+    match = re.fullmatch(r"(\d*\.?\d+|infinity|inf)([smhd]?)", text, re.ASCII)
+    return match and min(float(match[1]) * _UNITS_S[match[2]], 1e9)
 
 
 async def _tail(shell: Shell, words: list[str], streams: Streams) -> int:
@@ -311,6 +328,25 @@ async def _nc(shell: Shell, words: list[str], streams: Streams) -> int:
     return 0
 
 
+async def _curl(shell: Shell, words: list[str], streams: Streams) -> int:
+    """Send a GET request to one of klamm's containers, as a health check does."""
+    given, rest = options(words, "fsSo:", "fail", "silent", "show-error", "output=")
+    url = re.fullmatch(r"(?:http://)?([\w.-]+):([0-9]+)(/[!-~]*)?", " ".join(rest), re.ASCII)
+    output = given.get("-o", given.get("--output"))
+    if url is None or output not in (None, "/dev/null"):
+        raise _only(words, "curl -fsS -o /dev/null http://HOST:PORT/PATH")
+    client = HttpClient(TcpNetwork(), SystemClock(asyncio.get_running_loop()), _CURL_TIMEOUT_MS)
+    try:
+        response = await client.send(*shell.container.ports.address(url[1], int(url[2])), Request("GET", url[3] or "/"))
+    except OSError as error:
+        streams.err(f"curl: (7) {error}\n".encode())
+        return 7
+    if response.status >= 400 and given.keys() & {"-f", "--fail"}:
+        return 22
+    streams.out(b"" if output else response.body)
+    return 0
+
+
 UTILITIES: Final[Mapping[str, Program]] = {
     **dict.fromkeys(("sh", "bash"), _sh),
     **dict.fromkeys((".", "source"), _source),
@@ -322,7 +358,7 @@ UTILITIES: Final[Mapping[str, Program]] = {
         program.__name__.removeprefix("_"): program
         for program in (
             _exec, _exit, _break, _export, _unset, _set, _cd, _env, _wait, _sleep, _tail, _echo, _printf, _cat, _grep,
-            _sed, _awk, _cut, _mkdir, _touch, _hostname, _nc,
+            _sed, _awk, _cut, _mkdir, _touch, _hostname, _nc, _curl, _timeout,
         )
     },
 }  # fmt: skip
