@@ -44,6 +44,17 @@ _STOCK_FILES: Final = tuple(
 _REFUSED_VARIABLES: Final = re.compile("KLAMM_.*|(HOSTNAME|PORT|BROKER_ID|RACK)_COMMAND")
 _SET_BY_MODULES: Final = re.compile(r"zookeeper\.|rest\.bootstrap\.servers|confluent\.support\.metrics\.enable")
 """Settings without effect that are not worth a warning, because the modules of Testcontainers always set them."""
+_CONFLUENT_LOCAL: Final = {
+    "KAFKA_NODE_ID": "1",
+    "KAFKA_PROCESS_ROLES": "broker,controller",
+    "KAFKA_LISTENERS": "PLAINTEXT://localhost:29092,CONTROLLER://localhost:29093,PLAINTEXT_HOST://0.0.0.0:9092",
+    "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:29092,PLAINTEXT_HOST://localhost:9092",
+    "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT",
+    "KAFKA_INTER_BROKER_LISTENER_NAME": "PLAINTEXT",
+    "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
+    "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:29093",
+}
+"""The default variables of the image confluent-local."""
 _BEFORE_KAFKA_4: Final = re.compile(r"confluentinc/[\w-]+:[3-7]\.|/kafka(-native)?:[0-3]\b|wurstmeister/")
 TIMESTAMPS_BEFORE_KAFKA_4: Final = {"log.message.timestamp.after.max.ms": str(2**63 - 1)}
 """Kafka 4 refuses a timestamp that is more than an hour ahead. Earlier releases and Redpanda accept it."""
@@ -58,7 +69,8 @@ def _plan(shell: Shell, file: str | None, overrides: Mapping[str, str]) -> Node:
     container, files = shell.container, shell.container.files
     for name in sorted(filter(_REFUSED_VARIABLES.fullmatch, shell.environ)):
         raise Refused(f"klamm's containers do not support the variable {name}")
-    environ = with_file_contents(shell.environ | files.variables)
+    defaults = _CONFLUENT_LOCAL if "/confluent-local" in container.config["Image"] else {}
+    environ = with_file_contents(defaults | shell.environ | files.variables)
     if not files.is_in_mount(image.BITNAMI_CONFIG) and not files.is_in_mount(f"{image.BITNAMI_CONFIG}/certs"):
         image.link_mounted_files(environ)
     if file is None or (file in _STOCK_FILES and not files.real(file).exists()):

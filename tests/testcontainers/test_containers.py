@@ -409,3 +409,10 @@ def test_an_image_has_an_id_and_a_wait_can_begin_before_the_start(endpoint):
 )
 def test_an_image_before_kafka_4_accepts_timestamps_in_the_future(endpoint, image, result):
     assert deliver(settings_for(kafka(endpoint, image=image)), timestamp=2**42) == result
+
+
+def test_confluent_local_has_its_own_default_listeners(endpoint):
+    container = endpoint.run(
+        "confluentinc/confluent-local:7.5.0", environment={"KAFKA_PROCESS_ROLES": "broker,controller"}
+    )
+    assert container.exec_run("cub kafka-ready 1 60 -b localhost:29092").exit_code == 0
