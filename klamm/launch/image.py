@@ -37,12 +37,15 @@ _CLUSTER_ID: Final = "5L6g3nShT-eMCtK--X86sw"
 """The default id. As in apache/kafka, all containers have the same, so the nodes of a cluster need no CLUSTER_ID."""
 
 
-def link_mounted_files(environ: Mapping[str, str]) -> None:
-    """Link the files in Bitnami's mounted directory into the one that settings refer to, as its image copies them."""
+def link_mounted_files(environ: Mapping[str, str], is_excluded: Callable[[str], bool] = lambda path: False) -> None:
+    """Link the files in Bitnami's mounted directory into the one that settings refer to, as its image copies them.
+
+    `is_excluded` gets each link's path on this machine, and returns whether the link must not be created.
+    """
     mounted = container_path(environ, environ.get("KAFKA_MOUNTED_CONF_DIR") or "/bitnami/kafka/config")
     for folder, _, names in os.walk(mounted, followlinks=True):
         target = os.path.join(container_path(environ, BITNAMI_CONFIG), os.path.relpath(folder, mounted))
-        for name in names:
+        for name in (name for name in names if not is_excluded(f"{target}/{name}")):
             with contextlib.suppress(OSError):  # the name exists, or the file system is read-only
                 os.makedirs(target, exist_ok=True)
                 os.symlink(os.path.abspath(f"{folder}/{name}"), f"{target}/{name}")

@@ -67,7 +67,7 @@ class Container:
         self.reports: list[str] = []
         """The reports of the nodes that have stopped."""
         self.has_served = False
-        """Whether one of those nodes has received a request."""
+        """Whether a node that has stopped had received a request."""
         self.formatted_id = ""
         """The cluster id that a script has given to `kafka-storage format`."""
         self.is_initialized = False
@@ -132,6 +132,12 @@ class Container:
         self.nodes.append(node)
         await node.start(self.ports, partial(self.output.write, STDOUT))
 
+    async def stop_node(self, node: Node, *, is_clean: bool) -> None:
+        await node.stop(is_clean=is_clean)
+        self.nodes.remove(node)
+        self.reports += filter(None, [node.report])
+        self.has_served |= node.has_served
+
     def broker(self, spec: ClusterSpec, environ: Mapping[str, str]) -> Node:
         """Return the node for the container's broker, with the options of `klamm testcontainers` applied."""
         settings = {**spec.settings, **self.host.overrides}
@@ -139,6 +145,7 @@ class Container:
 
     def set_ready(self) -> None:
         """Declare that all of the container's services listen."""
+        self._is_polling = False
         self.open_ports |= self.ports.used
         self.ports.reject_on_unused()
         self._settled.set()
@@ -146,13 +153,12 @@ class Container:
     async def sleep(self, seconds: float) -> None:
         """Pause a start script. A short pause ends when a file is added, because the script is polling for one."""
         self._settled.set()
-        if seconds > 1:
+        self._is_polling = seconds <= 1
+        if not self._is_polling:
             await asyncio.sleep(seconds)
             return
-        self._is_polling = True
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._file_added.wait(), seconds)
-        self._is_polling = False
 
     async def on_new_file(self) -> None:
         """Let a script that waits for a file go on. Raises Refused if it fails right away."""
@@ -205,10 +211,7 @@ class Container:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-            nodes, self.nodes = self.nodes, []
-            await asyncio.gather(*(node.stop(is_clean=exit_code != KILLED) for node in nodes))
-            self.reports += [node.report for node in nodes if node.report]
-            self.has_served |= any(node.has_served for node in nodes)
+            await asyncio.gather(*(self.stop_node(node, is_clean=exit_code != KILLED) for node in self.nodes))
             await self.resources.aclose()
             self.ports.close()
             self.open_ports, self.zookeeper, self._is_polling = set(), "", False

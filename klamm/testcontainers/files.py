@@ -58,8 +58,9 @@ class Files:
 
         return _PATHS.sub(real, text)
 
-    def is_in_mount(self, path: str) -> bool:
-        return self._mount_of(path) is not None
+    def is_real_in_mount(self, real: str) -> bool:
+        """Return whether a path on this machine leads into one of the mounts."""
+        return self._mount_of(real.removeprefix(str(self.root))) is not None
 
     def is_mount(self, path: str) -> bool:
         return path in self._mounts

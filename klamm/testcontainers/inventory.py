@@ -39,7 +39,7 @@ class Inventory:
     """The state of the endpoint. It is the `Host` of its containers."""
 
     def __init__(self, folder: Path, options: Mapping[str, Any], engine: RealEngine, engine_problem: str) -> None:
-        """`options` has those of `klamm testcontainers`."""
+        """`options` has the command-line options of `klamm testcontainers`."""
         self._folder, self._more_images, self._engine_problem = folder, options["images"], engine_problem
         self.profile: str | None = options["profile"]
         self.overrides: Mapping[str, str] = options["overrides"]
@@ -181,7 +181,7 @@ class Inventory:
             yield "the command has not started a Kafka or Redpanda container, so nothing has run on klamm"
         elif not any(each.has_served for each in brokers):
             hint = " If a test waits for a line in a container's log, klamm may not print that line." * has_failed
-            yield f"no client has sent a request to a broker, so nothing has run on klamm.{hint}"
+            yield f"no client has sent a request to a broker.{hint}"
         if not has_failed:
             return
         for container in self._created:

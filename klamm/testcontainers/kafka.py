@@ -69,12 +69,12 @@ def _plan(shell: Shell, file: str | None, overrides: Mapping[str, str]) -> Node:
     container, files = shell.container, shell.container.files
     for name in sorted(filter(_REFUSED_VARIABLES.fullmatch, shell.environ)):
         raise Refused(f"klamm's containers do not support the variable {name}")
-    defaults = _CONFLUENT_LOCAL if "/confluent-local" in container.config["Image"] else {}
-    environ = with_file_contents(defaults | shell.environ | files.variables)
-    if not files.is_in_mount(image.BITNAMI_CONFIG) and not files.is_in_mount(f"{image.BITNAMI_CONFIG}/certs"):
-        image.link_mounted_files(environ)
+    environ = with_file_contents(shell.environ | files.variables)
+    image.link_mounted_files(environ, files.is_real_in_mount)
     if file is None or (file in _STOCK_FILES and not files.real(file).exists()):
         file = _settings_file(files, environ)
+    if file is None and "/confluent-local" in container.config["Image"]:  # variables would override a file
+        environ = _CONFLUENT_LOCAL | environ
     settings = image.read_settings(file, environ) | dict(overrides)
     if settings.get("config.providers", "").strip():
         raise Refused("config.providers is not supported, because it would read the files of this machine")
@@ -229,8 +229,7 @@ async def _advertise(container: Container, node: Node, listeners: str) -> int:
         plan_cluster(spec, node.environ).nodes[0].config()
     except START_ERRORS as error:
         raise Refused(f"kafka-configs: {error_text(error)}") from None
-    await node.stop(is_clean=True)
-    container.nodes.remove(node)
+    await container.stop_node(node, is_clean=True)
     try:
         await container.start_node(Node(spec, node.environ))
     except Refused:

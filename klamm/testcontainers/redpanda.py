@@ -27,6 +27,7 @@ from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.listener_settings import jaas_config
 from klamm.server.http_services import http_listener
+from klamm.system import real_time
 from klamm.testcontainers.companions import start_registry
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.json_api import in_background, json_response
@@ -62,6 +63,7 @@ _SETTINGS: Final = {
 }
 """Kafka's setting for each of Redpanda's properties that has one."""
 _IS_USED: Final = "is used by klamm"
+_FILE_TIMEOUT_S: Final = 30
 _FILE_POLL_S: Final = 0.1
 
 
@@ -209,7 +211,10 @@ async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
     if arguments[:2] != ["redpanda", "start"]:
         raise Refused(f"klamm's containers cannot run `rpk {' '.join(arguments[:2])}`: use a Kafka client instead")
     # Node's module copies the file just after its start script. That works because Redpanda starts slowly.
+    deadline_s = real_time.monotonic() + _FILE_TIMEOUT_S
     while _awaits_node_file(shell):
+        if real_time.monotonic() > deadline_s:
+            raise Refused(f"Testcontainers has copied {_CLUSTER_FILE} into the container, but not {_NODE_FILE}")
         await container.sleep(_FILE_POLL_S)
     for name in sorted(name for name in shell.environ if name.startswith(("REDPANDA_", "RPK_"))):
         raise Refused(f"klamm does not support Redpanda's variable {name}")
@@ -228,7 +233,10 @@ async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise Refused(f"klamm cannot read Redpanda's configuration: {error!r}") from None
     for name in sorted(name for name in properties.unread if not _IRRELEVANT.fullmatch(name)):
-        if re.search("auth|sasl|tls|oidc|kerberos|seeds|config", name) and properties.unread[name] is not False:
+        if (
+            re.search("auth|sasl|tls|oidc|kerberos|seeds|^config(-file)?$", name)
+            and properties.unread[name] is not False
+        ):
             raise Refused(f"klamm does not support Redpanda's {name.removeprefix('redpanda.')}")
         container.warn(f"Redpanda's {name.removeprefix('redpanda.')} has no effect")
     data = container.files.writable("/var/lib/redpanda/data")

@@ -97,7 +97,7 @@ def test_only_a_failed_command_gets_the_reports_that_have_findings(status):
         assert noisy.exec_run(tool).exit_code == 1
         noisy.remove(force=True)
         printed = endpoint.end(status)
-    assert "nothing has run" not in printed
+    assert "no client has sent" not in printed
     expected = [True, True, False] if status else [False] * 3
     assert [each in printed for each in ("(noisy)", "INVALID_REPLICATION_FACTOR", "(quiet)")] == expected
 

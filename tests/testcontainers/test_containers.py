@@ -40,6 +40,16 @@ def kafka(endpoint, protocol="PLAINTEXT", variables=None, before="", **options):
     return container
 
 
+def why_it_fails(start):
+    """Return the error of a request. On a slow machine it succeeds, and the container exits with the error later."""
+    try:
+        container = start()
+    except errors.APIError as error:
+        return str(error)
+    assert container.wait(timeout=60)["StatusCode"] == 1
+    return container.logs().decode()
+
+
 def settings_for(container, **more):
     return {"bootstrap.servers": f"localhost:{port_of(container)}", "log_level": 0} | {
         name.replace("_", "."): value for name, value in more.items()
@@ -248,8 +258,8 @@ def test_zookeeper_and_a_registry_beside_kafka(endpoint):
     )
     wait_until(lambda: (zookeeper.reload(), zookeeper.health)[1] == "healthy", "a healthy ZooKeeper")
     kafka(endpoint, variables={"KAFKA_ZOOKEEPER_CONNECT": "zk:2182"}, name="kafka", **beside)
-    with pytest.raises(errors.APIError, match="cannot form a cluster through ZooKeeper"):
-        kafka(endpoint, variables={"KAFKA_ZOOKEEPER_CONNECT": "zk:2182"}, **beside)
+    second = why_it_fails(lambda: endpoint.run(environment={"KAFKA_ZOOKEEPER_CONNECT": "zk:2182"}, **beside))
+    assert "cannot form a cluster through ZooKeeper" in second
     variables = {
         "SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS": "PLAINTEXT://kafka:9093",
         "SCHEMA_REGISTRY_LISTENERS": "http://0.0.0.0:8085",
@@ -327,6 +337,7 @@ START = "redpanda start --kafka-addr a://0.0.0.0:9092"
             {"files": {"/etc/kafka/kafka.properties": "a", "/etc/kafka/server.properties": "b"}},
             "only one settings file",
         ),
+        ({"image": REDPANDA, "volumes": ["v:/var/lib/redpanda:ro"]}, "Read-only file system"),
         ({"network_disabled": True}, "NetworkDisabled"),
         ({"image": REDPANDA, "command": f"{START} --config /own.yaml"}, "Redpanda's config"),
         ({"image": REDPANDA, "command": f"{START} -v"}, "`-v`"),
@@ -361,8 +372,7 @@ START = "redpanda start --kafka-addr a://0.0.0.0:9092"
     ],
 )
 def test_what_cannot_be_honoured_is_refused_by_name(endpoint, options, reason):
-    with pytest.raises(errors.APIError, match=reason):
-        endpoint.run(**options)
+    assert reason in why_it_fails(lambda: endpoint.run(**options))
     assert endpoint.docker.containers.list() == []
 
 
@@ -391,7 +401,8 @@ def test_logs_lists_and_files(endpoint):
 
 
 def test_ryuk_logs_the_line_that_pythons_module_waits_for(endpoint):
-    assert b" Started!\n" in endpoint.run("testcontainers/ryuk:0.7.0", ports={8080: None}).logs()
+    ryuk = endpoint.run("testcontainers/ryuk:0.7.0", ports={8080: None})
+    assert next(ryuk.logs(stream=True, follow=True)).endswith(b" Started!\n")
 
 
 def test_an_image_has_an_id_and_a_wait_can_begin_before_the_start(endpoint):
@@ -416,3 +427,19 @@ def test_confluent_local_has_its_own_default_listeners(endpoint):
         "confluentinc/confluent-local:7.5.0", environment={"KAFKA_PROCESS_ROLES": "broker,controller"}
     )
     assert container.exec_run("cub kafka-ready 1 60 -b localhost:29092").exit_code == 0
+
+
+def test_the_defaults_of_confluent_local_do_not_replace_a_secured_listener(endpoint):
+    module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+    text = f"""listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=PLAIN
+        listener.name.sasl_plaintext.plain.sasl.jaas.config={module} required user_ann="word";"""
+    container = endpoint.run("confluentinc/confluent-local", {"/own": text}, command="kafka-server-start /own")
+    wait_for_log(container)
+    assert container.exec_run("cub kafka-ready 1 1 -b localhost:9092").exit_code == 1
+
+
+def test_bitnamis_files_are_linked_beside_a_mount_but_not_into_it(endpoint, tmp_path):
+    files = {"/bitnami/kafka/config/own.txt": "text", "/bitnami/kafka/config/certs/other": ""}
+    container = endpoint.run("bitnami/kafka", files, volumes=[f"{tmp_path}:/opt/bitnami/kafka/config/certs"])
+    wait_for_log(container)
+    assert (container.exec_run("cat /opt/bitnami/kafka/config/own.txt"), [*tmp_path.iterdir()]) == ((0, b"text"), [])

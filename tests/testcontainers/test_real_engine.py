@@ -47,13 +47,14 @@ def engine():
         server.shutdown()
 
 
-def test_other_images_go_to_the_engine_and_only_marked_new_resources_are_removed(engine):
+def test_other_images_go_to_the_engine_and_only_marked_new_resources_are_removed(engine, request):
     with running(docker_host=engine.url) as endpoint:
         api, marked = endpoint.docker.api, {"labels": {"session": "1"}}
         ryuk = endpoint.run("testcontainers/ryuk:0.8.1", ports={8080: None})
-        with socket.create_connection(("127.0.0.1", port_of(ryuk, 8080)), 30) as connection:
-            connection.sendall(b"label=session%3D1\n")
-            assert connection.recv(4) == b"ACK\n"
+        connection = socket.create_connection(("127.0.0.1", port_of(ryuk, 8080)), 30)
+        request.addfinalizer(connection.close)  # closing it sooner would start the cleanup
+        connection.sendall(b"label=session%3D1\n")
+        assert connection.recv(4) == b"ACK\n"
         api.create_network("net", **marked)
         kafka = endpoint.run(name="kafka", network="net", **marked)
         for volume in ("old", "new"):

@@ -30,6 +30,8 @@ SCRIPTS = [
     "set -u; echo ${NONE:-x}; (echo $NONE) 2>/dev/null || echo failed; bash -eo pipefail -c 'false | cat; echo no'",
     "touch a.conf b.conf c; for f in *.conf '*.conf' *.none; do echo \"$f\"; done",
     "timeout 0.05 sleep 60; echo $?; timeout 60 sh -c 'exit 3'",
+    "sh -ec 'false; echo alive' && echo ok; echo a 2>&1>/dev/null; touch a1 a2; A='a*'; echo $A a[2-9] \"$A\"",
+    "printf '#!/bin/sh -e\\nfalse\\necho on\\n' > s; chmod +x s; ./s; . ./s; bash --norc s",
     "mkdir -p a/b; cd a/b; echo x > ../f; cd ..; cat f; (echo job > g) & wait; cat g",
 ]  # fmt: skip
 
@@ -84,4 +86,5 @@ def test_a_script_cannot_reach_the_files_of_this_machine(container, tmp_path):
     up = "/.." * 20
     script = f"cat {up}{tmp_path}/secret /{tmp_path}/secret; echo new > {up}{tmp_path}/secret; cat {tmp_path}/secret"
     assert container.exec_run(["sh", "-c", script], demux=True).output[0] == b"new\n"
+    assert b"docker.sock" not in container.exec_run(["sh", "-c", "echo *"], workdir="../..").output
     assert (tmp_path / "secret").read_text() == "secret"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from urllib.request import Request, urlopen
+from urllib.request import ProxyHandler, Request, build_opener
 
 from kafka import KafkaConsumer, KafkaProducer
 from testcontainers.kafka import KafkaContainer, RedpandaContainer
@@ -32,7 +32,8 @@ def use_redpanda() -> None:
         round_trip(redpanda.get_bootstrap_server())
         url = f"{redpanda.get_schema_registry_address()}/subjects/orders-value/versions"
         body = json.dumps({"schema": '"string"'}).encode()
-        with urlopen(Request(url, body, {"Content-Type": "application/json"}), timeout=30) as response:
+        request = Request(url, body, {"Content-Type": "application/json"})
+        with build_opener(ProxyHandler({})).open(request, timeout=30) as response:
             print("schema:", json.load(response)["id"])
 
 

@@ -27,7 +27,10 @@ from compat.clients.java.jvm import compiled
 from compat.features.image.test_testcontainers import cargo_program
 from compat.harness import kafka_jars
 
-pytestmark = pytest.mark.skipif(os.name != "posix", reason="the endpoint is a Unix socket")
+pytestmark = [
+    pytest.mark.skipif(os.name != "posix", reason="the endpoint is a Unix socket"),
+    pytest.mark.timeout(900),  # the first run of each language installs or compiles its packages
+]
 
 HERE = Path(__file__).resolve().parent
 RECORD, EXEC, SCHEMA, REFUSED = "record: hello", "exec: 0 orders", "schema: 1", "wrong password: refused"
@@ -64,7 +67,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def check(command: Sequence[str | Path], scenario: str, folder: Path, **variables: str) -> None:
-    """Run a program without any engine. It gets none of this machine's settings for Testcontainers, so it uses Ryuk."""
+    """Run a program without any engine. It gets none of Testcontainers' variables, so it uses Ryuk."""
     environ = {name: value for name, value in os.environ.items() if not name.startswith(("TESTCONTAINERS_", "DOCKER_"))}
     klamm = [sys.executable, "-m", "klamm", "testcontainers", "--docker-host", "none", "--"]
     with subprocess.Popen(
@@ -126,7 +129,6 @@ def test_go(version: str, pins: str, scenario: str, folder: Path, tmp_path: Path
 
 @pytest.mark.soak
 @pytest.mark.needs("cargo")
-@pytest.mark.timeout(900)  # the first run compiles the crates
 @pytest.mark.parametrize("scenario", ["apache", "confluent"])
 @pytest.mark.parametrize("version", ["0.16", "0.11"])
 def test_rust(version: str, scenario: str, folder: Path) -> None:

@@ -20,6 +20,7 @@ Write: TypeAlias = Callable[[bytes], object]
 Program: TypeAlias = "Callable[[Shell, list[str], Streams], Awaitable[int]]"
 """A program gets its name and its arguments, and returns its exit status."""
 _ASSIGNMENT: Final = re.compile(r"[A-Za-z_]\w*=", re.ASCII)
+_PATTERN: Final = re.compile(r"[*?]|\[.+\]")
 _LOOP_PAUSE_S: Final = 0.002
 """The pause after each round of a loop, so that an endless loop does not block other containers."""
 _DEPTH_MAX: Final = 20
@@ -51,7 +52,7 @@ class Shell:
     def __init__(self, container: Container, programs: Mapping[str, Program], *, is_main: bool = False) -> None:
         """`is_main` is set for the container's own command, and not for `exec` or a health check."""
         self.container, self.programs, self.is_main = container, programs, is_main
-        self.environ = {"HOSTNAME": container.hostname, **container.environ}
+        self.environ = {"HOSTNAME": container.hostname, "HOME": "/", "PATH": "/usr/bin:/bin", **container.environ}
         self.unexported: dict[str, str] = {}
         self.arguments = ["sh"]
         self.directory: str = container.config.get("WorkingDir") or "/"
@@ -67,12 +68,16 @@ class Shell:
         child.environ, child.unexported, child.jobs = dict(self.environ), dict(self.unexported), []
         return child
 
+    def reset(self) -> None:
+        """Turn a subshell into a new shell, which inherits only the exported variables and the directory."""
+        self.unexported, self.modes, self._conditions = {}, frozenset(), 0
+
     def assign(self, name: str, value: str) -> None:
         (self.environ if name in self.environ else self.unexported)[name] = value
 
     def path(self, path: str) -> str:
         """Return the absolute form of a path."""
-        return posixpath.normpath(posixpath.join(self.directory, path))
+        return posixpath.normpath(posixpath.join("/", self.directory, path))
 
     def read(self, path: str) -> bytes:
         """Return the content of a file. Raises OSError."""
@@ -109,13 +114,17 @@ class Shell:
         """Run a program, or a script that was copied into the container. Raises Refused for any other."""
         path, name = self.path(words[0]), posixpath.basename(words[0])
         if "/" in words[0] and self.container.files.real(path).is_file():
-            return await self.programs["sh"](self, ["sh", *words], streams)
+            first_line = re.match(rb"#!.*sh (-[eux]+)", self.read(path))
+            flags = [first_line[1].decode()] if first_line else []
+            return await self.programs["sh"](self, ["sh", *flags, *words], streams)
         if (program := self.programs.get(path) or self.programs.get(name.removesuffix(".sh"))) is None:
             raise Refused(f"klamm's containers cannot run `{words[0][:80]}`. If a test needs it, use a real container")
         try:
             return await program(self, [name.removesuffix(".sh"), *words[1:]], streams)
         except OSError as error:
-            streams.err(f"{name}: {error.strerror}\n".encode())
+            if self.is_main:
+                raise Refused(f"{name}: {error.strerror or error}") from None
+            streams.err(f"{name}: {error.strerror or error}\n".encode())
             return 1
 
     async def _script(self, script: Script, streams: Streams) -> int:
@@ -245,13 +254,15 @@ class Shell:
             elif len(word) == 1 and word[0].variable == "@":
                 fields += self.arguments[1:]
             else:
-                has_pattern = any(re.search("[*?]", part.text) for part in word if not part.is_quoted)
+                has_pattern = any(_PATTERN.search(part.text or "*") for part in word if not part.is_quoted)
                 for field in await self._split(word, streams):
                     fields += self._matching(field) if has_pattern and fields[:1] != ["[["] else [field]
         return fields
 
     def _matching(self, pattern: str) -> list[str]:
         """Return the paths that match a pattern, or the pattern itself if there are none."""
+        if not _PATTERN.search(pattern):
+            return [pattern]
         found = sorted(glob.glob(self.path(pattern).lstrip("/"), root_dir=self.container.files.root))
         paths = [
             f"/{each}" if pattern.startswith("/") else posixpath.relpath(f"/{each}", self.directory) for each in found
@@ -278,7 +289,13 @@ class Shell:
         if not part.variable:
             return part.text
         given = " ".join(self.arguments[1:])
-        special = {"?": str(self.status), "#": str(len(self.arguments) - 1), "@": given, "*": given}
+        special = {
+            "PWD": self.directory,
+            "?": str(self.status),
+            "#": str(len(self.arguments) - 1),
+            "@": given,
+            "*": given,
+        }
         numbered = {str(index): value for index, value in enumerate(self.arguments)}
         value = (self.unexported | self.environ | special | numbered).get(part.variable)
         if value is None and part.default is None and "nounset" in self.modes:

@@ -184,7 +184,8 @@ class _Parser:
                 return command
 
     def _redirection(self, operator: str) -> Redirection:
-        redirection = Redirection(operator, self._word())
+        self._match(_BLANK)
+        redirection = Redirection(operator, self._parts(_WORD_ENDS, is_quoted=False))
         if not redirection.target:
             self._fail(f"`{operator}` needs a file")
         if operator in ("<<", "<<-"):

@@ -57,11 +57,14 @@ async def forever() -> int:
 
 async def _sh(shell: Shell, words: list[str], streams: Streams) -> int:
     flags, rest = list[str](), words[1:]
+    while rest and rest[0].startswith("--"):
+        if (option := rest.pop(0)) not in ("--login", "--noprofile", "--norc", "--"):
+            raise Refused(f"klamm's containers cannot run `{words[0]}` with {option[:30]}")
     while rest and (rest[0].startswith("-") or (flags[-1:] and flags[-1].endswith("o"))):
         flags.append(rest.pop(0))
 
     async def run(child: Shell) -> int:
-        child.unexported, child.modes = {}, frozenset()
+        child.reset()
         await _set(child, ["set", *(re.sub("[cl]", "", each) if each[0] == "-" else each for each in flags)], streams)
         if not rest:
             return await child.run_text(decode_text(streams.stdin), streams._replace(stdin=b""))
@@ -83,8 +86,6 @@ async def _source(shell: Shell, words: list[str], streams: Streams) -> int:
         return await shell.run(words[1:], streams)
     if b"\0" in content or re.match(rb"#!(?!.*\b(ba|da|a)?sh\b)", content):
         raise Refused(f"klamm's containers cannot run `{words[1]}`, which is not a shell script")
-    if first_line := re.match(rb"#!.*sh (-[eux]+)", content):
-        await _set(shell, ["set", first_line[1].decode()], streams)
     return await shell.run_text(decode_text(content), streams)
 
 

@@ -128,6 +128,8 @@ def test_the_advertised_address_of_wurstmeisters_image(variables: dict[str, str]
         {"KAFKA_ADVERTISED_HOST_NAME": "0.0.0.0"},
         {"KAFKA_ADVERTISED_PORT": "${PORT}"},
         {"KAFKA_ADVERTISED_PORT": "70000"},
+        {"KAFKA_ADVERTISED_PORT": "0"},
+        {"KAFKA_ADVERTISED_HOST_NAME": "kafka:9092"},
         {"KAFKA_ADVERTISED_HOST_NAME": "kafka", "KAFKA_LISTENERS": "PLAINTEXT://:1,SASL_PLAINTEXT://:2"},
     ],
 )

@@ -60,7 +60,9 @@ def advertised_at(settings: Mapping[str, str], host: str | None, port: str | Non
         return ""
     entry = _Entry(own.name, (host or advertised_host(own.host)).strip("[]"), port or own.port)
     address = parse_address(address_text(entry.host, entry.port))
-    return "" if address is None or address.host in ANY_HOST or address.port > PORT_MAX else str(entry)
+    if address is None or address.host in ANY_HOST or address.host.count(":") == 1:  # IPv6 has several colons
+        return ""
+    return str(entry) if port is None or 0 < address.port <= PORT_MAX else ""
 
 
 def _for_clients(entries: list[_Entry | None], settings: Mapping[str, str]) -> list[int]:
