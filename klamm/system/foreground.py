@@ -18,7 +18,8 @@ def run_in_foreground(command: list[str], environ: Mapping[str, str]) -> int:
     On a terminal, the command stays in this process group, so that it can read from the terminal and gets Ctrl-C
     directly. Otherwise it gets its own group, so that a signal reaches its child processes too.
     """
-    assert sys.platform != "win32"
+    if sys.platform == "win32":
+        raise OSError("Windows has no process groups")
     has_terminal, early = _is_in_foreground(), list[int]()
     numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
     # A signal that is ignored, as under nohup, must stay ignored in the command.
@@ -45,7 +46,8 @@ def run_in_foreground(command: list[str], environ: Mapping[str, str]) -> int:
 
 
 def _is_in_foreground() -> bool:
-    assert sys.platform != "win32"
+    if sys.platform == "win32":
+        raise OSError("Windows has no process groups")
     try:
         with open("/dev/tty", "rb", buffering=0) as terminal:
             return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()

@@ -47,6 +47,8 @@ class _UnixSocket:
         self._path = path
 
     def sockets(self, port: int) -> tuple[int, list[socket.socket]]:
+        if sys.platform == "win32":
+            raise OSError("Windows has no Unix sockets")
         listening = socket.socket(socket.AF_UNIX)
         listening.bind(str(self._path))
         return port, [listening]

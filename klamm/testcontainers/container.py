@@ -82,7 +82,7 @@ class Container:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._changing = asyncio.Lock()
         self._settled, self._file_added = asyncio.Event(), asyncio.Event()
-        self._is_polling = False
+        self._is_polling = self._is_ready = False
 
     @property
     def is_up(self) -> bool:
@@ -145,7 +145,7 @@ class Container:
 
     def set_ready(self) -> None:
         """Declare that all of the container's services listen."""
-        self._is_polling = False
+        self._is_polling, self._is_ready = False, True
         self.open_ports |= self.ports.used
         self.ports.reject_on_unused()
         self._settled.set()
@@ -153,7 +153,7 @@ class Container:
     async def sleep(self, seconds: float) -> None:
         """Pause a start script. A short pause ends when a file is added, because the script is polling for one."""
         self._settled.set()
-        self._is_polling = seconds <= 1
+        self._is_polling = seconds <= 1 and not self._is_ready
         if not self._is_polling:
             await asyncio.sleep(seconds)
             return
@@ -214,7 +214,7 @@ class Container:
             await asyncio.gather(*(self.stop_node(node, is_clean=exit_code != KILLED) for node in self.nodes))
             await self.resources.aclose()
             self.ports.close()
-            self.open_ports, self.zookeeper, self._is_polling = set(), "", False
+            self.open_ports, self.zookeeper, self._is_polling, self._is_ready = set(), "", False, False
             self.status, self.exit_code, self.finished_s = EXITED, exit_code, real_time.time_ns() / 1e9
             self.output.end()
             self.exited.set()

@@ -19,7 +19,7 @@ from klamm.launch.spec import ClusterSpec
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.broker_config import BrokerConfig, parse_overrides
 from klamm.server.config.listeners import ADVERTISED, PLAINTEXT
-from klamm.server.config.sources.environment import JAAS_FILE, with_file_contents
+from klamm.server.config.sources.environment import JAAS_FILE, setting_name, with_file_contents
 from klamm.server.config.values import Paths
 from klamm.testcontainers.container import KILLED, LOCAL_NAMES, Container
 from klamm.testcontainers.errors import Refused
@@ -73,8 +73,11 @@ def _plan(shell: Shell, file: str | None, overrides: Mapping[str, str]) -> Node:
     image.link_mounted_files(environ, files.is_real_in_mount)
     if file is None or (file in _STOCK_FILES and not files.real(file).exists()):
         file = _settings_file(files, environ)
-    if file is None and "/confluent-local" in container.config["Image"]:  # variables would override a file
-        environ = _CONFLUENT_LOCAL | environ
+    if "/confluent-local" in container.config["Image"]:
+        # A default variable would override the file, and could replace a secured listener.
+        in_file = image.read_settings(file, files.variables)
+        if in_file.keys().isdisjoint(map(setting_name, _CONFLUENT_LOCAL)):
+            environ = _CONFLUENT_LOCAL | environ
     settings = image.read_settings(file, environ) | dict(overrides)
     if settings.get("config.providers", "").strip():
         raise Refused("config.providers is not supported, because it would read the files of this machine")
@@ -157,7 +160,7 @@ async def _run_init_scripts(shell: Shell, streams: Streams) -> None:
     if folder.is_dir() and not shell.container.is_initialized:
         shell.container.open_ports |= shell.container.ports.used
         for script in sorted(folder.glob("*.sh")):
-            if status := await shell.run(["sh", f"{image.INIT_SCRIPTS}/{script.name}"], streams):
+            if status := await shell.run([f"{image.INIT_SCRIPTS}/{script.name}"], streams):
                 raise Refused(f"{image.INIT_SCRIPTS}/{script.name} has failed with status {status}")
         shell.container.is_initialized = True
 

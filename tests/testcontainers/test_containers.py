@@ -338,6 +338,8 @@ START = "redpanda start --kafka-addr a://0.0.0.0:9092"
             "only one settings file",
         ),
         ({"image": REDPANDA, "volumes": ["v:/var/lib/redpanda:ro"]}, "Read-only file system"),
+        ({"files": {"/docker-entrypoint-initdb.d/a.sh": "#!/bin/bash -e\nfalse\ntrue"}}, "a.sh has failed"),
+        ({"command": "sh -c 'mkdir /ro/a || keytool'", "volumes": ["v:/ro:ro"]}, "cannot run `keytool`"),
         ({"network_disabled": True}, "NetworkDisabled"),
         ({"image": REDPANDA, "command": f"{START} --config /own.yaml"}, "Redpanda's config"),
         ({"image": REDPANDA, "command": f"{START} -v"}, "`-v`"),
@@ -423,9 +425,8 @@ def test_an_image_before_kafka_4_accepts_timestamps_in_the_future(endpoint, imag
 
 
 def test_confluent_local_has_its_own_default_listeners(endpoint):
-    container = endpoint.run(
-        "confluentinc/confluent-local:7.5.0", environment={"KAFKA_PROCESS_ROLES": "broker,controller"}
-    )
+    files, variables = {"/etc/kafka/kafka.properties": "num.partitions=3"}, {"KAFKA_PROCESS_ROLES": "broker,controller"}
+    container = endpoint.run("confluentinc/confluent-local:7.5.0", files, environment=variables)
     assert container.exec_run("cub kafka-ready 1 60 -b localhost:29092").exit_code == 0
 
 
@@ -433,9 +434,16 @@ def test_the_defaults_of_confluent_local_do_not_replace_a_secured_listener(endpo
     module = "org.apache.kafka.common.security.plain.PlainLoginModule"
     text = f"""listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=PLAIN
         listener.name.sasl_plaintext.plain.sasl.jaas.config={module} required user_ann="word";"""
-    container = endpoint.run("confluentinc/confluent-local", {"/own": text}, command="kafka-server-start /own")
+    client = f"""security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN
+        sasl.jaas.config={module} required username="ann" password="word";"""
+    files = {"/own": text, "/client": client}
+    container = endpoint.run("confluentinc/confluent-local", files, command="kafka-server-start /own")
     wait_for_log(container)
-    assert container.exec_run("cub kafka-ready 1 1 -b localhost:9092").exit_code == 1
+    # A plain listener refuses a client that tries to log in.
+    assert container.exec_run("kafka-topics --bootstrap-server localhost:9092 --command-config /client --list") == (
+        0,
+        b"",
+    )
 
 
 def test_bitnamis_files_are_linked_beside_a_mount_but_not_into_it(endpoint, tmp_path):

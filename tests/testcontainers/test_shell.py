@@ -32,6 +32,7 @@ SCRIPTS = [
     "timeout 0.05 sleep 60; echo $?; timeout 60 sh -c 'exit 3'",
     "sh -ec 'false; echo alive' && echo ok; echo a 2>&1>/dev/null; touch a1 a2; A='a*'; echo $A a[2-9] \"$A\"",
     "printf '#!/bin/sh -e\\nfalse\\necho on\\n' > s; chmod +x s; ./s; . ./s; bash --norc s",
+    "touch a1; X=; echo 'a*'$X",
     "mkdir -p a/b; cd a/b; echo x > ../f; cd ..; cat f; (echo job > g) & wait; cat g",
 ]  # fmt: skip
 
@@ -71,6 +72,7 @@ def test_a_script_has_the_same_result_as_in_bash(container, tmp_path, number):
         ("sed -i /a/d /opt/kafka/config/server.properties", "lack the image's file"),
         ("echo {1..3}", "lists in braces"),
         ("cat ~/a", "home directories"),
+        ("echo > ~/a", "home directories"),
         ("echo a 3>/f", "other file descriptors"),
         ("[[ abc == a* ]]", "only as in"),
         ("grep -P a", "-P not recognized"),

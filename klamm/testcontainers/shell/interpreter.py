@@ -20,6 +20,7 @@ Write: TypeAlias = Callable[[bytes], object]
 Program: TypeAlias = "Callable[[Shell, list[str], Streams], Awaitable[int]]"
 """A program gets its name and its arguments, and returns its exit status."""
 _ASSIGNMENT: Final = re.compile(r"[A-Za-z_]\w*=", re.ASCII)
+_FILE_UTILITIES: Final = ("mkdir", "touch", "sed")
 _PATTERN: Final = re.compile(r"[*?]|\[.+\]")
 _LOOP_PAUSE_S: Final = 0.002
 """The pause after each round of a loop, so that an endless loop does not block other containers."""
@@ -122,7 +123,7 @@ class Shell:
         try:
             return await program(self, [name.removesuffix(".sh"), *words[1:]], streams)
         except OSError as error:
-            if self.is_main:
+            if self.is_main and name not in _FILE_UTILITIES:  # a service has failed to start
                 raise Refused(f"{name}: {error.strerror or error}") from None
             streams.err(f"{name}: {error.strerror or error}\n".encode())
             return 1
@@ -255,6 +256,7 @@ class Shell:
                 fields += self.arguments[1:]
             else:
                 has_pattern = any(_PATTERN.search(part.text or "*") for part in word if not part.is_quoted)
+                has_pattern &= not any(_PATTERN.search(part.text) for part in word if part.is_quoted)
                 for field in await self._split(word, streams):
                     fields += self._matching(field) if has_pattern and fields[:1] != ["[["] else [field]
         return fields

@@ -66,6 +66,7 @@ Script: TypeAlias = list[Statement]
 
 _BLANK: Final = re.compile(r"(?:[ \t\r]|\\\r?\n|#[^\n]*)*")
 _REDIRECTION: Final = re.compile(r"<<<|<<-?|&>|[12]?>>|[12]?>&|[12]?>|<")
+_DESCRIPTOR: Final = re.compile("[12]")
 _VARIABLE: Final = re.compile(r"[A-Za-z_]\w*|[0-9@*#?]", re.ASCII)
 _WORD_ENDS: Final = " \t\r\n;&|()<>"
 _UNSUPPORTED: Final = ("case", "function", "select")
@@ -184,8 +185,8 @@ class _Parser:
                 return command
 
     def _redirection(self, operator: str) -> Redirection:
-        self._match(_BLANK)
-        redirection = Redirection(operator, self._parts(_WORD_ENDS, is_quoted=False))
+        descriptor = self._match(_DESCRIPTOR) if operator.endswith("&") else ""  # as in `2>&1>/dev/null`
+        redirection = Redirection(operator, [Part(False, descriptor)] if descriptor else self._word())
         if not redirection.target:
             self._fail(f"`{operator}` needs a file")
         if operator in ("<<", "<<-"):
