@@ -75,8 +75,8 @@ def _plan(shell: Shell, file: str | None, overrides: Mapping[str, str]) -> Node:
         file = _settings_file(files, environ)
     if "/confluent-local" in container.config["Image"]:
         # A default variable would override the file, and could replace a secured listener.
-        in_file = image.read_settings(file, files.variables)
-        if in_file.keys().isdisjoint(map(setting_name, _CONFLUENT_LOCAL)):
+        given = {*image.read_settings(file, files.variables), *(overrides if file else ())}
+        if given.isdisjoint([*map(setting_name, _CONFLUENT_LOCAL), "broker.id", "security.inter.broker.protocol"]):
             environ = _CONFLUENT_LOCAL | environ
     settings = image.read_settings(file, environ) | dict(overrides)
     if settings.get("config.providers", "").strip():

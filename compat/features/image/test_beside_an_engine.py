@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from compat.features.image.engine import NoEngine, find_engine
+from compat.features.image.engine import Engine, NoEngine, find_engine
 from compat.features.image.postgres_image import make_postgres_image
 from compat.harness.waiting import wait_until
 
@@ -33,7 +33,7 @@ sys.exit(int(input()))
 
 
 @pytest.fixture(scope="module")
-def podman():
+def podman() -> Engine:
     try:
         return find_engine(["podman"])
     except NoEngine as error:
@@ -41,14 +41,17 @@ def podman():
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
-def test_a_database_runs_in_the_engine_and_is_removed(podman, tmp_path_factory, is_killed):
+def test_a_database_runs_in_the_engine_and_is_removed(
+    podman: Engine, tmp_path_factory: pytest.TempPathFactory, is_killed: bool
+) -> None:
     image = make_postgres_image(podman)
     with podman.service(tmp_path_factory.mktemp("engine")) as service:
         environment = {name: value for name, value in service.items() if not name.startswith("TESTCONTAINERS_")}
         command = [sys.executable, "-m", "klamm", "testcontainers", "--docker-host", service["DOCKER_HOST"]]
         command += ["--", sys.executable, "-c", PROGRAM, image]
-        pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-        with subprocess.Popen(command, env=environment, text=True, **pipes) as process:
+        pipe = subprocess.PIPE
+        with subprocess.Popen(command, env=environment, text=True, stdin=pipe, stdout=pipe, stderr=pipe) as process:
+            assert process.stdout is not None and process.stderr is not None
             line = process.stdout.readline()
             assert line, process.stderr.read()
             offset, answer, error, container, network = json.loads(line)
