@@ -26,8 +26,8 @@ GROUPS: Final = {
         "cluster": ("cluster", "show a cluster's state, restart it, or hand it over to Kafka"),
     },
     "Test an application": {
-        "testcontainers": ("testcontainers", "run Testcontainers tests on klamm, unchanged and without Docker"),
         "explore": ("explore", "find an application's bugs by injecting one fault at a time"),
+        "testcontainers": ("testcontainers", "run unchanged Testcontainers tests on klamm, without Docker"),
         "control": ("control", "reset a test cluster, wait, inject faults, or make time pass"),
         "embed": ("embed", "run a cluster for tests written in another language"),
     },
@@ -35,7 +35,7 @@ GROUPS: Final = {
         "produce": ("commands.produce", "produce the lines of standard input to a topic"),
         "consume": ("commands.consume", "print the records of topics"),
         "topics": ("commands.topics", "list, create, describe, change and delete topics"),
-        "groups": ("commands.groups", "list and delete groups, show their lag, and reset their offsets"),
+        "groups": ("commands.groups", "list and delete groups, show their lag, and reset offsets"),
         "acls": ("commands.acls", "list, create and delete ACLs"),
         "users": ("commands.users", "list, create, update and delete SCRAM users"),
         "quotas": ("commands.quotas", "list, set and delete quotas"),
