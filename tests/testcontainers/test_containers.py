@@ -430,6 +430,14 @@ def test_confluent_local_has_its_own_default_listeners(endpoint):
     assert container.exec_run("cub kafka-ready 1 60 -b localhost:29092").exit_code == 0
 
 
+def test_an_override_keeps_the_other_defaults_of_confluent_local(endpoint):
+    file = "/etc/kafka/kafka.properties"
+    command = f"kafka-server-start {file} --override advertised.listeners=PLAINTEXT://localhost:29092"
+    container = endpoint.run("confluentinc/confluent-local:7.5.0", {file: "num.partitions=3"}, command=command)
+    wait_for_log(container)
+    assert container.exec_run("kafka-topics --bootstrap-server localhost:29092 --list") == (0, b"")
+
+
 def test_the_defaults_of_confluent_local_do_not_replace_a_secured_listener(endpoint):
     module = "org.apache.kafka.common.security.plain.PlainLoginModule"
     text = f"""listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=PLAIN
