@@ -23,6 +23,7 @@ CMD ["postgres"]
 """
 _START: Final = """\
 set -e
+case $1 in -*) set -- postgres "$@" ;; esac
 user=${POSTGRES_USER:-postgres} database=${POSTGRES_DB:-${POSTGRES_USER:-postgres}}
 if [ ! -d "$PGDATA" ]; then
   echo "${POSTGRES_PASSWORD:-none}" > /tmp/password

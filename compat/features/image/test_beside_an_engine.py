@@ -21,9 +21,10 @@ from testcontainers.postgres import PostgresContainer
 
 network = Network().create()
 kafka = KafkaContainer().with_network(network).with_network_aliases("kafka").start()
-database = PostgresContainer(sys.argv[1], driver=None).with_network(network).start()
+database = PostgresContainer(sys.argv[1], driver=None).with_command("-c max_connections=42")
+database.with_network(network).start()
 offset = KafkaProducer(bootstrap_servers=kafka.get_bootstrap_server()).send("orders", b"tea").get(30).offset
-answer = database.exec(["psql", "-U", "test", "-Atc", "select 6 * 7"]).output.decode()
+answer = database.exec(["psql", "-U", "test", "-Atc", "show max_connections"]).output.decode()
 try:
     DockerContainer(sys.argv[1]).with_network(network).with_env("BROKERS", "kafka:9092").start()
 except Exception as error:
