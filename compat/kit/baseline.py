@@ -20,6 +20,15 @@ from klamm.system.text_files import decode_text
 _ADDRESSES: Final = "address/"
 _STEPS_MAX: Final = 100_000
 _SAME_OPTIONS: Final = ("against", "short", "quick", "disposable", "strict")
+_NEW_IN_SETUP: Final = {
+    "client_batches.stored_as_kafka_stores_them": "InitProducerId",
+    "everyday.committed_offsets": "Produce",
+    "everyday.consumer_group": "Produce",
+    "everyday.offsets_in_transactions": "Produce",
+    "everyday.rebalance": "Produce",
+    "pending_offsets.committed_or_aborted": "Produce",
+}
+"""Maps each case to the API that its setup uses now, but did not use in klamm 0.2."""
 
 
 def read(path: Path, now: Options) -> Report:
@@ -89,6 +98,9 @@ def _is_due_to_the_kit(old: CaseRow, new: CaseRow, cause: str) -> bool:
     """
     # In this case, klamm 0.2 did not compare JoinGroup's protocol type.
     if new["case"] == "everyday.rebalance" and cause == "JoinGroup/value/protocolType":
+        return True
+    setup_api = _NEW_IN_SETUP.get(new["case"])
+    if setup_api and (cause.startswith(f"{setup_api}/") if cause else setup_api in new.get("cut", "")):
         return True
     if not cause:  # everyday.transactions_v2 now runs only if the server has finalized this feature
         return "transaction.version" in new.get("cut", "")
