@@ -66,7 +66,7 @@ def refused_on_a_compacted_topic(run: Run) -> None:
     for row in client_batches():
         note = f"{row['client']}, codec {row['codec']}"
         run.ask(ProduceRequest, row["version"], note, **records_for(topic, bytes.fromhex(row["hex"])))
-    _read_back(run, topic, "nothing is stored")
+    _read_back(run, topic, "only the batches with keys are stored")
 
 
 def _skip_without_producer_id(_: object) -> Skipped:
