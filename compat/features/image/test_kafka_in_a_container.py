@@ -8,6 +8,7 @@ from confluent_kafka import Producer
 
 from compat.features.image.engine import NoEngine, find_engine
 from compat.features.image.kafka_image import PREFIX, make_kafka_image
+from compat.harness.kafka_jars import ROOT
 from compat.harness.waiting import wait_until
 from klamm.testing import Cluster, ClusterError
 
@@ -87,3 +88,16 @@ def test_the_kit(containers, tmp_path):
     command = [sys.executable, "-m", "klamm", "compat", "run", "--provider", "containers", "--short", *cases]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(("release", "scenario"), [("4.4", "kraft"), ("3.9", "zookeeper")])
+def test_the_benchmark_runs_a_suite_on_klamm_and_on_kafka(engine, release, scenario):
+    if not engine.is_podman:
+        pytest.skip("the benchmark needs podman")
+    command = [sys.executable, "-m", "compat.bench.in_containers", "--rounds", "1", "--release", release]
+    command += ["--image", "confluentinc/cp-kafka:7.6.0", "--", sys.executable]
+    program = ROOT / "compat/features/testcontainers/program.py"
+    done = subprocess.run([*command, program, scenario], capture_output=True, text=True, check=False)
+    assert (done.returncode, "times as long as Kafka" in done.stdout) == (0, True), done.stderr
+    failed = subprocess.run([*command, program, "unknown"], capture_output=True, text=True, check=False)
+    assert (failed.returncode, "times as long" in failed.stdout) == (1, False)
