@@ -49,6 +49,10 @@ class FakePartition:
         self.batches = 0
         self._callbacks: list[Callable[[int], None]] = []
 
+    @property
+    def is_empty(self) -> bool:
+        return self.end == self.log_start_offset
+
     def append(self, batch: bytes) -> tuple[int, int]:
         if self.refuse:
             raise KafkaError(self.refuse)
@@ -241,7 +245,7 @@ class GroupHarness:
 
     @property
     def shard(self) -> GroupShard:
-        return self.coordinator.runtime.shards[0]
+        return self.coordinator.runtime.shard("any group")
 
     def delete_topics(self, topics: Mapping[bytes, str]) -> None:
         """The metadata changes: topics, given by id, are deleted."""
@@ -253,8 +257,7 @@ class GroupHarness:
     @property
     def timers(self) -> int:
         """How many the groups have."""
-        (led,) = self.coordinator.runtime._led.values()
-        return len(led.active.driver._timers)
+        return sum(len(active.driver.timers) for active in self.coordinator.runtime.active)
 
     def member(self, **fields: Any) -> Member:
         return Member(self, **fields)

@@ -37,14 +37,11 @@ async def test_they_move_with_their_offsets_and_members(order: tuple[int, ...]) 
     for index in order:
         harness.coordinator.on_leadership(index, partitions[index])
         harness.advance(0)
+    groups = {shard.index: list(shard.groups) for shard in harness.coordinator.runtime.shards}
+    assert groups == {0: [NAME], 2: ["g1"]}, "the move needs no request"
     assert harness.offsets(NAME) == {("t", 0): 7}
     assert harness.offsets("g1") == {("t", 0): 3}
     assert harness.describe(NAME).group_state == "Stable"
-    assert [sorted(shard.groups) for shard in sorted(harness.coordinator.runtime.shards, key=lambda s: s.index)] == [
-        [NAME],
-        [],
-        ["g1"],
-    ]
     harness.advance(10001)
     assert harness.describe(NAME).group_state == "Empty", "its member has a session again"
 

@@ -132,6 +132,30 @@ class RuntimeHarness:
         return self.runtime.shard("key")
 
 
+def test_an_empty_partition_has_no_shard_until_its_first_request() -> None:
+    harness = RuntimeHarness()
+    began_ms = harness.clock.monotonic_ms()
+    harness.clock.advance(5000)
+    assert (harness.runtime.shards, harness.runtime.is_loading, harness.clock.pending) == ([], False, 0)
+    assert (harness.add(), harness.add(), harness.partition.reads) == (1, 2, 0)
+    assert [active.loaded_ms for active in harness.runtime.active] == [began_ms]
+
+
+def test_a_late_shard_starts_with_the_latest_metadata() -> None:
+    harness = RuntimeHarness()
+    delta, image = deletion({b"t" * 16: "t"})
+    harness.runtime.on_image(delta, image)
+    harness.clock.advance(0)
+    assert image.offset != EMPTY.offset
+    assert harness.shard.events == [("loaded", image.offset)]
+
+
+def test_an_empty_partition_that_is_no_longer_led_gets_no_shard() -> None:
+    harness = RuntimeHarness()
+    harness.runtime.on_resigned(0)
+    assert harness.add() == -errors.NOT_COORDINATOR
+
+
 def test_state_comes_back_from_the_log() -> None:
     harness = RuntimeHarness()
     assert [harness.add(), harness.add(), harness.add("b")] == [1, 2, 1]
@@ -247,6 +271,7 @@ def test_a_passing_error_heals_by_itself(error: Exception, caplog: pytest.LogCap
 
 def test_the_pause_between_attempts_grows_to_a_limit() -> None:
     partition = UnreadablePartition()
+    RuntimeHarness(partition).add()
     partition.error = KafkaError(errors.KAFKA_STORAGE_ERROR)
     harness = RuntimeHarness(partition)
     harness.clock.advance(20 * RETRY_MS_MAX)

@@ -132,7 +132,7 @@ class GroupCoordinator:
                 times,
                 hidden_topics,
                 index,
-                misplaced.moves,
+                partial(misplaced.moves, index),
                 events,
                 self.dissolved,
             ),

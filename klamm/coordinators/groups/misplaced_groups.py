@@ -32,16 +32,25 @@ class MisplacedGroups:
 
     def __init__(self, runtime: Callable[[], CoordinatorRuntime[GroupShard]]) -> None:
         self._runtime = runtime
+        self._sources: set[int] = set()
+        """The partitions in which a misplaced group has been found."""
 
-    def moves(self) -> Iterator[Callable[[], Decision[None, Entry]]]:
-        """Yield a move command for each misplaced group whose source and target partitions are both loaded."""
+    def moves(self, loaded: int) -> Iterator[Callable[[], Decision[None, Entry]]]:
+        """Yield a move command for each misplaced group whose source and target partitions are both loaded.
+
+        `loaded` is the partition that has just been loaded. It can be the source or the target.
+        """
         runtime = self._runtime()
         shards = {shard.index: shard for shard in runtime.shards}
-        for shard in shards.values():
-            for group_id in list(shard.groups):
-                index = runtime.partition_for(group_id)
-                if index != shard.index and index in shards:
-                    yield partial(self._move, group_id, shard, shards[index])
+        for source in sorted({loaded, *self._sources} & shards.keys()):
+            for group_id in list(shards[source].groups):
+                if (target := runtime.partition_for(group_id)) == source:
+                    continue
+                self._sources.add(source)
+                if target in shards:
+                    yield partial(self._move, group_id, shards[source], shards[target])
+                else:
+                    runtime.load_even_if_empty(target)
 
     def _move(self, group_id: str, source: GroupShard, target: GroupShard) -> Decision[None, Entry]:
         """Copy the group, and delete the original once the copy is committed."""

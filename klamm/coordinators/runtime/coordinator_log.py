@@ -59,6 +59,11 @@ class CoordinatorPartition(Protocol):
         ...
 
     @property
+    def is_empty(self) -> bool:
+        """Whether the log has no records, including those that are still being written."""
+        ...
+
+    @property
     def log_start_offset(self) -> int: ...
 
     @property

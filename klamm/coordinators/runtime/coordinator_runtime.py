@@ -1,7 +1,8 @@
 """Runs a coordinator's shards, one for each partition of its topic that this broker leads.
 
 The runtime loads a shard's log, routes keys to shards, runs commands, and appends, applies and commits their records.
-It is independent of the state that shards hold.
+It is independent of the state that shards hold. Most partitions of a small cluster never get a record, so the shard of
+an empty partition is created only when a request needs it.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.log.state_machine import Decision, Driver
 from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Lane
+from klamm.runtime.steps import Lane, run_to_completion
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -42,8 +43,13 @@ RETRY_MS_MAX: Final = 300000.0
 
 
 class ShardState(Enum):
-    """A shard's load state. INITIAL means queued for loading. FAILED means that loading failed and will be retried."""
+    """A shard's load state.
 
+    UNUSED means that the partition is empty, and no request has needed its shard yet. INITIAL means queued for loading.
+    FAILED means that loading failed and will be retried.
+    """
+
+    UNUSED = "unused"
     INITIAL = "initial"
     LOADING = "loading"
     ACTIVE = "active"
@@ -66,13 +72,14 @@ class ActiveShard(NamedTuple, Generic[S]):
 class _LedPartition(Generic[S]):
     """A partition that this broker leads."""
 
-    __slots__ = ("active", "failures", "index", "partition", "state", "timer")
+    __slots__ = ("active", "failures", "index", "loaded_ms", "partition", "state", "timer")
 
     def __init__(self, index: int, partition: CoordinatorPartition) -> None:
         self.index = index
         self.partition = partition
         self.state = ShardState.INITIAL
         self.active: ActiveShard[S] | None = None
+        self.loaded_ms = 0.0
         self.failures = 0
         self.timer: Timer | None = None
         """The timer for the next load attempt or cleanup."""
@@ -104,6 +111,8 @@ class CoordinatorRuntime(Generic[S]):
         Newer images may be waiting until a shard has finished loading.
         """
         self._led: dict[int, _LedPartition[S]] = {}
+        self._wanted: set[int] = set()
+        """The partitions whose shards are loaded even if they are empty."""
         self._lane = Lane(runtime.steps)
         self.is_closed = False
         self.loads: deque[tuple[float, float]] = deque(maxlen=100)
@@ -117,7 +126,19 @@ class CoordinatorRuntime(Generic[S]):
         self._partition_count = self._partition_count or self._count_partitions()
         led: _LedPartition[S] = _LedPartition(index, partition)
         self._led[index] = led
-        self._lane.do(self._load(led))
+        if partition.is_empty and index not in self._wanted:
+            led.state, led.loaded_ms = ShardState.UNUSED, self._clock.monotonic_ms()
+            self.loads.append((led.loaded_ms, 0.0))
+        else:
+            self._lane.do(self._load(led))
+
+    def load_even_if_empty(self, index: int) -> None:
+        """Load a partition's shard without waiting for a request: now, and whenever this broker becomes its leader."""
+        self._wanted.add(index)
+        led = self._led.get(index)
+        if led is not None and led.state is ShardState.UNUSED:
+            led.state = ShardState.INITIAL
+            self._lane.do(self._load(led))
 
     def on_resigned(self, index: int) -> None:
         """Unload the shard of a partition that this broker no longer leads. Pending requests get NOT_COORDINATOR."""
@@ -147,8 +168,8 @@ class CoordinatorRuntime(Generic[S]):
             try:
                 next(loading)
             except StopIteration as done:
-                ended_ms = self._clock.monotonic_ms()
-                self.loads.append((ended_ms, ended_ms - begun_ms))
+                led.loaded_ms = self._clock.monotonic_ms()
+                self.loads.append((led.loaded_ms, led.loaded_ms - begun_ms))
                 yield from self._activate(led, shard, done.value)
                 return
             except Exception as error:
@@ -183,7 +204,7 @@ class CoordinatorRuntime(Generic[S]):
             timer_clock=self._kafka_clock,
             client_code=coordinator_error,
         )
-        led.active, led.state = ActiveShard(shard, driver, end_offset, self._clock.monotonic_ms()), ShardState.ACTIVE
+        led.active, led.state = ActiveShard(shard, driver, end_offset, led.loaded_ms), ShardState.ACTIVE
         if led.failures:
             log.info("loaded %s-%d after %d failed attempts", settings.topic, led.index, led.failures)
         self._schedule_cleanup(led, led.active)
@@ -260,7 +281,7 @@ class CoordinatorRuntime(Generic[S]):
 
     @property
     def shards(self) -> list[S]:
-        """All active shards."""
+        """All active shards. An unused partition has none."""
         return [led.active.shard for led in self._led.values() if led.active is not None]
 
     @property
@@ -319,6 +340,10 @@ class CoordinatorRuntime(Generic[S]):
         led = self._led.get(index)
         if led is not None and led.active is not None:
             return led.active
+        if led is not None and led.state is ShardState.UNUSED:
+            shard = self._new_shard(index, led.partition)
+            run_to_completion(self._activate(led, shard, led.partition.log_start_offset))
+            return self._active(index)
         if self.is_closed:
             raise KafkaError(errors.COORDINATOR_NOT_AVAILABLE)
         if led is None or led.state is ShardState.FAILED:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
@@ -151,7 +152,8 @@ class ShareCoordinator:
         that is still needed.
         """
         for index, partition in self._led.items():
-            self.runtime.execute_at(index, lambda shard, log=partition: _prune(shard, log), lambda _: None)  # type: ignore[misc]
+            if not partition.is_empty:
+                self.runtime.execute_at(index, partial(_prune, partition=partition), lambda _: None)
         self._timer = self._kafka_clock.call_later(self._settings.prune_interval_ms, self._prune)
 
 

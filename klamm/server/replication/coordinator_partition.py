@@ -43,6 +43,11 @@ class LocalCoordinatorPartition:
         return self._partition.log.config.max_message_bytes
 
     @property
+    def is_empty(self) -> bool:
+        log = self._partition.log
+        return log.next_offset == log.log_start_offset
+
+    @property
     def log_start_offset(self) -> int:
         return self._partition.log.log_start_offset
 
