@@ -90,9 +90,12 @@ def open_log(
     if stored_topic_id is None and names:
         stored_topic_id = partition_metadata.read_topic_id(disk, f"{directory}/{partition_metadata.FILE}")
     now_ms = log_dir.clock.time_ms()
-    forget_before_ms = now_ms - log_dir.producer_id_expiration_ms
-    offsets = recovery_point, log_start_offset, cleaned_offset
-    loaded = _load(disk, directory, names, config, is_clean, *offsets, now_ms, forget_before_ms, obsolete)
+    if names:
+        forget_before_ms = now_ms - log_dir.producer_id_expiration_ms
+        offsets = recovery_point, log_start_offset, cleaned_offset
+        loaded = _load(disk, directory, names, config, is_clean, *offsets, now_ms, forget_before_ms, obsolete)
+    else:
+        loaded = _create(disk, directory, config, log_start_offset, now_ms)
     segments = loaded.segments
     is_new = loaded.end_offset == segments[0].base_offset
     log = PartitionLog(
@@ -139,6 +142,14 @@ class _LoadedLog(NamedTuple):
     gap_offset: int | None
 
 
+def _create(disk: Disk, directory: str, config: LogConfig, offset: int, now_ms: int) -> _LoadedLog:
+    """Start a log at `offset` in an empty directory."""
+    segment = LogSegment.create(disk, directory, offset, now_ms, config.preallocated_bytes)
+    producers = ProducerState()
+    producers.map_end_offset = offset
+    return _LoadedLog([segment], LeaderEpochs(), producers, offset, offset, offset, None)
+
+
 def _load(
     disk: Disk,
     directory: str,
@@ -158,7 +169,7 @@ def _load(
     producers = ProducerState()
     unread = len(segments) if is_clean else _first_to_read(segments, recovery_point)
     is_read = was_unclean = unread < len(segments)
-    epochs = _read_epochs(disk, directory, segments[:unread]) if names else LeaderEpochs()
+    epochs = _read_epochs(disk, directory, segments[:unread])
     _check_indexes(segments[:unread], names, snapshots, log_start_offset)
     end_offset, gap_offset = -1, None
     if is_read:
