@@ -317,10 +317,8 @@ class ClusterThread:
                 await self._stopping.wait()
                 if self._starts is not None:
                     await self._starts.cancel()
-                # An in-memory cluster with several nodes is simply killed: its data is lost anyway, so it needs no new
-                # leaders.
-                is_clean = not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None)
-                if is_clean and not self._is_killed:
+                # An in-memory cluster is simply killed: its data is lost anyway, so it needs no new leaders or indexes.
+                if not self._spec.memory and not self._is_killed:
                     try:
                         await asyncio.wait_for(runner.stop(), stop_limit_s(self._stop_timeout_s))
                     except TimeoutError:

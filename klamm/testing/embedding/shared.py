@@ -120,12 +120,11 @@ class _Cluster:
         self.stop_timeout_s = stop_timeout_s
         self.stopping = threading.Event()
         self._lock = threading.Lock()
-        self._is_starting, self._has_files = True, False
+        self._is_starting = True
         self._stand_in: StandIn | None = None
 
     def start(self, spec: ClusterSpec, environ: Mapping[str, str]) -> dict[str, Any]:
         """Start the cluster, and return its description. Raises one of `START_ERRORS`."""
-        self._has_files = not spec.memory
         # The program has its own time limit, and sends a stop request when that is over.
         host = ClusterThread(
             spec,
@@ -159,7 +158,7 @@ class _Cluster:
                 self.host.block_until(running)
             else:
                 running.set()
-        if self._stand_in.has_crashed or not self._has_files:  # only files gain from a controlled shutdown
+        if self._stand_in.has_crashed:
             self.host.begin_kill()
         running.set()
         try:
