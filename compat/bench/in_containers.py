@@ -15,14 +15,15 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from compat.bench.measure import busy_cores
 from compat.bench.spread import Spread, trimmed_mean
-from compat.features.image.engine import find_engine
-from compat.features.image.kafka_image import PREFIX, make_kafka_image
+from compat.features.image.engine import Engine, find_engine
+from compat.features.image.kafka_image import make_kafka_image
 from klamm.kproto.release import KAFKA_RELEASE
 
 _IMAGE: Final = "confluentinc/cp-kafka:8.0.0"
@@ -36,6 +37,30 @@ with container:
 """
 
 
+@contextmanager
+def _kafka_as(engine: Engine, release: str, name: str) -> Iterator[Callable[[], None]]:
+    """Give Kafka's image the name that the tests ask for. Raises RuntimeError if another image has that name.
+
+    Yield a function that removes the containers that the tests have left to Ryuk.
+    """
+    if engine.succeeds("image", "exists", name):
+        raise RuntimeError(f"podman already has an image called {name}, which the benchmark would hide")
+    image = make_kafka_image(engine, release)
+    listing = "ps", "--all", "--quiet", "--filter", f"ancestor={image}"
+    earlier = set(engine.run(*listing).split())
+
+    def remove_containers() -> None:
+        for container in set(engine.run(*listing).split()) - earlier:
+            engine.run("rm", "--force", container)
+
+    engine.run("tag", image, f"localhost/{name}")
+    try:
+        yield remove_containers
+    finally:
+        remove_containers()
+        engine.run("untag", image, f"localhost/{name}")
+
+
 def _run(command: Sequence[str], environment: Mapping[str, str]) -> tuple[float, str]:
     """Run a command, and return its time in seconds and its output. Raises RuntimeError if it fails."""
     began = time.monotonic()
@@ -45,16 +70,18 @@ def _run(command: Sequence[str], environment: Mapping[str, str]) -> tuple[float,
     return time.monotonic() - began, done.stdout
 
 
-def _measure(suite: Sequence[str], service: Mapping[str, str], rounds: int) -> dict[str, list[float]]:
+def _measure(
+    suite: Sequence[str], service: Mapping[str, str], rounds: int, clean_up: Callable[[], None]
+) -> dict[str, list[float]]:
     """Return each side's times. The sides take turns, after one round that warms the caches."""
     command = suite or [sys.executable, "-c", _START_A_CONTAINER]
     klamm = [sys.executable, "-m", "klamm", "testcontainers", "--docker-host", service["DOCKER_HOST"], "--"]
     commands = {"klamm": [*klamm, *command], "Kafka": command}
-    environment = {**service, "TESTCONTAINERS_HUB_IMAGE_NAME_PREFIX": PREFIX}
     times: dict[str, list[float]] = {side: [] for side in commands}
     for number in range(rounds + 1):
         for side in sorted(commands, reverse=number % 2 == 0):
-            seconds, output = _run(commands[side], environment)
+            seconds, output = _run(commands[side], service)
+            clean_up()
             if number:
                 times[side].append(seconds if suite else float(output))
     return times
@@ -71,10 +98,13 @@ def main() -> int:
         parser.error("--rounds must be at least 1")
     try:
         engine = find_engine(["podman"])
-        engine.run("tag", make_kafka_image(engine, args.release), PREFIX + args.image)
-        print(f"{busy_cores():.1f} of {os.cpu_count()} cores are busy", flush=True)
-        with tempfile.TemporaryDirectory() as folder, engine.service(Path(folder)) as service:
-            times = _measure(args.command, service, args.rounds)
+        with (
+            _kafka_as(engine, args.release, args.image) as remove_containers,
+            tempfile.TemporaryDirectory() as folder,
+            engine.service(Path(folder)) as service,
+        ):
+            print(f"{busy_cores():.1f} of {os.cpu_count()} cores are busy", flush=True)
+            times = _measure(args.command, service, args.rounds, remove_containers)
     except (RuntimeError, ValueError, OSError) as error:
         print(error, file=sys.stderr)
         return 1
