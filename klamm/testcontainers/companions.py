@@ -13,6 +13,7 @@ from typing import Final
 from klamm.http.client import HttpClient
 from klamm.http.message import Request
 from klamm.launch.spec import ClusterSpec
+from klamm.registry.scopes import DEFAULT_LEVEL, LEVELS
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
 from klamm.server.config.sources.profiles import DEFAULT_HOST
@@ -106,8 +107,8 @@ async def schema_registry(shell: Shell, words: list[str], streams: Streams) -> i
     kafka = await _kafka_of(container, given)
     store = kafka.files.root.with_name(f"{kafka.id}-{given.get('KAFKASTORE_TOPIC', '_schemas').encode().hex()[:99]}")
     await start_registry(container, port, store)
-    if level := next(filter(None, map(given.get, _LEVELS)), None):
-        await _set_level(container.ports.address("localhost", port), level)
+    level = next(filter(None, map(given.get, _LEVELS)), DEFAULT_LEVEL)
+    await _set_default_level(container.ports.address("localhost", port), level, store.with_suffix(".level"))
     streams.out(b"Server started, listening for requests...\n")
     container.set_ready()
     return await forever()
@@ -127,12 +128,24 @@ async def _kafka_of(container: Container, given: Mapping[str, str]) -> Container
     raise Refused(f"the Schema Registry cannot reach {servers}: no container in its networks listens there")
 
 
-async def _set_level(address: tuple[str, int], level: str) -> None:
-    client = HttpClient(TcpNetwork(), SystemClock(asyncio.get_running_loop()), 30_000)
-    body = json.dumps({"compatibility": level.upper()}).encode()
-    response = await client.send(*address, Request("PUT", "/config", "", {"content-type": "application/json"}, body))
-    if response.status != 200:
+async def _set_default_level(address: tuple[str, int], level: str, file: Path) -> None:
+    """Set the registry's compatibility level, unless a client has changed it in an earlier container.
+
+    The level is stored with the schemas, although a variable must apply only to its own container. So `file` remembers
+    the level that the last container's variables have set.
+    """
+    if level.upper() not in LEVELS:
         raise Refused(f"the Schema Registry does not have the compatibility level {level!r}")
+    level, earlier = level.upper(), file.read_text() if file.exists() else DEFAULT_LEVEL
+    if level == earlier:
+        return
+    client = HttpClient(TcpNetwork(), SystemClock(asyncio.get_running_loop()), 30_000)
+    stored = json.loads((await client.send(*address, Request("GET", "/config"))).body)
+    if stored.get("compatibilityLevel", earlier) == earlier:
+        body, headers = json.dumps({"compatibility": level}).encode(), {"content-type": "application/json"}
+        if (status := (await client.send(*address, Request("PUT", "/config", "", headers, body))).status) != 200:
+            raise Refused(f"the Schema Registry's compatibility level cannot be set: status {status}")
+        file.write_text(level)
 
 
 async def ryuk(shell: Shell, words: list[str], streams: Streams) -> int:

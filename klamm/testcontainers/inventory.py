@@ -187,6 +187,8 @@ class Inventory:
         for container in self._created:
             for report in container.reports:
                 yield f"the report of {container.config['Image']} ({container.name}):\n{report}"
+        for container in (each for each in self._created if each.error):  # the first line about it has scrolled away
+            yield f"a container of {container.config['Image']} has failed: {container.error}"
         networks = {name for each in brokers for name in each.networks} - {*_DEFAULT_NETWORKS}
         for resource in (each for each in self.real if each.path.startswith("/containers")):
             if not networks.isdisjoint(map(self.network_name, creation.aliases(resource.config))):

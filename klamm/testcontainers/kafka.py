@@ -147,6 +147,7 @@ async def _serve(shell: Shell, file: str | None, overrides: Mapping[str, str], s
     for warning in config.warnings:
         if not _SET_BY_MODULES.search(warning):
             container.host.tell(container, warning)
+    _warn_of_unreachable_peers(container, config)
     if "-javaagent" in shell.environ.get("KAFKA_OPTS", ""):
         container.warn("-javaagent in KAFKA_OPTS has no effect")
     await _run_init_scripts(shell, streams)
@@ -154,6 +155,17 @@ async def _serve(shell: Shell, file: str | None, overrides: Mapping[str, str], s
     streams.out((more_lines + started_lines(config.node_id)).encode())
     container.set_ready()
     return await forever()
+
+
+def _warn_of_unreachable_peers(container: Container, config: BrokerConfig) -> None:
+    """Warn of the addresses that Kafka would wait for, but that a single klamm node never connects to."""
+    zookeeper = container.zookeeper
+    if zookeeper and not any(container.find(host) for host in re.findall(r"(?:^|,)\s*([^,:/]+)", zookeeper)):
+        container.warn(f"none of klamm's containers is at {zookeeper}. klamm needs no ZooKeeper, but Kafka would wait")
+    if config.quorum_voters.keys() == {config.node_id}:
+        host, port = config.quorum_voters[config.node_id]
+        if container.find(host) is not container or port not in container.ports.used:
+            container.warn(f"the only voter is not at {host}:{port}. klamm does not connect to it, but Kafka would")
 
 
 async def _run_init_scripts(shell: Shell, streams: Streams) -> None:

@@ -51,6 +51,8 @@ _IRRELEVANT: Final = re.compile(
     r"pandaproxy\.advertised_pandaproxy_api|redpanda\.(data_directory|developer_mode|seed_servers|\w*rpc_\w+(\..*)?)"
 )
 """The flags and properties about Redpanda's resources and internal connections, which tests cannot observe."""
+_SENSITIVE: Final = re.compile("auth|sasl|tls|oidc|kerberos|seeds|^config(-file)?$")
+"""The flags and properties that klamm must not ignore, because they protect the broker or form a cluster."""
 _SETTINGS: Final = {
     "auto_create_topics_enabled": "auto.create.topics.enable",
     "default_topic_partitions": "num.partitions",
@@ -62,6 +64,8 @@ _SETTINGS: Final = {
     "node_id": "node.id",
 }
 """Kafka's setting for each of Redpanda's properties that has one."""
+_STARTED_LINES: Final = "Started Kafka API server\nSuccessfully started Redpanda!\nInitialized cluster_id to {}\n"
+"""The lines that tests wait for. Redpanda writes its log to the standard error."""
 _IS_USED: Final = "is used by klamm"
 _FILE_TIMEOUT_S: Final = 30
 _FILE_POLL_S: Final = 0.1
@@ -230,13 +234,14 @@ async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
         admin_port, admin_tls = _http_port(properties, "redpanda.admin", 9644)
     except OSError as error:
         raise Refused(f"a file that Redpanda's configuration names cannot be read: {error.strerror}") from None
-    except (AttributeError, KeyError, TypeError, ValueError) as error:
+    except KeyError as error:
+        raise Refused(f"Redpanda's configuration has a listener or a TLS entry without {error.args[0]}") from None
+    except (AttributeError, TypeError, ValueError) as error:
         raise Refused(f"klamm cannot read Redpanda's configuration: {error!r}") from None
     for name in sorted(name for name in properties.unread if not _IRRELEVANT.fullmatch(name)):
-        if (
-            re.search("auth|sasl|tls|oidc|kerberos|seeds|^config(-file)?$", name)
-            and properties.unread[name] is not False
-        ):
+        value = properties.unread[name]
+        # A mapping can hold any property, as in `--set redpanda={"enable_sasl":true}`.
+        if isinstance(value, dict) or (_SENSITIVE.search(name) and value is not False):
             raise Refused(f"klamm does not support Redpanda's {name.removeprefix('redpanda.')}")
         container.warn(f"Redpanda's {name.removeprefix('redpanda.')} has no effect")
     data = container.files.writable("/var/lib/redpanda/data")
@@ -247,7 +252,8 @@ async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
     if user[1]:
         await _create_user(node, user[1], user[2], user[3] or "SCRAM-SHA-256")
     await _serve_admin_api(shell, node, admin_port, admin_tls)
-    streams.out(b"Started Kafka API server\nSuccessfully started Redpanda!\n")
+    (status,) = node.cluster.nodes().values()
+    streams.err(_STARTED_LINES.format(status.serving.cluster_id).encode())
     container.set_ready()
     return await forever()
 

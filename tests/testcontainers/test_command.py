@@ -1,5 +1,6 @@
 """`klamm testcontainers` as a process: its exit status, signals, cleanup and messages."""
 
+import contextlib
 import os
 import signal
 import socket
@@ -108,3 +109,11 @@ def test_options_apply_to_every_broker():
         tool = "kafka-configs --bootstrap-server localhost:9092 --describe --all --entity-type brokers --entity-name 1"
         settings = container.exec_run(tool).output.split()
     assert {b"num.partitions=5", b"group.initial.rebalance.delay.ms=3000"} <= set(settings)
+
+
+def test_a_failed_command_ends_with_the_refusals_of_its_containers():
+    with running() as endpoint:
+        with contextlib.suppress(pytest.importorskip("docker.errors").APIError):
+            endpoint.run(command="keytool").wait(timeout=60)
+        *_, last = endpoint.end(1).splitlines()
+    assert "a container of apache/kafka:4.1.0 has failed: klamm's containers cannot run `keytool`" in last

@@ -278,6 +278,51 @@ def test_zookeeper_and_a_registry_beside_kafka(endpoint):
         registry.remove(force=True)
 
 
+def test_a_registry_gets_its_default_level_only_from_its_own_variables(endpoint):
+    beside = {"network": endpoint.docker.networks.create("levels").name}
+    kafka(endpoint, name="store", **beside)
+
+    def level_with(variable, change=None):
+        variables = {"SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS": "store:9093"}
+        variables |= {"SCHEMA_REGISTRY_SCHEMA_COMPATIBILITY_LEVEL": variable} if variable else {}
+        registry = endpoint.run(**REGISTRY, environment=variables, ports={8081: None}, **beside)
+        wait_for_log(registry, "Server started")
+        port = port_of(registry, 8081)
+        level = http(port, "/config")["compatibilityLevel"]
+        if change:
+            body, headers = json.dumps({"compatibility": change}).encode(), {"Content-Type": "application/json"}
+            request = urllib.request.Request(f"http://127.0.0.1:{port}/config", body, headers, method="PUT")
+            urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30).close()
+        registry.remove(force=True)
+        return level
+
+    assert [level_with("none"), level_with(None, change="FULL"), level_with("forward")] == ["NONE", "BACKWARD", "FULL"]
+
+
+@pytest.mark.parametrize(
+    ("variables", "warning"),
+    [
+        ({"KAFKA_ZOOKEEPER_CONNECT": "nowhere:2181"}, "none of klamm's containers is at nowhere:2181"),
+        ({"KAFKA_ZOOKEEPER_CONNECT": "localhost:2181"}, None),
+        ({"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@nowhere:29093"}, "the only voter is not at nowhere:29093"),
+        ({"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:1234"}, "the only voter is not at localhost:1234"),
+        ({"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:29093"}, None),
+    ],
+)
+def test_an_address_that_only_kafka_would_need_gets_a_warning(endpoint, variables, warning):
+    image = "confluentinc/cp-kafka" if "KAFKA_ZOOKEEPER_CONNECT" in variables else "confluentinc/confluent-local"
+    container = endpoint.run(image, environment=variables)
+    wait_for_log(container)
+    warnings = container.logs(stdout=False).decode()
+    assert warning in warnings if warning else warnings == ""
+
+
+def test_redpanda_announces_its_startup_on_the_standard_error(endpoint):
+    container = endpoint.run(REDPANDA, command=START)
+    wait_for_log(container, "Initialized cluster_id to ")
+    assert b"Successfully started Redpanda!" in container.logs(stdout=False)
+
+
 def test_redpanda_with_tls_users_and_authorization(endpoint, tmp_path):
     files = certificates(tmp_path, "localhost", "admin")
     script = "until grep -q ready /etc/redpanda/redpanda.yaml; do sleep 0.1; done; exec /entrypoint.sh $@"
@@ -342,6 +387,8 @@ START = "redpanda start --kafka-addr a://0.0.0.0:9092"
         ({"command": "sh -c 'mkdir /ro/a || keytool'", "volumes": ["v:/ro:ro"]}, "cannot run `keytool`"),
         ({"network_disabled": True}, "NetworkDisabled"),
         ({"image": REDPANDA, "command": f"{START} --config /own.yaml"}, "Redpanda's config"),
+        ({"image": REDPANDA, "command": [*START.split(), '--set=redpanda={"enable_sasl":true}']}, "does not support"),
+        ({"image": REDPANDA, "files": {NODE_FILE: "redpanda: {kafka_api_tls: {enabled: true}}"}}, "without key_file"),
         ({"image": REDPANDA, "command": f"{START} -v"}, "`-v`"),
         ({"image": REDPANDA, "environment": {"REDPANDA_KAFKA_ADDRESS": "a:1"}}, "REDPANDA_KAFKA_ADDRESS"),
         ({"image": REDPANDA, "files": {NODE_FILE: PROXY_WITH_TLS, "/pem": "text"}}, "pandaproxy_api_tls"),

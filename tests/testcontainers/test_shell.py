@@ -24,6 +24,7 @@ SCRIPTS = [
     "printf '%s=%s\\n' a b c d; printf 'x\\ty'; echo -n z; echo -e '1\\n2'",
     "printf 'a b\\nAB+\\nabc\\n' > f; grep -i 'ab+' f; grep -E '^(a|x)b' f; grep -vw a f; grep -q zz f; echo $?",
     "echo 'a  b c' | awk '{print $2}'; printf 'keep\\ndrop\\n' > f; sed -i '/dr.p/d' f; cat f",
+    "printf 'a\\nif x\\nb\\nfi\\nc\\nif y\\nd\\n' > f; sed -i -E '/^if (x|y)/,/^(fi|if)/d' f; cat f",
     "[ -z '' ] && [ -n a ] && [ 10 -gt 9 ] && test a != b && [ ! -d none ] && [ a ] && echo all; [ '' ]",
     "echo 'A=set; echo $1' > s.sh; sh s.sh arg; echo [$A]; . ./s.sh; echo [$A]; exec echo last; echo never",
     "false | cat; echo $?; set -o pipefail; (exit 3) | cat; echo $?; set +o pipefail; false | true",

@@ -269,10 +269,20 @@ async def _grep(shell: Shell, words: list[str], streams: Streams) -> int:
 
 
 async def _sed(shell: Shell, words: list[str], streams: Streams) -> int:
-    if len(words) != 4 or words[1] != "-i" or not (match := re.fullmatch("/(.+)/d", words[2])):
-        raise _only(words, "sed -i /PATTERN/d FILE")
-    if shell.container.files.real(path := shell.path(words[3])).is_file():
-        kept = [line for line in shell.read(path).splitlines(keepends=True) if not _pattern(match[1]).search(line)]
+    flags = set(words[1:-2])
+    match = re.fullmatch("/(.+?)/(?:,/(.+)/)?d", words[-2]) if flags - {"-E", "-r"} == {"-i"} else None
+    if match is None:
+        raise _only(words, "sed -i [-E] /PATTERN/[,/PATTERN/]d FILE")
+    if shell.container.files.real(path := shell.path(words[-1])).is_file():
+        first, *last = (_pattern(text, is_extended=len(flags) > 1) for text in match.groups() if text)
+        kept, is_in_range = [], False
+        for line in shell.read(path).splitlines(keepends=True):
+            if is_in_range:
+                is_in_range = not last[0].search(line)
+            elif first.search(line):
+                is_in_range = bool(last)
+            else:
+                kept.append(line)
         shell.container.files.writable(path).write_bytes(b"".join(kept))
     elif path not in shell.programs:  # the modules only remove checks from the image's scripts
         raise Refused(f"klamm's containers lack the image's file {path}, so `sed` cannot change it")
