@@ -107,8 +107,12 @@ class Scenarios:
     async def _coordinator(self) -> None:
         """Wait until groups are served."""
         request, runtime = FindCoordinatorRequest(key=self._name), self._served.node.broker.groups.runtime
+
+        def is_served() -> bool:
+            return runtime.read(self._name, lambda shard: True, lambda code: False)
+
         async with asyncio.timeout(30):
-            while (await self._producer.ask(request, 3)).error_code or runtime.is_loading or not runtime.shards:
+            while (await self._producer.ask(request, 3)).error_code or not is_served():
                 await asyncio.sleep(0.01)
 
     def _join(self, member_id: str, mark: int) -> JoinGroupRequest:

@@ -63,8 +63,8 @@ def slow_stop(monkeypatch):
     monkeypatch.setattr("klamm.testing.cluster_thread.STOP_S", 0.01)
 
 
-def test_a_slow_stop_is_a_kill_only_after_the_users_limit(slow_stop):
-    with Cluster(process=False) as cluster:
+def test_a_slow_stop_is_a_kill_only_after_the_users_limit(slow_stop, tmp_path):
+    with Cluster(process=False, data_dir=tmp_path) as cluster:
         with pytest.warns(KlammWarning, match="node 1 did not stop cleanly within 0.01 s, and was killed"):
             cluster.nodes[1].restart()
         with pytest.warns(KlammWarning, match="the cluster did not stop cleanly"):

@@ -127,5 +127,6 @@ def test_offsets_are_loaded_in_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
         assert await _commit(world) == 0
 
     monkeypatch.setattr(LocalCoordinatorPartition, "read", read)
+    monkeypatch.setattr(LocalCoordinatorPartition, "is_empty", False)  # an empty partition is not read
     run(scenario, {"offsets.load.buffer.size": "12345"})
     assert 12345 in sizes
