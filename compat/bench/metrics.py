@@ -25,6 +25,7 @@ def _less(key: str, label: str, unit: str) -> Metric:
 
 RECOVERY_MB: tuple[int, ...] = (500, 1000, 2000)
 PARTITION_COUNTS: tuple[int, ...] = (1000, 5000)
+EMPTY_PARTITIONS = 10_000
 
 RATES: tuple[int, ...] = (2000, 8000)
 """Requests a second, besides the usual 500."""
@@ -224,6 +225,11 @@ METRICS: tuple[Metric, ...] = (
             _less(f"partitions_{count}_files", "  open files", ""),
         )
     ),
+    _less("empty_create_s", f"create a topic with {EMPTY_PARTITIONS:,} empty partitions", "s"),
+    _less("empty_create_cpu_s", "  CPU", "s"),
+    _less("empty_resident_mb", "  added resident memory", "MB"),
+    _less("empty_stop_s", "  clean stop", "s"),
+    _less("empty_start_s", "  next start", "s"),
     _more("replicated_tiny_per_s", "3 nodes: produce 1 x 100 B, acks=all, 32 connections", "req/s"),
     _less("replicated_tiny_cpu_us", "  CPU of all nodes", "us/req"),
     _more("replicated_java_mb_s", "3 nodes: ProducerPerformance acks=all, batch 128 K, linger 5", "MB/s"),

@@ -18,7 +18,7 @@ from compat.bench.workloads.java_perf import JavaConsume, JavaLz4, JavaProduce, 
 from compat.bench.workloads.latency import BesideLarge, EndToEnd, Rate, Rates
 from compat.bench.workloads.librdkafka import LibrdkafkaConsume, LibrdkafkaProduce
 from compat.bench.workloads.loaded_memory import LoadedMemory
-from compat.bench.workloads.log_scale import ManyPartitions, Recovery
+from compat.bench.workloads.log_scale import EmptyPartitions, ManyPartitions, Recovery
 from compat.bench.workloads.metadata import Metadata
 from compat.bench.workloads.other_rules import OtherRules
 from compat.bench.workloads.produce import (
@@ -71,6 +71,7 @@ SETS: Mapping[str, tuple[Subject, ...]] = {
     ),
     "log": (
         Append1(), Append100(), SyncedProduce(), SyncedProduce32(), Read1(), Read100(), Recovery(), ManyPartitions(),
+        EmptyPartitions(),
     ),
     "http": (_SERVICES_START, WatchedProduce()),
 }  # fmt: skip

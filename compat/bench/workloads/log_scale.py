@@ -8,11 +8,13 @@ Kafka's include JVM startup. Compare the rows for different sizes to see the slo
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 
-from compat.bench.measure import memory, open_files
-from compat.bench.metrics import PARTITION_COUNTS, RECOVERY_MB
+from compat.bench.measure import cpu_s, memory, open_files
+from compat.bench.metrics import EMPTY_PARTITIONS, PARTITION_COUNTS, RECOVERY_MB
 from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
+from compat.bench.workloads.startup import started
 
 LOGS = 2
 """Among how many partitions a size is shared out: half of 2 GB is just below the default of segment.bytes."""
@@ -100,3 +102,30 @@ class ManyPartitions(Subject):
     def clean(self, side: Side) -> None:
         for count in PARTITION_COUNTS:
             side.state[f"{self.name}-{count}"].target.remove()
+
+
+class EmptyPartitions(Subject):
+    """Create one topic with many partitions, stop cleanly, and start again. No partition gets a record."""
+
+    name = "empty-partitions"
+    has_own_brokers = True
+    rounds_min = 3
+
+    def measure(self, side: Side, length: Length) -> Figures:
+        with started(side.make()) as target:
+
+            def until_led_s(before: Callable[[], object]) -> float:
+                began = time.monotonic()
+                before()
+                side.beside(target).load("create", "-topic", _TOPIC, "-partitions", EMPTY_PARTITIONS, seconds=1)
+                return time.monotonic() - began
+
+            idle_mb, idle_cpu_s = memory(target.pid).resident_mb, cpu_s(target.pid)
+            figures = {"empty_create_s": until_led_s(lambda: None)}
+            figures["empty_create_cpu_s"] = cpu_s(target.pid) - idle_cpu_s
+            figures["empty_resident_mb"] = memory(target.pid).resident_mb - idle_mb
+            began = time.monotonic()
+            target.stop()
+            figures["empty_stop_s"] = time.monotonic() - began
+            figures["empty_start_s"] = until_led_s(target.start)
+        return figures
