@@ -9,7 +9,7 @@ import re
 import subprocess
 import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 LONGEST = "tests/kit/test_kafka_responses.py"
@@ -18,11 +18,30 @@ NO_TESTS = 5
 """The status of pytest if its options select none of these files' tests."""
 
 
-def run(files):
+def run(files, percentages):
+    """Run one pytest process, and keep `percentages[files]` at the progress that it has printed."""
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-m", "not slow", *sys.argv[1:], *files]
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
-    print(done.stdout, flush=True)
-    return done
+    lines = []
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        for line in process.stdout:
+            lines.append(line)
+            if progress := re.search(r"\[ *(\d+)%\]\S*$", line):
+                percentages[files] = int(progress[1])
+    percentages[files] = 100
+    return subprocess.CompletedProcess(command, process.returncode, "".join(lines))
+
+
+def run_all(shares):
+    """Run the shares side by side, and print their progress until all are done."""
+    began, percentages = time.monotonic(), dict.fromkeys(shares, 0)
+    is_terminal = sys.stdout.isatty()
+    with ThreadPoolExecutor(len(shares)) as pool:
+        running = [pool.submit(run, files, percentages) for files in shares]
+        while wait(running, 1 if is_terminal else 10).not_done:
+            percent = sum(len(files) * part for files, part in percentages.items()) // sum(map(len, shares))
+            state = f"about {percent} % of the tests are done" if any(percentages.values()) else "collecting the tests"
+            print(f"{time.monotonic() - began:3.0f} s: {state:35}", end="\r" if is_terminal else "\n", flush=True)
+    return [each.result() for each in running]
 
 
 def failures(done):
@@ -39,11 +58,11 @@ def main():
     os.chdir(Path(__file__).parents[1])
     files = sorted({path.as_posix() for path in Path("tests").rglob("test_*.py")} - {LONGEST})
     count = min((os.cpu_count() or 1) + 2, 8, len(files))  # more than there are cores, as some tests wait
-    shares = [[LONGEST], *(files[first::count] for first in range(count))]
-    print(f"running the tests in {len(shares)} processes; each reports when it is done", flush=True)
+    shares = [(LONGEST,), *(tuple(files[first::count]) for first in range(count))]
+    print(f"running the tests in {len(shares)} processes", flush=True)
     began = time.monotonic()
-    with ThreadPoolExecutor(len(shares)) as pool:
-        results = list(pool.map(run, shares))
+    results = run_all(shares)
+    print("", *(done.stdout for done in results), sep="\n")
     for done in results:  # the output of later processes has scrolled these away
         for line in failures(done):
             print(line)

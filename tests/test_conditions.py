@@ -54,6 +54,27 @@ def test_the_parallel_run_ends_with_its_failures(tmp_path):
     assert (done.returncode, crash) == (1, "a pytest process exited with status 9")
 
 
+@pytest.mark.posix("it needs a terminal")
+def test_the_parallel_run_shows_its_progress_before_a_process_ends(tmp_path):
+    (tmp_path / "tests/kit").mkdir(parents=True)
+    shutil.copy(ROOT / "tests/__main__.py", tmp_path / "tests")
+    (tmp_path / "tests/kit/test_kafka_responses.py").write_text("def test_only(): pass")
+    os.mkfifo(tmp_path / "go")
+    (tmp_path / "tests/test_two.py").write_text("def test_quick(): pass\ndef test_waiting(): open('go').read()")
+    environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    reader, writer = os.openpty()
+    with subprocess.Popen([sys.executable, tmp_path / "tests", "-v"], env=environment, stdout=writer) as process:
+        os.close(writer)
+        output = b""
+        try:
+            while b"about 75 % of the tests are done" not in output:
+                output += os.read(reader, 4096)
+        finally:
+            (tmp_path / "go").write_text("")
+    os.close(reader)
+    assert process.returncode == 0
+
+
 def test_a_run_that_skips_everything_fails(tmp_path):
     done = run_pytest(tmp_path, "def test_skipped(): pytest.skip()")
     assert done.returncode == pytest.ExitCode.NO_TESTS_COLLECTED and "nothing was checked" in done.stdout
