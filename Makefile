@@ -4,8 +4,13 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.dev-installed
+PIP := $(BIN)/python -m pip --disable-pip-version-check
+# uv installs much faster than pip. It does not read pip's settings, so it is not used if they choose a package index.
+UV ?= $(shell $(PIP) config list | grep -q index || command -v uv)
+WITH_UV = $(UV) pip install --quiet --python $(BIN)/python --reinstall-package klamm --editable
 # Compiling all modules of all packages would take most of the time.
-INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --editable
+WITH_PIP := $(PIP) install --quiet --no-compile --editable
+install = $(if $(UV),$(WITH_UV) '$(1)' || )$(WITH_PIP) '$(1)'
 IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 
 TYPES := types-linux types-darwin types-win32
@@ -29,15 +34,15 @@ $(VENV)/bin/python:
 	$(PYTHON) -m venv $(VENV)
 
 $(VENV)/.installed: pyproject.toml $(NATIVE) | $(VENV)/bin/python
-	$(INSTALL) .
+	$(call install,.)
 	touch $@
 
 $(VENV)/.test-installed: pyproject.toml $(NATIVE) | $(VENV)/bin/python
-	$(INSTALL) '.[test]'
+	$(call install,.[test])
 	touch $@ $(VENV)/.installed
 
 $(STAMP): pyproject.toml $(NATIVE) | $(VENV)/bin/python
-	$(INSTALL) '.[dev]'
+	$(call install,.[dev])
 	touch $@ $(VENV)/.installed $(VENV)/.test-installed
 
 run: $(VENV)/.installed ## a broker on 127.0.0.1:9092 with its data in ./data
