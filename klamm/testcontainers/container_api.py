@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from klamm.http.message import Request, Response
 from klamm.http.streamed_body import StreamedBody
+from klamm.system.unix_sockets import has_unread_data
 from klamm.testcontainers import creation, descriptions
 from klamm.testcontainers.container import KILLED, PAUSED, RUNNING, TERMINATED, Container
 from klamm.testcontainers.errors import ApiError, Refused
@@ -22,6 +23,7 @@ from klamm.testcontainers.shell.interpreter import Shell, Streams
 
 NO_CONTENT: Final = Response(204)
 _CANNOT_RUN: Final = 127
+_HEAD_POLL_S, _HEAD_POLLS_MAX = 0.02, 100
 
 
 def is_set(request: Request, name: str) -> bool:
@@ -197,11 +199,17 @@ class ContainerApi:
             status = upgrade if "upgrade" in request.headers else "200 OK\r\nConnection: close"
             transport.set_protocol(asyncio.Protocol())
             transport.write(f"HTTP/1.1 {status}\r\nContent-Type: {_stream_type(has_tty)}\r\n\r\n".encode())
-            self._run(state, write, transport.close)
+            self._run(state, write, transport.close, transport)
 
         return Response(200, take_over=take_over)
 
-    def _run(self, state: _Exec, write: Callable[[int, bytes], None], on_end: Callable[[], None]) -> None:
+    def _run(
+        self,
+        state: _Exec,
+        write: Callable[[int, bytes], None],
+        on_end: Callable[[], None],
+        attached: asyncio.Transport | None = None,
+    ) -> None:
         container, config = state.container, state.config
         shell = Shell(container, self._inventory.image_of(container).programs)
         shell.environ |= dict(each.split("=", 1) for each in config.get("Env") or () if "=" in each)
@@ -209,8 +217,8 @@ class ContainerApi:
         streams = Streams(b"", partial(write, STDOUT), partial(write, STDERR))
 
         async def run() -> int:
-            # Docker's client for Python loses output that arrives together with the response's head.
-            await asyncio.sleep(0.02)
+            if attached is not None:
+                await _until_head_is_read(attached)
             try:
                 status = await shell.run_process(lambda child: child.run([*map(str, config["Cmd"])], streams))
             except Refused as error:
@@ -226,6 +234,22 @@ class ContainerApi:
 
         state.is_running = True
         container.background(run()).add_done_callback(on_done)
+
+
+async def _until_head_is_read(transport: asyncio.Transport) -> None:
+    """Wait until the client has read the response's head, but no longer than two seconds.
+
+    Docker's client for Python loses any output that it reads together with the head.
+    """
+    for _ in range(_HEAD_POLLS_MAX):
+        if transport.is_closing():
+            return
+        has_unread = has_unread_data(transport.get_extra_info("socket").fileno())
+        if has_unread is False:
+            return
+        await asyncio.sleep(_HEAD_POLL_S)
+        if has_unread is None:
+            return
 
 
 def _require_running(container: Container) -> None:

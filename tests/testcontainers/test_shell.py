@@ -1,7 +1,9 @@
 """klamm reads a script as bash runs it, and refuses what it cannot read."""
 
 import shutil
+import socket
 import subprocess
+import sys
 
 import pytest
 
@@ -91,3 +93,17 @@ def test_a_script_cannot_reach_the_files_of_this_machine(container, tmp_path):
     assert container.exec_run(["sh", "-c", script], demux=True).output[0] == b"new\n"
     assert b"docker.sock" not in container.exec_run(["sh", "-c", "echo *"], workdir="../..").output
     assert (tmp_path / "secret").read_text() == "secret"
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells whether a client has read")
+def test_output_waits_until_a_slow_client_has_read_the_head(shared, container):
+    exec_id = shared.docker.api.exec_create(container.id, "echo late")["Id"]
+    with socket.socket(socket.AF_UNIX) as client:
+        client.settimeout(30)
+        client.connect(shared.address.removeprefix("unix://"))
+        head = f"POST /exec/{exec_id}/start HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n"
+        client.sendall(head.encode() + b"{}")
+        client.recv(1, socket.MSG_PEEK)
+        assert container.exec_run("sleep 0.1").exit_code == 0  # a later command ends first
+        assert client.recv(4096).endswith(b"\r\n\r\n")
+        assert client.recv(4096).endswith(b"late\n")
