@@ -46,6 +46,21 @@ async def test_they_move_with_their_offsets_and_members(order: tuple[int, ...]) 
     assert harness.describe(NAME).group_state == "Empty", "its member has a session again"
 
 
+async def test_an_empty_target_serves_no_request_before_its_groups_have_arrived() -> None:
+    harness = GroupHarness()
+    harness.commit(NAME, 7)
+    for offset in range(3000):
+        harness.commit("g1", offset)
+    harness.coordinator.close()
+    harness.coordinator = coordinator(harness.clock)
+    harness.coordinator.on_leadership(2, harness.partition)
+    harness.coordinator.on_leadership(0, FakePartition())
+    assert harness.coordinator.runtime.is_loading
+    assert harness.commit(NAME, 1) == errors.COORDINATOR_LOAD_IN_PROGRESS
+    harness.advance(0)
+    assert harness.offsets(NAME) == {("t", 0): 7}
+
+
 async def test_newer_offsets_are_kept() -> None:
     harness, old = await old_log()
     new = FakePartition()

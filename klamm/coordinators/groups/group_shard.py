@@ -237,9 +237,10 @@ class GroupShard:
 
     def loaded(self, image: MetadataImage) -> Iterator[Command]:
         self.topics.update(image, has_new_topics=True)
+        moves = self._moves()  # before the first pause, so that no request finds a target shard without its groups
         for group_ids in in_parts(list(self.groups), GROUPS_PER_STEP):
             yield partial(self.start_sessions, group_ids)
-        yield from self._moves()
+        yield from moves
 
     def start_sessions(self, group_ids: Sequence[str]) -> Decision[None, Entry]:
         """Start the sessions of loaded groups. Each member gets one session timeout to send a heartbeat."""

@@ -7,7 +7,7 @@ these groups in the wrong partition. A group is moved as soon as this broker lea
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -35,22 +35,24 @@ class MisplacedGroups:
         self._sources: set[int] = set()
         """The partitions in which a misplaced group has been found."""
 
-    def moves(self, loaded: int) -> Iterator[Callable[[], Decision[None, Entry]]]:
-        """Yield a move command for each misplaced group whose source and target partitions are both loaded.
+    def moves(self, loaded: int) -> list[Callable[[], Decision[None, Entry]]]:
+        """Return a move command for each misplaced group whose source and target partitions are both loaded.
 
         `loaded` is the partition that has just been loaded. It can be the source or the target.
         """
         runtime = self._runtime()
         shards = {shard.index: shard for shard in runtime.shards}
+        moves: list[Callable[[], Decision[None, Entry]]] = []
         for source in sorted({loaded, *self._sources} & shards.keys()):
             for group_id in list(shards[source].groups):
                 if (target := runtime.partition_for(group_id)) == source:
                     continue
                 self._sources.add(source)
                 if target in shards:
-                    yield partial(self._move, group_id, shards[source], shards[target])
+                    moves.append(partial(self._move, group_id, shards[source], shards[target]))
                 else:
                     runtime.load_even_if_empty(target)
+        return moves
 
     def _move(self, group_id: str, source: GroupShard, target: GroupShard) -> Decision[None, Entry]:
         """Copy the group, and delete the original once the copy is committed."""

@@ -60,7 +60,7 @@ class CoordinatorPartition(Protocol):
 
     @property
     def is_empty(self) -> bool:
-        """Whether the log has no records, including those that are still being written."""
+        """Whether the log has no records. A record counts even while it is still being written."""
         ...
 
     @property

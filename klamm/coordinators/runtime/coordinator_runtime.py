@@ -340,7 +340,8 @@ class CoordinatorRuntime(Generic[S]):
         led = self._led.get(index)
         if led is not None and led.active is not None:
             return led.active
-        if led is not None and led.state is ShardState.UNUSED:
+        # A shard that is still loading may have state that belongs into this one, such as a misplaced group.
+        if led is not None and led.state is ShardState.UNUSED and not self.is_loading:
             shard = self._new_shard(index, led.partition)
             run_to_completion(self._activate(led, shard, led.partition.log_start_offset))
             return self._active(index)
