@@ -100,7 +100,7 @@ def _is_due_to_the_kit(old: CaseRow, new: CaseRow, cause: str) -> bool:
     if new["case"] == "everyday.rebalance" and cause == "JoinGroup/value/protocolType":
         return True
     setup_api = _NEW_IN_SETUP.get(new["case"])
-    if setup_api and (cause.startswith(f"{setup_api}/") if cause else setup_api in new.get("cut", "")):
+    if setup_api and (cause.startswith(f"{setup_api}/") if cause else setup_api in new.get("cut", "").split()):
         return True
     if not cause:  # everyday.transactions_v2 now runs only if the server has finalized this feature
         return "transaction.version" in new.get("cut", "")

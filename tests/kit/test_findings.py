@@ -364,7 +364,12 @@ NO_FEATURE = {"equal": 0, "unexplained": 0, "cut": "only if the server has final
         ("everyday.rebalance", OLD | {"Produce/closed": ("serious", 3, 3, "Produce", 9)}, {}, "new"),
         ("everyday.acks_0", OLD | {"Produce/closed": ("serious", 3, 3, "Produce", 9)}, {}, "worse"),
         ("everyday.rebalance", {}, NO_FEATURE | {"cut": "the server did not respond to 3 Produce requests"}, "new"),
-        ("everyday.rebalance", {}, NO_FEATURE | {"cut": "the server did not respond to 3 JoinGroup requests"}, "worse"),
+        (
+            "everyday.rebalance",
+            {},
+            NO_FEATURE | {"cut": "the server did not respond to 3 InitProducerId requests"},
+            "worse",
+        ),
         ("everyday.transactions_v2", {}, NO_FEATURE, "new"),
         ("everyday.transactions_v2", {}, NO_FEATURE | {"cut": "the server did not respond"}, "worse"),
     ],
