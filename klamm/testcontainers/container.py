@@ -74,6 +74,8 @@ class Container:
         """Whether the scripts for the first startup have run."""
         self.zookeeper = ""
         """The ZooKeeper that the container's broker is configured to use."""
+        self.lacked_zookeeper = False
+        """Whether no container was at that address when the broker started."""
         self.open_ports: set[int] = set()
         """The ports that a check inside the container finds open."""
         self.resources = contextlib.AsyncExitStack()

@@ -182,6 +182,10 @@ class Inventory:
         elif not any(each.has_served for each in brokers):
             hint = " If a test waits for a line in a container's log, klamm may not print that line." * has_failed
             yield f"no client has sent a request to a broker.{hint}"
+        has_zookeeper = any(self.image_of(each) is IMAGES["zookeeper"] for each in self._created)
+        if not has_zookeeper and not any("zookeeper" in each.config.get("Image", "") for each in self.real):
+            for image in (each.config["Image"] for each in brokers if each.lacked_zookeeper):
+                yield f"{image} was told to use a ZooKeeper, but none was started. klamm needs none, unlike Kafka"
         if not has_failed:
             return
         for container in self._created:

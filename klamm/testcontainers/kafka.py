@@ -41,6 +41,8 @@ _STOCK_FILES: Final = tuple(
     for name in ("kafka", "server", "kraft/server")
 )
 """The settings files that come with the images. Here they are empty, unless a test has written them."""
+_GENERATED_FILE: Final = "/etc/kafka/kafka.properties"
+"""The file into which Confluent's images write their variables."""
 _REFUSED_VARIABLES: Final = re.compile("KLAMM_.*|(HOSTNAME|PORT|BROKER_ID|RACK)_COMMAND")
 _SET_BY_MODULES: Final = re.compile(r"zookeeper\.|rest\.bootstrap\.servers|confluent\.support\.metrics\.enable")
 """Settings without effect that are not worth a warning, because the modules of Testcontainers always set them."""
@@ -71,13 +73,12 @@ def _plan(shell: Shell, file: str | None, overrides: Mapping[str, str]) -> Node:
         raise Refused(f"klamm's containers do not support the variable {name}")
     environ = with_file_contents(shell.environ | files.variables)
     image.link_mounted_files(environ, files.is_real_in_mount)
-    is_own_file = file is not None and file not in _STOCK_FILES
     if file is None or (file in _STOCK_FILES and not files.real(file).exists()):
         file = _settings_file(files, environ)
     if "/confluent-local" in container.config["Image"]:
         # A default variable would override the file, and could replace a secured listener. The real image writes its
-        # defaults into its own files, so overrides only add to those.
-        given = {*image.read_settings(file, files.variables), *(overrides if is_own_file else ())}
+        # defaults into one file, so overrides of that file only add to them.
+        given = {*image.read_settings(file, files.variables), *(() if file in (None, _GENERATED_FILE) else overrides)}
         if given.isdisjoint([*map(setting_name, _CONFLUENT_LOCAL), "broker.id", "security.inter.broker.protocol"]):
             environ = _CONFLUENT_LOCAL | environ
     settings = image.read_settings(file, environ) | dict(overrides)
@@ -127,6 +128,7 @@ def _claim_zookeeper(container: Container, address: str) -> None:
                 "Set KAFKA_PROCESS_ROLES and KAFKA_CONTROLLER_QUORUM_VOTERS instead"
             )
     container.zookeeper = address
+    container.lacked_zookeeper = container.find(address.partition(":")[0]) is None
 
 
 def config_of(node: Node) -> BrokerConfig:
@@ -147,7 +149,7 @@ async def _serve(shell: Shell, file: str | None, overrides: Mapping[str, str], s
     for warning in config.warnings:
         if not _SET_BY_MODULES.search(warning):
             container.host.tell(container, warning)
-    _warn_of_unreachable_peers(container, config)
+    _check_only_voter(container, config)
     if "-javaagent" in shell.environ.get("KAFKA_OPTS", ""):
         container.warn("-javaagent in KAFKA_OPTS has no effect")
     await _run_init_scripts(shell, streams)
@@ -157,11 +159,8 @@ async def _serve(shell: Shell, file: str | None, overrides: Mapping[str, str], s
     return await forever()
 
 
-def _warn_of_unreachable_peers(container: Container, config: BrokerConfig) -> None:
-    """Warn of the addresses that Kafka would wait for, but that a single klamm node never connects to."""
-    zookeeper = container.zookeeper
-    if zookeeper and not any(container.find(host) for host in re.findall(r"(?:^|,)\s*([^,:/]+)", zookeeper)):
-        container.warn(f"none of klamm's containers is at {zookeeper}. klamm needs no ZooKeeper, but Kafka would wait")
+def _check_only_voter(container: Container, config: BrokerConfig) -> None:
+    """Warn if the node is the only voter, but the voter's address does not lead to it."""
     if config.quorum_voters.keys() == {config.node_id}:
         host, port = config.quorum_voters[config.node_id]
         if container.find(host) is not container or port not in container.ports.used:
@@ -212,7 +211,7 @@ async def _storage(shell: Shell, words: list[str], streams: Streams) -> int:
         container.formatted_id = container.formatted_id or cluster_id
         if given.issubset(_FORMAT_OPTIONS):
             return 0
-    file = shell.path(values.get("-c") or values.get("--config") or _STOCK_FILES[0])
+    file = shell.path(values.get("-c") or values.get("--config") or _GENERATED_FILE)
     try:
         node = _plan(shell, file, {})
     except START_ERRORS as error:

@@ -80,10 +80,15 @@ class _Properties:
         for path in (_CLUSTER_FILE, _NODE_FILE):
             if shell.container.files.real(path).exists():
                 for name, value in _yaml(path, shell.read(path)).items():
-                    is_section = isinstance(value, dict) and path == _NODE_FILE
-                    pairs = value.items() if is_section else [(name, value)]
-                    self.unread |= {f"{name if is_section else 'redpanda'}.{key}": each for key, each in pairs}
+                    self._add(str(name), value, may_be_section=path == _NODE_FILE)
         self._add_flags(arguments)
+
+    def _add(self, name: str, value: Any, *, may_be_section: bool) -> None:
+        """Add a property, or all properties of a section. A name without a section belongs to `redpanda`."""
+        if may_be_section and isinstance(value, dict):
+            self.unread |= {f"{name}.{key}": each for key, each in value.items()}
+        else:
+            self.unread[name if "." in name else f"redpanda.{name}"] = value
 
     def _add_flags(self, words: list[str]) -> None:
         """Add the flags, which may be written as `--smp=1`, as `--smp 1` in one word, or as two words."""
@@ -93,8 +98,8 @@ class _Properties:
             if name in _ADDRESS_FLAGS:
                 self.unread[_ADDRESS_FLAGS[name]] = [_listener(name, each) for each in value.split(",")]
             elif name == "set":
-                key, _, value = value.partition("=")
-                self.unread |= _yaml("--set", f"{key if '.' in key else f'redpanda.{key}'}: {value}".encode())
+                for key, parsed in _yaml("--set", value.replace("=", ": ", 1).encode()).items():
+                    self._add(str(key), parsed, may_be_section="." not in str(key))
             elif (name, value) == ("mode", "dev-container"):
                 self.unread.setdefault("redpanda.auto_create_topics_enabled", True)
             else:
@@ -239,9 +244,7 @@ async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
     except (AttributeError, TypeError, ValueError) as error:
         raise Refused(f"klamm cannot read Redpanda's configuration: {error!r}") from None
     for name in sorted(name for name in properties.unread if not _IRRELEVANT.fullmatch(name)):
-        value = properties.unread[name]
-        # A mapping can hold any property, as in `--set redpanda={"enable_sasl":true}`.
-        if isinstance(value, dict) or (_SENSITIVE.search(name) and value is not False):
+        if _SENSITIVE.search(name) and properties.unread[name] is not False:
             raise Refused(f"klamm does not support Redpanda's {name.removeprefix('redpanda.')}")
         container.warn(f"Redpanda's {name.removeprefix('redpanda.')} has no effect")
     data = container.files.writable("/var/lib/redpanda/data")

@@ -117,3 +117,13 @@ def test_a_failed_command_ends_with_the_refusals_of_its_containers():
             endpoint.run(command="keytool").wait(timeout=60)
         *_, last = endpoint.end(1).splitlines()
     assert "a container of apache/kafka:4.1.0 has failed: klamm's containers cannot run `keytool`" in last
+
+
+@pytest.mark.parametrize("starts_zookeeper", [False, True])
+def test_a_zookeeper_that_never_starts_is_named_at_the_end(starts_zookeeper):
+    with running() as endpoint:
+        broker = endpoint.run(environment={"KAFKA_ZOOKEEPER_CONNECT": "zk:2181"})
+        wait_until(lambda: b"Kafka Server started" in broker.logs(), "the broker", timeout_s=60)
+        if starts_zookeeper:
+            endpoint.run("confluentinc/cp-zookeeper")
+        assert ("but none was started" in endpoint.end()) != starts_zookeeper

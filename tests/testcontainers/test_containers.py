@@ -10,6 +10,8 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, ConfigResource
 
 from compat.harness.waiting import wait_until
+from klamm.client.wire_client import WireClient
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.presets.certificates import certificates
 from tests.testcontainers.conftest import copy, port_of
 
@@ -300,21 +302,21 @@ def test_a_registry_gets_its_default_level_only_from_its_own_variables(endpoint)
 
 
 @pytest.mark.parametrize(
-    ("variables", "warning"),
-    [
-        ({"KAFKA_ZOOKEEPER_CONNECT": "nowhere:2181"}, "none of klamm's containers is at nowhere:2181"),
-        ({"KAFKA_ZOOKEEPER_CONNECT": "localhost:2181"}, None),
-        ({"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@nowhere:29093"}, "the only voter is not at nowhere:29093"),
-        ({"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:1234"}, "the only voter is not at localhost:1234"),
-        ({"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:29093"}, None),
-    ],
+    ("address", "is_wrong"), [("nowhere:29093", True), ("localhost:1234", True), ("localhost:29093", False)]
 )
-def test_an_address_that_only_kafka_would_need_gets_a_warning(endpoint, variables, warning):
-    image = "confluentinc/cp-kafka" if "KAFKA_ZOOKEEPER_CONNECT" in variables else "confluentinc/confluent-local"
-    container = endpoint.run(image, environment=variables)
+def test_a_wrong_address_of_the_only_voter_gets_a_warning(endpoint, address, is_wrong):
+    variables = {"KAFKA_CONTROLLER_QUORUM_VOTERS": f"1@{address}"}
+    container = endpoint.run("confluentinc/confluent-local", environment=variables)
     wait_for_log(container)
-    warnings = container.logs(stdout=False).decode()
-    assert warning in warnings if warning else warnings == ""
+    assert (f"the only voter is not at {address}" in container.logs().decode()) == is_wrong
+
+
+def test_a_section_in_redpandas_command_can_turn_on_sasl(endpoint):
+    command = [*START.split(), '--set=redpanda={"enable_sasl":true}', "--set=pandaproxy_client={}"]
+    container = endpoint.run(REDPANDA, command=command, ports={9092: None})
+    wait_for_log(container, "Successfully started")
+    with WireClient(f"127.0.0.1:{port_of(container)}") as client, pytest.raises(OSError):
+        client.ask(MetadataRequest(topics=[]), 4, MetadataResponse)
 
 
 def test_redpanda_announces_its_startup_on_the_standard_error(endpoint):
@@ -387,7 +389,7 @@ START = "redpanda start --kafka-addr a://0.0.0.0:9092"
         ({"command": "sh -c 'mkdir /ro/a || keytool'", "volumes": ["v:/ro:ro"]}, "cannot run `keytool`"),
         ({"network_disabled": True}, "NetworkDisabled"),
         ({"image": REDPANDA, "command": f"{START} --config /own.yaml"}, "Redpanda's config"),
-        ({"image": REDPANDA, "command": [*START.split(), '--set=redpanda={"enable_sasl":true}']}, "does not support"),
+        ({"image": REDPANDA, "command": [*START.split(), '--set=redpanda={"oidc_url":"x"}']}, "Redpanda's oidc_url"),
         ({"image": REDPANDA, "files": {NODE_FILE: "redpanda: {kafka_api_tls: {enabled: true}}"}}, "without key_file"),
         ({"image": REDPANDA, "command": f"{START} -v"}, "`-v`"),
         ({"image": REDPANDA, "environment": {"REDPANDA_KAFKA_ADDRESS": "a:1"}}, "REDPANDA_KAFKA_ADDRESS"),
@@ -477,9 +479,15 @@ def test_confluent_local_has_its_own_default_listeners(endpoint):
     assert container.exec_run("cub kafka-ready 1 60 -b localhost:29092").exit_code == 0
 
 
-def test_an_override_keeps_the_other_defaults_of_confluent_local(endpoint):
-    file = "/etc/kafka/kafka.properties"
-    command = f"kafka-server-start {file} --override advertised.listeners=PLAINTEXT://localhost:29092"
+@pytest.mark.parametrize(
+    ("file", "override"),
+    [
+        ("/etc/kafka/kafka.properties", "advertised.listeners=PLAINTEXT://localhost:29092"),
+        ("/etc/kafka/server.properties", "listeners=PLAINTEXT://localhost:29092"),
+    ],
+)
+def test_only_the_generated_file_keeps_the_defaults_of_confluent_local_beside_an_override(endpoint, file, override):
+    command = f"kafka-server-start {file} --override {override}"
     container = endpoint.run("confluentinc/confluent-local:7.5.0", {file: "num.partitions=3"}, command=command)
     wait_for_log(container)
     assert container.exec_run("kafka-topics --bootstrap-server localhost:29092 --list") == (0, b"")
