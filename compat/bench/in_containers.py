@@ -15,7 +15,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
@@ -26,11 +26,10 @@ from compat.features.image.engine import Engine, find_engine
 from compat.features.image.kafka_image import make_kafka_image
 from klamm.kproto.release import KAFKA_RELEASE
 
-_IMAGE: Final = "confluentinc/cp-kafka:8.0.0"
-_START_A_CONTAINER: Final = f"""
-import time
+_START_A_CONTAINER: Final = """
+import sys, time
 from testcontainers.kafka import KafkaContainer
-container = KafkaContainer("{_IMAGE}").with_kraft()
+container = KafkaContainer(sys.argv[1]).with_kraft()
 began = time.monotonic()
 with container:
     print(time.monotonic() - began)
@@ -38,27 +37,23 @@ with container:
 
 
 @contextmanager
-def _kafka_as(engine: Engine, release: str, name: str) -> Iterator[Callable[[], None]]:
-    """Give Kafka's image the name that the tests ask for. Raises RuntimeError if another image has that name.
-
-    Yield a function that removes the containers that the tests have left to Ryuk.
-    """
+def _kafka_as(engine: Engine, release: str, name: str) -> Iterator[None]:
+    """Give Kafka's image the name that the tests ask for. Raises RuntimeError if an image already has that name."""
     if engine.succeeds("image", "exists", name):
-        raise RuntimeError(f"podman already has an image called {name}, which the benchmark would hide")
+        way_out = f"If an interrupted benchmark has left it, run `podman rmi localhost/{name}`"
+        raise RuntimeError(f"podman already has an image called {name}. {way_out}")
     image = make_kafka_image(engine, release)
-    listing = "ps", "--all", "--quiet", "--filter", f"ancestor={image}"
-    earlier = set(engine.run(*listing).split())
-
-    def remove_containers() -> None:
-        for container in set(engine.run(*listing).split()) - earlier:
-            engine.run("rm", "--force", container)
-
     engine.run("tag", image, f"localhost/{name}")
     try:
-        yield remove_containers
+        yield
     finally:
-        remove_containers()
         engine.run("untag", image, f"localhost/{name}")
+
+
+def _check_idle(engine: Engine) -> None:
+    """Raise RuntimeError if a container is running, such as one that the tests have left for Ryuk to remove."""
+    if running := engine.run("ps", "--format", "{{.Names}}").split():
+        raise RuntimeError(f"these containers would slow down the next round: {', '.join(running)}")
 
 
 def _run(command: Sequence[str], environment: Mapping[str, str]) -> tuple[float, str]:
@@ -70,27 +65,25 @@ def _run(command: Sequence[str], environment: Mapping[str, str]) -> tuple[float,
     return time.monotonic() - began, done.stdout
 
 
-def _measure(
-    suite: Sequence[str], service: Mapping[str, str], rounds: int, clean_up: Callable[[], None]
-) -> dict[str, list[float]]:
+def _measure(engine: Engine, service: Mapping[str, str], args: argparse.Namespace) -> dict[str, list[float]]:
     """Return each side's times. The sides take turns, after one round that warms the caches."""
-    command = suite or [sys.executable, "-c", _START_A_CONTAINER]
+    command = args.command or [sys.executable, "-c", _START_A_CONTAINER, args.image]
     klamm = [sys.executable, "-m", "klamm", "testcontainers", "--docker-host", service["DOCKER_HOST"], "--"]
     commands = {"klamm": [*klamm, *command], "Kafka": command}
     times: dict[str, list[float]] = {side: [] for side in commands}
-    for number in range(rounds + 1):
+    for number in range(args.rounds + 1):
         for side in sorted(commands, reverse=number % 2 == 0):
+            _check_idle(engine)
             seconds, output = _run(commands[side], service)
-            clean_up()
             if number:
-                times[side].append(seconds if suite else float(output))
+                times[side].append(seconds if args.command else float(output))
     return times
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("command", nargs="*", help="the command that runs the tests")
-    parser.add_argument("--image", default=_IMAGE, help="the name of the Kafka image that the tests ask for")
+    parser.add_argument("--image", default="confluentinc/cp-kafka:8.0.0", help="the image that the tests ask for")
     parser.add_argument("--release", default=KAFKA_RELEASE, help="Kafka's release; tests with ZooKeeper need 3.9")
     parser.add_argument("--rounds", type=int, default=5)
     args = parser.parse_args()
@@ -99,12 +92,12 @@ def main() -> int:
     try:
         engine = find_engine(["podman"])
         with (
-            _kafka_as(engine, args.release, args.image) as remove_containers,
+            _kafka_as(engine, args.release, args.image),
             tempfile.TemporaryDirectory() as folder,
             engine.service(Path(folder)) as service,
         ):
             print(f"{busy_cores():.1f} of {os.cpu_count()} cores are busy", flush=True)
-            times = _measure(args.command, service, args.rounds, remove_containers)
+            times = _measure(engine, service, args)
     except (RuntimeError, ValueError, OSError) as error:
         print(error, file=sys.stderr)
         return 1

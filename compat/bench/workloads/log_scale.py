@@ -114,18 +114,18 @@ class EmptyPartitions(Subject):
     def measure(self, side: Side, length: Length) -> Figures:
         with started(side.make()) as target:
 
-            def until_led_s(before: Callable[[], object]) -> float:
+            def seconds_until_served(action: Callable[[], object]) -> float:
                 began = time.monotonic()
-                before()
+                action()
                 side.beside(target).load("create", "-topic", _TOPIC, "-partitions", EMPTY_PARTITIONS, seconds=1)
                 return time.monotonic() - began
 
             idle_mb, idle_cpu_s = memory(target.pid).resident_mb, cpu_s(target.pid)
-            figures = {"empty_create_s": until_led_s(lambda: None)}
+            figures = {"empty_create_s": seconds_until_served(lambda: None)}
             figures["empty_create_cpu_s"] = cpu_s(target.pid) - idle_cpu_s
             figures["empty_resident_mb"] = memory(target.pid).resident_mb - idle_mb
             began = time.monotonic()
             target.stop()
             figures["empty_stop_s"] = time.monotonic() - began
-            figures["empty_start_s"] = until_led_s(target.start)
+            figures["empty_start_s"] = seconds_until_served(target.start)
         return figures

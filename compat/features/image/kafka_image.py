@@ -6,6 +6,7 @@ can start the image. They skip the checks of the real scripts, so a broker start
 
 from __future__ import annotations
 
+import hashlib
 import shutil
 import subprocess
 import tempfile
@@ -19,6 +20,7 @@ from klamm.engine.installation import Installation, log4j_settings
 
 PREFIX: Final = "localhost/klamm-test/"
 """For TESTCONTAINERS_HUB_IMAGE_NAME_PREFIX: the image must not take the name of the real one."""
+_SCRIPTS: Final = Path(__file__).with_name("kafka_scripts")
 _MODULES: Final = "java.se,jdk.unsupported,jdk.management,jdk.crypto.ec,jdk.security.auth,jdk.security.jgss"
 _DOCKERFILE: Final = """\
 FROM {base}
@@ -39,22 +41,24 @@ CMD ["/etc/kafka/docker/run"]
 
 
 def make_kafka_image(engine: Engine, release: str) -> str:
-    """Build the image if the engine does not have it, and return its name. Raises RuntimeError."""
+    """Build the image unless the engine has it from the same scripts, and return its name. Raises RuntimeError."""
     kafka = Installation.of_release(release)
     name = f"{PREFIX}{IMAGE}:{kafka.release}"
-    if engine.succeeds("image", "inspect", name):
+    recipe = hashlib.sha256(b"".join(path.read_bytes() for path in (Path(__file__), *sorted(_SCRIPTS.iterdir()))))
+    label = f"klamm.recipe={recipe.hexdigest()[:16]}"
+    if engine.run("images", "--quiet", "--filter", f"label={label}", "--filter", f"reference={name}").strip():
         return name
     with tempfile.TemporaryDirectory(prefix="klamm-kafka-image-") as folder:
         libs = Path(folder, "opt/kafka/libs")
         libs.mkdir(parents=True)
         for jar in kafka.jars:
             shutil.copy(jar, libs)
-        shutil.copytree(Path(__file__).with_name("kafka_scripts"), Path(folder, "scripts"))
+        shutil.copytree(_SCRIPTS, Path(folder, "scripts"))
         (log4j := Path(folder, "log4j")).mkdir()
         (log4j / "server-log4j.properties").write_text(log4j_settings("SYSTEM_OUT", "info", kafka.release))
         (log4j / "tools-log4j.properties").write_text(log4j_settings("SYSTEM_ERR", "warn", kafka.release))
         jlink = Path(kafka.program).resolve().with_name("jlink")
         subprocess.run([jlink, "--add-modules", _MODULES, "--output", f"{folder}/opt/java/openjdk"], check=True)
         Path(folder, "Dockerfile").write_text(_DOCKERFILE.format(base=make_base(engine)))
-        engine.run("build", "--tag", name, folder, timeout_s=600)
+        engine.run("build", "--tag", name, "--label", label, folder, timeout_s=600)
     return name
