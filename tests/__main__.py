@@ -27,8 +27,9 @@ def run(files, percentages):
             lines.append(line)
             if progress := re.search(r"\[ *(\d+)%\]\S*$", line):
                 percentages[files] = int(progress[1])
-    percentages[files] = 100
-    return subprocess.CompletedProcess(command, process.returncode, "".join(lines))
+    percentages[files], output = 100, "".join(lines)
+    print(f"\n{output}", flush=True)
+    return subprocess.CompletedProcess(command, process.returncode, output)
 
 
 def run_all(shares):
@@ -62,7 +63,6 @@ def main():
     print(f"running the tests in {len(shares)} processes", flush=True)
     began = time.monotonic()
     results = run_all(shares)
-    print("", *(done.stdout for done in results), sep="\n")
     for done in results:  # the output of later processes has scrolled these away
         for line in failures(done):
             print(line)

@@ -59,8 +59,8 @@ def test_the_parallel_run_shows_its_progress_before_a_process_ends(tmp_path):
     (tmp_path / "tests/kit").mkdir(parents=True)
     shutil.copy(ROOT / "tests/__main__.py", tmp_path / "tests")
     (tmp_path / "tests/kit/test_kafka_responses.py").write_text("def test_only(): pass")
-    os.mkfifo(tmp_path / "go")
-    (tmp_path / "tests/test_two.py").write_text("def test_quick(): pass\ndef test_waiting(): open('go').read()")
+    waiting = "def test_waiting():\n    while not os.path.exists('go'): time.sleep(0.02)"
+    (tmp_path / "tests/test_two.py").write_text(f"import os, time\ndef test_quick(): pass\n{waiting}")
     environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     reader, writer = os.openpty()
     with subprocess.Popen([sys.executable, tmp_path / "tests", "-v"], env=environment, stdout=writer) as process:
@@ -68,7 +68,8 @@ def test_the_parallel_run_shows_its_progress_before_a_process_ends(tmp_path):
         output = b""
         try:
             while b"about 75 % of the tests are done" not in output:
-                output += os.read(reader, 4096)
+                assert (more := os.read(reader, 4096)), output
+                output += more
         finally:
             (tmp_path / "go").write_text("")
     os.close(reader)

@@ -74,6 +74,12 @@ def test_a_slow_stop_is_a_kill_only_after_the_users_limit(slow_stop, tmp_path):
         assert not [row for row in cluster.report()["timeline"] if "do=kill" in row["text"]]
 
 
+def test_an_in_memory_cluster_does_not_wait_for_a_clean_stop(slow_stop):
+    with warnings.catch_warnings(record=True, action="always", category=KlammWarning) as given:
+        Cluster(process=False).start().stop()
+    assert [each.message for each in given if each.category is KlammWarning] == []
+
+
 def test_calls_with_a_long_timeout_share_the_compiled_schemas():
     context = NodeContext(Mock(), {"registry": Mock()})
     assert context.retrying_for(60_000).schemas is context.retrying_for(30_000).schemas
