@@ -21,7 +21,8 @@ from compat.clients.drive.build import go_program
 from compat.harness.kafka_jars import ROOT
 from klamm.tuples import NamedTuple
 
-CPU_MS_MAX, READY_MS_MAX, KFAKE_RATIO_MAX = 40, 60, 3
+CPU_MS_MAX, READY_MS_MAX, KFAKE_RATIO_MAX, PARTITIONS_RATIO_MAX = 40, 60, 3, 1.15
+_ROUNDS = 5
 _PARTS = ("go", "node", "java", "suite")
 _HERE = Path(__file__).resolve().parent
 
@@ -86,16 +87,22 @@ def _measure_language(language: str, count: int) -> bool:
 
 
 def _measure_suite(tests: int) -> bool:
-    """Print the CPU time of the same Go tests on klamm and on kfake, and return whether it meets the goal."""
-    total_ms = {}
-    for broker in "klamm", "kfake":
-        result = measure([_command("go", "")[0], broker], tests - 1)
-        total_ms[broker] = result.first_cpu_ms + result.later_cpu_ms
-        each_ms = result.later_cpu_ms / (tests - 1)
-        print(f"{tests} Go tests on {broker}: {total_ms[broker]:.0f} ms of CPU, {each_ms:.1f} ms for each later test")
-    ratio = total_ms["klamm"] / max(total_ms["kfake"], 1)
-    print(f"klamm takes {ratio:.1f} times the CPU of kfake (goal {KFAKE_RATIO_MAX})")
-    return ratio <= KFAKE_RATIO_MAX
+    """Print the CPU time of the same Go tests on klamm and on kfake, and return whether it meets the goals.
+
+    "klamm-1" has one offsets partition instead of 50, and so shows what the empty partitions cost.
+    """
+    program, brokers = _command("go", "")[0], ("klamm", "klamm-1", "kfake")
+    rounds = [{broker: measure([program, broker], tests - 1) for broker in brokers} for _ in range(_ROUNDS)]
+    total_ms, each_ms = {}, {}
+    for broker in brokers:
+        total_ms[broker] = statistics.median(one[broker].first_cpu_ms + one[broker].later_cpu_ms for one in rounds)
+        each_ms[broker] = statistics.median(one[broker].later_cpu_ms for one in rounds) / (tests - 1)
+        later = f"{each_ms[broker]:.1f} ms for each later test"
+        print(f"{tests} Go tests on {broker}: {total_ms[broker]:.0f} ms of CPU, {later}")
+    to_kfake, to_one = total_ms["klamm"] / max(total_ms["kfake"], 1), each_ms["klamm"] / max(each_ms["klamm-1"], 1)
+    print(f"klamm takes {to_kfake:.1f} times the CPU of kfake (goal {KFAKE_RATIO_MAX})")
+    print(f"a later test takes {to_one:.2f} times the CPU with one offsets partition (goal {PARTITIONS_RATIO_MAX})")
+    return to_kfake <= KFAKE_RATIO_MAX and to_one <= PARTITIONS_RATIO_MAX
 
 
 def main() -> int:

@@ -1,5 +1,6 @@
 // This program uses one cluster, and then as many as its second argument says. See `measure` in __main__.py.
 // The first argument is "empty" for klamm without clients, or "klamm" or "kfake" for a typical test on each cluster.
+// "klamm-1" is "klamm" with one partition in the topic for offsets.
 package main
 
 import (
@@ -42,8 +43,11 @@ func start(kind string) (servers []string, stop func()) {
 		return cluster.ListenAddrs(), cluster.Close
 	}
 	var options klamm.Options
-	if kind == "klamm" {
+	if kind != "empty" {
 		options.Topics = []string{"orders:2"}
+	}
+	if kind == "klamm-1" {
+		options.Settings = map[string]string{"offsets.topic.num.partitions": "1"}
 	}
 	cluster := must(klamm.Launch(context.Background(), options))
 	return cluster.BootstrapServers(), func() { check(cluster.Close()) }
