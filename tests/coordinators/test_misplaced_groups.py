@@ -72,6 +72,18 @@ async def test_newer_offsets_are_kept() -> None:
     assert harness.offsets(NAME) == {("t", 0): 9}
 
 
+async def test_a_member_that_joins_before_the_move_gets_the_offsets_afterwards() -> None:
+    harness, old = await old_log()
+    harness.coordinator = coordinator(harness.clock)
+    harness.coordinator.on_leadership(0, FakePartition())
+    member = harness.member(group=NAME)
+    harness.stable(member)
+    harness.coordinator.on_leadership(2, old)
+    harness.advance(0)
+    assert harness.offsets(NAME) == {("t", 0): 7}
+    assert member.commit(8) == 0
+
+
 async def test_the_original_stays_until_the_copy_is_committed() -> None:
     harness, old = await old_log()
     new = FakePartition()

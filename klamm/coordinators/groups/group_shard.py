@@ -237,7 +237,7 @@ class GroupShard:
 
     def loaded(self, image: MetadataImage) -> Iterator[Command]:
         self.topics.update(image, has_new_topics=True)
-        moves = self._moves()  # before the first pause, so that no request finds a target shard without its groups
+        moves = self._moves()  # before the first pause, so that their empty target partitions count as loading
         for group_ids in in_parts(list(self.groups), GROUPS_PER_STEP):
             yield partial(self.start_sessions, group_ids)
         yield from moves

@@ -59,8 +59,7 @@ class MisplacedGroups:
         runtime = self._runtime()
 
         def copy(shard: GroupShard) -> Decision[int, Entry]:
-            # If the target already has the group, its offsets are newer.
-            return Decision(errors.NONE, [] if group_id in shard.groups else _copies(group_id, source), is_atomic=False)
+            return Decision(errors.NONE, _copies(group_id, source, shard), is_atomic=False)
 
         def copied(code: int | Exception) -> None:
             if code != errors.NONE:
@@ -78,14 +77,19 @@ class MisplacedGroups:
         return Decision(None)
 
 
-def _copies(group_id: str, source: GroupShard) -> list[Entry]:
-    """Build the records that recreate a group and its offsets. A classic group keeps its members."""
+def _copies(group_id: str, source: GroupShard, target: GroupShard) -> list[Entry]:
+    """Build the records that recreate a group and its offsets in `target`. A classic group keeps its members.
+
+    A client may have used the group in `target` before the move. Its members and offsets there are newer, and stay.
+    """
     records: list[Entry] = []
     group = source.groups.get(group_id)
-    if isinstance(group, ClassicGroup) and group.protocol_type is not None:
+    if isinstance(group, ClassicGroup) and group.protocol_type is not None and group_id not in target.groups:
         records.append(group_record(group, {member.member_id: member.assignment for member in group.members.values()}))
     for topic, partitions in source.offset_table.topics(group_id).items():
         for index, offset in partitions.items():
+            if target.offset_table.get(group_id, topic, index) is not None:
+                continue
             value = OffsetCommitValue(
                 offset=offset.offset,
                 leader_epoch=offset.leader_epoch,

@@ -25,7 +25,7 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.log.state_machine import Decision, Driver
 from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Lane, run_to_completion
+from klamm.runtime.steps import Lane, Work, run_to_completion
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -192,7 +192,7 @@ class CoordinatorRuntime(Generic[S]):
             exc_info=None if is_expected else error,
         )
 
-    def _activate(self, led: _LedPartition[S], shard: S, end_offset: int) -> Iterator[None]:
+    def _activate(self, led: _LedPartition[S], shard: S, end_offset: int) -> Work[None]:
         settings = self._settings
         shard_log = CoordinatorLog(led.partition, self._kafka_clock, settings.compression, shard.begin_batch)
         driver: Driver[Entry] = Driver(
@@ -340,7 +340,7 @@ class CoordinatorRuntime(Generic[S]):
         led = self._led.get(index)
         if led is not None and led.active is not None:
             return led.active
-        # A shard that is still loading may have state that belongs into this one, such as a misplaced group.
+        # A shard that is still loading may have state that belongs in this one, such as a misplaced group.
         if led is not None and led.state is ShardState.UNUSED and not self.is_loading:
             shard = self._new_shard(index, led.partition)
             run_to_completion(self._activate(led, shard, led.partition.log_start_offset))
