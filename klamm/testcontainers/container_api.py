@@ -23,7 +23,9 @@ from klamm.testcontainers.shell.interpreter import Shell, Streams
 
 NO_CONTENT: Final = Response(204)
 _CANNOT_RUN: Final = 127
-_HEAD_POLL_S, _HEAD_POLLS_MAX = 0.02, 100
+_HEAD_POLLS_MAX: Final = 100
+_HEAD_POLL_S: Final = 0.02
+"""The pause between two checks whether a client has read. If the system cannot tell, klamm pauses once."""
 
 
 def is_set(request: Request, name: str) -> bool:

@@ -185,7 +185,7 @@ class Inventory:
         has_zookeeper = any(self.image_of(each) is IMAGES["zookeeper"] for each in self._created)
         if not has_zookeeper and not any("zookeeper" in each.config.get("Image", "") for each in self.real):
             for image in (each.config["Image"] for each in brokers if each.lacked_zookeeper):
-                yield f"{image} was told to use a ZooKeeper, but none was started. klamm needs none, unlike Kafka"
+                yield f"{image} was told to use a ZooKeeper, but the tests started none. Kafka would need it"
         if not has_failed:
             return
         for container in self._created:

@@ -73,12 +73,13 @@ def _plan(shell: Shell, file: str | None, overrides: Mapping[str, str]) -> Node:
         raise Refused(f"klamm's containers do not support the variable {name}")
     environ = with_file_contents(shell.environ | files.variables)
     image.link_mounted_files(environ, files.is_real_in_mount)
+    is_generated = file in (None, _GENERATED_FILE)
     if file is None or (file in _STOCK_FILES and not files.real(file).exists()):
         file = _settings_file(files, environ)
     if "/confluent-local" in container.config["Image"]:
         # A default variable would override the file, and could replace a secured listener. The real image writes its
         # defaults into one file, so overrides of that file only add to them.
-        given = {*image.read_settings(file, files.variables), *(() if file in (None, _GENERATED_FILE) else overrides)}
+        given = {*image.read_settings(file, files.variables), *(() if is_generated else overrides)}
         if given.isdisjoint([*map(setting_name, _CONFLUENT_LOCAL), "broker.id", "security.inter.broker.protocol"]):
             environ = _CONFLUENT_LOCAL | environ
     settings = image.read_settings(file, environ) | dict(overrides)

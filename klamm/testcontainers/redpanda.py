@@ -137,6 +137,15 @@ def _as_list(value: Any) -> list[dict[str, Any]]:
     return [value] if isinstance(value, dict) else list(value or ())
 
 
+def _is_sensitive(name: str, value: Any) -> bool:
+    """Return whether a property must not be ignored, because of its name or of a property inside its value."""
+    if isinstance(value, dict) and any(_is_sensitive(str(key), each) for key, each in value.items()):
+        return True
+    if isinstance(value, list) and any(_is_sensitive(name, each) for each in value):
+        return True
+    return value is not False and _SENSITIVE.search(name) is not None
+
+
 def _yaml(source: str, content: bytes) -> dict[str, Any]:
     try:
         found = YAML(typ="safe", pure=True).load(content) or {}
@@ -244,7 +253,7 @@ async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
     except (AttributeError, TypeError, ValueError) as error:
         raise Refused(f"klamm cannot read Redpanda's configuration: {error!r}") from None
     for name in sorted(name for name in properties.unread if not _IRRELEVANT.fullmatch(name)):
-        if _SENSITIVE.search(name) and properties.unread[name] is not False:
+        if _is_sensitive(name, properties.unread[name]):
             raise Refused(f"klamm does not support Redpanda's {name.removeprefix('redpanda.')}")
         container.warn(f"Redpanda's {name.removeprefix('redpanda.')} has no effect")
     data = container.files.writable("/var/lib/redpanda/data")

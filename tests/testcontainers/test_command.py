@@ -126,4 +126,4 @@ def test_a_zookeeper_that_never_starts_is_named_at_the_end(starts_zookeeper):
         wait_until(lambda: b"Kafka Server started" in broker.logs(), "the broker", timeout_s=60)
         if starts_zookeeper:
             endpoint.run("confluentinc/cp-zookeeper")
-        assert ("but none was started" in endpoint.end()) != starts_zookeeper
+        assert ("but the tests started none" in endpoint.end()) != starts_zookeeper

@@ -364,6 +364,7 @@ def test_redpanda_with_tls_users_and_authorization(endpoint, tmp_path):
 REGISTRY = {"image": "confluentinc/cp-schema-registry"}
 NODE_FILE = "/etc/redpanda/redpanda.yaml"
 PROXY_WITH_TLS = "pandaproxy: {pandaproxy_api_tls: [{enabled: true, cert_file: /pem, key_file: /pem}]}"
+SASL = '{"port":9092,"authentication_method":"sasl"}'
 START = "redpanda start --kafka-addr a://0.0.0.0:9092"
 
 
@@ -391,6 +392,8 @@ START = "redpanda start --kafka-addr a://0.0.0.0:9092"
         ({"image": REDPANDA, "command": f"{START} --config /own.yaml"}, "Redpanda's config"),
         ({"image": REDPANDA, "command": [*START.split(), '--set=redpanda={"oidc_url":"x"}']}, "Redpanda's oidc_url"),
         ({"image": REDPANDA, "files": {NODE_FILE: "redpanda: {kafka_api_tls: {enabled: true}}"}}, "without key_file"),
+        ({"image": REDPANDA, "command": [*START.split(), f"--set=redpanda.kafka_api[0]={SASL}"]}, "kafka_api[0]"),
+        ({"image": REDPANDA, "command": [*START.split(), f"--set=redpanda.other=[{SASL}]"]}, "Redpanda's other"),
         ({"image": REDPANDA, "command": f"{START} -v"}, "`-v`"),
         ({"image": REDPANDA, "environment": {"REDPANDA_KAFKA_ADDRESS": "a:1"}}, "REDPANDA_KAFKA_ADDRESS"),
         ({"image": REDPANDA, "files": {NODE_FILE: PROXY_WITH_TLS, "/pem": "text"}}, "pandaproxy_api_tls"),
@@ -488,9 +491,10 @@ def test_confluent_local_has_its_own_default_listeners(endpoint):
 )
 def test_only_the_generated_file_keeps_the_defaults_of_confluent_local_beside_an_override(endpoint, file, override):
     command = f"kafka-server-start {file} --override {override}"
-    container = endpoint.run("confluentinc/confluent-local:7.5.0", {file: "num.partitions=3"}, command=command)
-    wait_for_log(container)
-    assert container.exec_run("kafka-topics --bootstrap-server localhost:29092 --list") == (0, b"")
+    for files in ({file: "num.partitions=3"}, {}):
+        container = endpoint.run("confluentinc/confluent-local:7.5.0", files, command=command)
+        wait_for_log(container)
+        assert container.exec_run("kafka-topics --bootstrap-server localhost:29092 --list") == (0, b"")
 
 
 def test_the_defaults_of_confluent_local_do_not_replace_a_secured_listener(endpoint):
