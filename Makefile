@@ -5,9 +5,9 @@ VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.dev-installed
 PIP := $(BIN)/python -m pip --disable-pip-version-check
-# uv installs much faster than pip. It does not read pip's settings, so it is not used if they choose a package index.
-UV ?= $(shell $(PIP) config list | grep -q index || command -v uv)
-WITH_UV = $(UV) pip install --quiet --python $(BIN)/python --reinstall-package klamm --editable
+# uv installs much faster than pip. It does not read pip's settings, so an index or a constraint there rules it out.
+UV = $(shell $(PIP) config list | grep -qE 'index|constraint' || command -v uv)
+WITH_UV = "$(UV)" pip install --quiet --python $(BIN)/python --reinstall-package klamm --editable
 # Compiling all modules of all packages would take most of the time.
 WITH_PIP := $(PIP) install --quiet --no-compile --editable
 install = $(if $(UV),$(WITH_UV) '$(1)' || )$(WITH_PIP) '$(1)'
