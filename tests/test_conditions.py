@@ -68,7 +68,8 @@ def test_the_parallel_run_shows_its_progress_before_a_process_ends(tmp_path):
         output = b""
         try:
             while b"about 75 % of the tests are done" not in output:
-                assert (more := os.read(reader, 4096)), output
+                more = os.read(reader, 4096)
+                assert more and output.count(b"\r") < 100, output  # a line each second
                 output += more
         finally:
             (tmp_path / "go").write_text("")

@@ -5,6 +5,7 @@
 
 Without a command, it measures how long Testcontainers for Python waits for a broker. With one, it measures that test
 suite. Kafka's image is built from its jars, and neither side's time includes pulling an image or starting Ryuk.
+Because there is no Ryuk, the suite must stop its containers itself.
 """
 
 from __future__ import annotations
@@ -53,7 +54,8 @@ def _kafka_as(engine: Engine, release: str, name: str) -> Iterator[None]:
 def _check_idle(engine: Engine) -> None:
     """Raise RuntimeError if a container is running, such as one that the tests have left for Ryuk to remove."""
     if running := engine.run("ps", "--format", "{{.Names}}").split():
-        raise RuntimeError(f"these containers would slow down the next round: {', '.join(running)}")
+        way_out = "Remove them, and make the tests stop their containers"
+        raise RuntimeError(f"these containers would slow down the next round: {', '.join(running)}. {way_out}")
 
 
 def _run(command: Sequence[str], environment: Mapping[str, str]) -> tuple[float, str]:

@@ -101,7 +101,7 @@ def _measure_suite(tests: int) -> bool:
         print(f"{tests} Go tests on {broker}: {total_ms[broker]:.0f} ms of CPU, {later}")
     to_kfake, to_one = total_ms["klamm"] / max(total_ms["kfake"], 1), each_ms["klamm"] / max(each_ms["klamm-1"], 1)
     print(f"klamm takes {to_kfake:.1f} times the CPU of kfake (goal {KFAKE_RATIO_MAX})")
-    print(f"a later test takes {to_one:.2f} times the CPU with one offsets partition (goal {PARTITIONS_RATIO_MAX})")
+    print(f"50 offsets partitions take {to_one:.2f} times as much CPU as one (goal {PARTITIONS_RATIO_MAX})")
     return to_kfake <= KFAKE_RATIO_MAX and to_one <= PARTITIONS_RATIO_MAX
 
 
