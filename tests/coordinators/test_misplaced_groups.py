@@ -10,6 +10,7 @@ from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 from tests.coordinators.group_harness import SETTINGS, FakePartition, GroupHarness
+from tests.coordinators.test_transactional_offsets import commit, end
 
 NAME = "shared"  # partition 0 of 3; it was 2
 
@@ -82,6 +83,20 @@ async def test_a_member_that_joins_before_the_move_gets_the_offsets_afterwards()
     harness.advance(0)
     assert harness.offsets(NAME) == {("t", 0): 7}
     assert member.commit(8) == 0
+
+
+@pytest.mark.parametrize(("is_commit", "offset"), [(True, 9), (False, 7)])
+async def test_a_move_waits_for_an_open_transaction_in_the_target(is_commit: bool, offset: int) -> None:
+    harness, old = await old_log()
+    harness.coordinator = coordinator(harness.clock)
+    harness.coordinator.on_leadership(0, FakePartition())
+    assert commit(harness, 9, group=NAME) == 0
+    harness.coordinator.on_leadership(2, old)
+    harness.advance(0)
+    assert end(harness, is_commit) == 0
+    harness.coordinator.on_leadership(2, old)
+    harness.advance(0)
+    assert harness.offsets(NAME) == {("t", 0): offset}
 
 
 async def test_the_original_stays_until_the_copy_is_committed() -> None:

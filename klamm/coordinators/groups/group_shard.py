@@ -237,7 +237,8 @@ class GroupShard:
 
     def loaded(self, image: MetadataImage) -> Iterator[Command]:
         self.topics.update(image, has_new_topics=True)
-        moves = self._moves()  # before the first pause, so that their empty target partitions count as loading
+        # Find the moves before the first yield, so that an empty target partition counts as loading from now on.
+        moves = self._moves()
         for group_ids in in_parts(list(self.groups), GROUPS_PER_STEP):
             yield partial(self.start_sessions, group_ids)
         yield from moves

@@ -59,6 +59,10 @@ class MisplacedGroups:
         runtime = self._runtime()
 
         def copy(shard: GroupShard) -> Decision[int, Entry]:
+            # A copy would follow the offset of an open transaction in the log, and so win over it. The original stays
+            # until the move is tried again, when the next shard loads.
+            if shard.offset_table.has_pending(group_id):
+                return Decision(errors.CONCURRENT_TRANSACTIONS)
             return Decision(errors.NONE, _copies(group_id, source, shard), is_atomic=False)
 
         def copied(code: int | Exception) -> None:
