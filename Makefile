@@ -5,7 +5,8 @@ VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.dev-installed
 PIP := $(BIN)/python -m pip --disable-pip-version-check
-# uv installs much faster than pip. It does not read pip's settings, so an index or a constraint there rules it out.
+# uv installs much faster than pip, but ignores pip's settings. It is not used if they name an index or constraints.
+unexport UV
 UV = $(shell $(PIP) config list | grep -qE 'index|constraint' || command -v uv)
 WITH_UV = "$(UV)" pip install --quiet --python $(BIN)/python --reinstall-package klamm --editable
 # Compiling all modules of all packages would take most of the time.

@@ -25,7 +25,7 @@ NO_CONTENT: Final = Response(204)
 _CANNOT_RUN: Final = 127
 _HEAD_POLLS_MAX: Final = 100
 _HEAD_POLL_S: Final = 0.02
-"""The pause between two checks whether a client has read. If the system cannot tell, klamm pauses once."""
+"""The interval between checks of whether a client has read. If the OS cannot tell, klamm waits one interval."""
 
 
 def is_set(request: Request, name: str) -> bool:
