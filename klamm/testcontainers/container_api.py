@@ -25,7 +25,10 @@ NO_CONTENT: Final = Response(204)
 _CANNOT_RUN: Final = 127
 _HEAD_POLLS_MAX: Final = 100
 _HEAD_POLL_S: Final = 0.02
-"""The interval between checks of whether a client has read. If the OS cannot tell, klamm waits one interval."""
+"""The interval between checks of whether the client has read the response's head.
+
+If the OS cannot tell, klamm waits one interval.
+"""
 
 
 def is_set(request: Request, name: str) -> bool:

@@ -138,7 +138,10 @@ def _as_list(value: Any) -> list[dict[str, Any]]:
 
 
 def _is_sensitive(name: str, value: Any) -> bool:
-    """Return whether a property's name, or a key nested in its value, matches `_SENSITIVE`. `false` is harmless."""
+    """Return whether a property's name, or a key nested in its value, matches `_SENSITIVE`.
+
+    Properties that are set to `false` do not count.
+    """
     if isinstance(value, dict) and any(_is_sensitive(str(key), each) for key, each in value.items()):
         return True
     if isinstance(value, list) and any(_is_sensitive(name, each) for each in value):

@@ -87,16 +87,20 @@ async def test_a_member_that_joins_before_the_move_gets_the_offsets_afterwards()
 
 @pytest.mark.parametrize(("is_commit", "offset"), [(True, 9), (False, 7)])
 async def test_a_move_waits_for_an_open_transaction_in_the_target(is_commit: bool, offset: int) -> None:
-    harness, old = await old_log()
+    harness = GroupHarness()
+    assert [harness.commit(NAME, 7), harness.commit(NAME, 5, partition=1)] == [0, 0]
+    harness.coordinator.close()
+    old = harness.partition
     harness.coordinator = coordinator(harness.clock)
     harness.coordinator.on_leadership(0, FakePartition())
     assert commit(harness, 9, group=NAME) == 0
     harness.coordinator.on_leadership(2, old)
     harness.advance(0)
+    assert harness.offsets(NAME) == {("t", 1): 5}
     assert end(harness, is_commit) == 0
     harness.coordinator.on_leadership(2, old)
     harness.advance(0)
-    assert harness.offsets(NAME) == {("t", 0): offset}
+    assert harness.offsets(NAME) == {("t", 0): offset, ("t", 1): 5}
 
 
 async def test_the_original_stays_until_the_copy_is_committed() -> None:

@@ -1,7 +1,8 @@
 """Moves groups to the `__consumer_offsets` partition in which Kafka looks for them.
 
 Earlier klamm versions chose a different partition if a group id's hash was negative, so their data directories have
-these groups in the wrong partition. A group is moved as soon as this broker leads both partitions.
+these groups in the wrong partition. A group is moved as soon as this broker leads both partitions. If the
+group has an open transaction in the target, the move finishes when this broker next loads a shard, as after a restart.
 """
 
 from __future__ import annotations
@@ -59,13 +60,18 @@ class MisplacedGroups:
         runtime = self._runtime()
 
         def copy(shard: GroupShard) -> Decision[int, Entry]:
-            # A copy would follow the offset of an open transaction in the log, and so win over it. The original stays
-            # until the move is tried again, when the next shard loads.
-            if shard.offset_table.has_pending(group_id):
-                return Decision(errors.CONCURRENT_TRANSACTIONS)
-            return Decision(errors.NONE, _copies(group_id, source, shard), is_atomic=False)
+            # A copied offset would be later in the log than an open transaction's, and would override it. Such offsets
+            # are skipped, and the original is kept. The move is retried when this broker next loads a shard.
+            pending = shard.offset_table.pending(group_id)
+            must_wait = any(source.offset_table.get(group_id, *key) is not None for key in pending)
+            code = errors.CONCURRENT_TRANSACTIONS if must_wait else errors.NONE
+            return Decision(code, _copies(group_id, source, shard), is_atomic=False)
 
         def copied(code: int | Exception) -> None:
+            if code == errors.CONCURRENT_TRANSACTIONS:
+                way_out = "restart the broker after the transaction has ended"
+                log.warning("an open transaction keeps group %s from moving completely: %s", group_id, way_out)
+                return
             if code != errors.NONE:
                 log.warning("cannot move group %s to partition %d, error %s", group_id, target.index, code)
                 return
@@ -92,7 +98,8 @@ def _copies(group_id: str, source: GroupShard, target: GroupShard) -> list[Entry
         records.append(group_record(group, {member.member_id: member.assignment for member in group.members.values()}))
     for topic, partitions in source.offset_table.topics(group_id).items():
         for index, offset in partitions.items():
-            if target.offset_table.get(group_id, topic, index) is not None:
+            key = group_id, topic, index
+            if target.offset_table.get(*key) is not None or target.offset_table.is_pending(*key):
                 continue
             value = OffsetCommitValue(
                 offset=offset.offset,
