@@ -1,8 +1,10 @@
 """Moves groups to the `__consumer_offsets` partition in which Kafka looks for them.
 
 Earlier klamm versions chose a different partition if a group id's hash was negative, so their data directories have
-these groups in the wrong partition. A group is moved as soon as this broker leads both partitions. If the
-group has an open transaction in the target, the move finishes when this broker next loads a shard, as after a restart.
+these groups in the wrong partition. A group is moved as soon as this broker leads both partitions.
+
+Offsets that an open transaction in the target also commits stay in the source. The move is retried whenever this broker
+loads a shard, as after a restart, and finishes once the transaction has ended.
 """
 
 from __future__ import annotations
