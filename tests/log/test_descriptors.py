@@ -137,7 +137,7 @@ def test_an_append_without_a_descriptor_has_not_happened(harness: Any, is_follow
     for number in range(first):
         harness.append(log, harness.batch(producer_id=1, producer_epoch=0, base_sequence=number))
     log = harness.open()
-    disk.fail("open", errno.EMFILE)
+    disk.fail("open" if first else "create", errno.EMFILE)
     with pytest.raises(TooManyOpenFiles):
         if is_follower:
             log.append_as_follower(_fetched(harness, first, first + 2))

@@ -184,20 +184,6 @@ def test_closing_unchanged_logs_writes_only_checkpoints(harness: Any) -> None:
     }  # fmt: skip
 
 
-@pytest.mark.parametrize("is_killed", [False, True])
-def test_an_empty_log_has_index_files_after_a_clean_shutdown(harness: Any, is_killed: bool) -> None:
-    dirs = harness.started()
-    dirs.create("empty", 0, ID, LogConfig())
-    if is_killed:
-        crash(dirs)
-        dirs = harness.started()
-    dirs.close(1)
-    assert harness.disk.list_directory("/data/empty-0") == [
-        "00000000000000000000.index", "00000000000000000000.log", "00000000000000000000.timeindex",
-        "partition.metadata",
-    ]  # fmt: skip
-
-
 def test_long_names(harness: Any) -> None:
     dirs = harness.started()
     dirs.create("x" * 249, 0, ID, LogConfig())
@@ -215,9 +201,9 @@ def test_a_new_partition_waits_for_the_syncs_of_the_old_one(harness: Any) -> Non
     dirs.delete("t", 0)
     assert len(flusher)
     fresh = dirs.create("t", 0, OTHER, LogConfig())
-    assert harness.disk.list_directory("/data/t-0") == ["00000000000000000000.log"]
+    assert harness.disk.list_directory("/data/t-0") == []
     flusher.run_all()
-    assert harness.disk.list_directory("/data/t-0") == ["00000000000000000000.log", "partition.metadata"]
+    assert harness.disk.list_directory("/data/t-0") == ["partition.metadata"]
     assert not dirs.directories[0].failure and not fresh.is_offline
 
 
@@ -279,6 +265,7 @@ def test_retention_that_waits_for_a_sync_spares_a_new_partition_of_that_name(har
     dirs.check_retention(harness.clock.time_ms())
     dirs.delete("t", 0)
     fresh = dirs.create("t", 0, OTHER, LogConfig())
+    harness.append(fresh)
     flusher.run_all()
     harness.clock.advance(0)
     assert harness.disk.exists(fresh.active_segment.path) and not fresh.is_offline

@@ -97,7 +97,8 @@ class FlushState:
                 paths.append(segment.txn_index.path)
         # After a crash the indexes of the segment with the recovery point are rebuilt, so they are not written.
         indexes = [w for segment in segments if segment.is_sealed and (w := segment.index_writes()) is not None]
-        has_new_files, self.has_new_files = self.has_new_files or bool(indexes), False
+        has_new_files = self.has_new_files or bool(indexes)
+        self.has_new_files = not all_segments.last.has_file  # a later flush must sync the name of that file
 
         def work() -> None:
             for path in paths:

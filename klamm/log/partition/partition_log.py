@@ -1084,7 +1084,7 @@ class PartitionLog:
         if not is_empty and (not is_synced or flushing.has_new_files or self.epochs.dirty):
             self._flush_job(end_offset)()
         for segment in self.segments:
-            # An empty log needs index files too: after a clean shutdown, Kafka logs an error if they are missing.
+            # An empty segment file needs its indexes too: after a clean shutdown, Kafka logs an error without them.
             if (segment.size or segment is active) and (writes := segment.index_writes()) is not None:
                 writes()
                 flushing.has_new_files = True

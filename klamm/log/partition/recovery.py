@@ -90,7 +90,7 @@ def open_log(
     if stored_topic_id is None and names:
         stored_topic_id = partition_metadata.read_topic_id(disk, f"{directory}/{partition_metadata.FILE}")
     now_ms = log_dir.clock.time_ms()
-    if names:
+    if names and names != [partition_metadata.FILE]:
         forget_before_ms = now_ms - log_dir.producer_id_expiration_ms
         offsets = recovery_point, log_start_offset, cleaned_offset
         loaded = _load(disk, directory, names, config, is_clean, *offsets, now_ms, forget_before_ms, obsolete)
@@ -143,8 +143,11 @@ class _LoadedLog(NamedTuple):
 
 
 def _create(disk: Disk, directory: str, config: LogConfig, offset: int, now_ms: int) -> _LoadedLog:
-    """Start a log at `offset` in an empty directory."""
-    segment = LogSegment.create(disk, directory, offset, now_ms, config.preallocated_bytes)
+    """Start a log at `offset` in a directory that has no segments. Most logs get their first file with a record."""
+    if offset or config.preallocated_bytes:
+        segment = LogSegment.create(disk, directory, offset, now_ms, config.preallocated_bytes)
+    else:
+        segment = LogSegment.without_file(disk, directory, now_ms)
     producers = ProducerState()
     producers.map_end_offset = offset
     return _LoadedLog([segment], LeaderEpochs(), producers, offset, offset, offset, None)

@@ -103,9 +103,18 @@ class LogSegment(SegmentFile):
             file.truncate(0)  # truncating an empty file would make ext4 write out all of it at the close
         if preallocated_bytes:
             segment.preallocate(preallocated_bytes)
-        segment._offset_index = OffsetIndex(base_offset)
-        segment._time_index = TimeIndex(base_offset)
-        segment._max_timestamp = NO_TIMESTAMP
+        segment.reset()
+        return segment
+
+    @classmethod
+    def without_file(cls, disk: Disk, directory: str, created_ms: int) -> LogSegment:
+        """Return an empty segment at offset 0, whose file the first append will create.
+
+        A segment at a higher offset needs its file at once, because only the file's name records that offset.
+        """
+        segment = cls(disk, directory, 0, 0, created_ms)
+        segment.has_file = False
+        segment.reset()
         return segment
 
     # -- appending --
@@ -365,6 +374,8 @@ class LogSegment(SegmentFile):
 
     def index_writes(self) -> Callable[[], None] | None:
         """Return a job that writes and syncs the index files on any thread, or None if they are up to date."""
+        if not self.has_file:
+            return None
         jobs: list[tuple[str, int, bytes]] = []
         if self._offset_index is not None and (rows := self._offset_index.unwritten()) is not None:
             jobs.append((self._stem + OFFSET_INDEX_SUFFIX, *rows))

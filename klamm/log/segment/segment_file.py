@@ -69,6 +69,7 @@ class SegmentFile:
         "_lent_views",
         "_stem",
         "_view",
+        "has_file",
         "is_preallocated",
         "is_sealed",
         "size",
@@ -81,6 +82,8 @@ class SegmentFile:
         self.size = self.written_size = size
         self.is_sealed = False
         self.is_preallocated = False
+        self.has_file = True
+        """Whether the `.log` file exists. A new log has none until `file` is first used."""
         self._file: File | None = None
         self._view: memoryview | None = None
         """A view of the mapped file. It covers the size that the file had when it was mapped."""
@@ -101,10 +104,11 @@ class SegmentFile:
 
     @property
     def file(self) -> File:
-        """The `.log` file, opened when first needed."""
+        """The `.log` file, opened or created when first needed."""
         file = self._file
         if file is None:
-            file = self._file = self._disk.open(self.path)
+            file = self._file = self._disk.open(self.path, create=not self.has_file)
+            self.has_file = True
             if self.is_sealed:
                 OPENED.add(self)
         return file
