@@ -7,6 +7,7 @@ where an explicitly set value is reported with the source DEFAULT_CONFIG.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from functools import cache
 from typing import Final
 
 from klamm.metadata.controller.hash_order import in_hash_order
@@ -139,12 +140,19 @@ def created_topic_configs(layers: Layers) -> list[ConfigEntry]:
     layer before the next layer is tried. For example, retention.ms has the source STATIC_BROKER_CONFIG if
     log.retention.hours is set in the properties file.
     """
-    entries = []
-    for name, key in sorted(definitions(TOPIC).items()):
-        if not key.internal or name in layers.resource:
-            value, source = _first_layer(key, layers)
-            entries.append(ConfigEntry(name, value, source, TYPE_CODES[key.type], False, False, ()))
-    return entries
+    keys = definitions(TOPIC)
+    changed = [*layers.keys_set_by_broker(TOPIC), *(keys[name] for name in layers.resource if name in keys)]
+    entries = _default_topic_configs() | {key.name: _created_entry(key, layers) for key in changed}
+    return [entry for name, entry in entries.items() if not keys[name].internal or name in layers.resource]
+
+
+@cache
+def _default_topic_configs() -> dict[str, ConfigEntry]:
+    return {name: _created_entry(key, Layers()) for name, key in sorted(definitions(TOPIC).items())}
+
+
+def _created_entry(key: ConfigKey, layers: Layers) -> ConfigEntry:
+    return ConfigEntry(key.name, *_first_layer(key, layers), TYPE_CODES[key.type], False, False, ())
 
 
 def _first_layer(key: ConfigKey, layers: Layers) -> tuple[str | None, int]:

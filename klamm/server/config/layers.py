@@ -8,11 +8,12 @@ the metadata.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from functools import cache
 from types import MappingProxyType
 from typing import Final
 
 from klamm.server.config.definitions import BROKER, GROUP, TOPIC, Kind, definitions
-from klamm.server.config.keys import Required, Value
+from klamm.server.config.keys import ConfigKey, Required, Value
 from klamm.server.config.values import parse
 from klamm.tuples import NamedTuple
 
@@ -59,6 +60,11 @@ class Layers(NamedTuple):
             return parse(key, text)
         return None if isinstance(key.default, Required) else key.default
 
+    def keys_set_by_broker(self, kind: Kind) -> list[ConfigKey]:
+        """Return the topic or group keys that have a synonym in one of the broker's layers."""
+        names = {*self.static, *self.dynamic_default, *self.dynamic_broker}
+        return [key for key in definitions(kind).values() if not names.isdisjoint(key.synonyms)]
+
     def integer(self, name: str) -> int:
         value = self.broker_value(name)
         assert isinstance(value, int)
@@ -85,15 +91,20 @@ def inherited_values(kind: Kind, layers: Layers) -> dict[str, Value | None]:
     A key inherits its value from the corresponding broker settings (its synonyms). A key that has no synonyms gets its
     default.
     """
-    values: dict[str, Value | None] = {}
-    for key in definitions(kind).values():
-        value = first_with_unit(key.synonyms, layers.broker_value) if key.synonyms else key.default
-        if key.name == "retention.ms" and isinstance(value, int):
-            # Brokers accept any negative value for "no limit", topics only -1.
-            value = max(value, -1)
-        assert not isinstance(value, Required)
-        values[key.name] = value
-    return values
+    return _default_values(kind) | {key.name: _inherited(key, layers) for key in layers.keys_set_by_broker(kind)}
+
+
+@cache
+def _default_values(kind: Kind) -> dict[str, Value | None]:
+    return {key.name: _inherited(key, Layers()) for key in definitions(kind).values()}
+
+
+def _inherited(key: ConfigKey, layers: Layers) -> Value | None:
+    value = first_with_unit(key.synonyms, layers.broker_value) if key.synonyms else key.default
+    if key.name == "retention.ms" and isinstance(value, int):
+        return max(value, -1)  # brokers accept any negative value for "no limit", topics only -1
+    assert not isinstance(value, Required)
+    return value
 
 
 def resource_values(kind: Kind, layers: Layers) -> dict[str, Value | None]:
