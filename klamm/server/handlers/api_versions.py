@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final
 
 from klamm.kproto import apis, errors
@@ -34,7 +34,9 @@ _SOFTWARE_SINCE: Final = 3
 _PRODUCE_LOW: Final = 0  # Kafka advertises 0, because librdkafka infers compression support from it
 _TRANSACTIONS_V2: Final = {apis.PRODUCE: 12, apis.END_TXN: 5, apis.TXN_OFFSET_COMMIT: 5}
 
-_Key = tuple[str, int, bytes, bool, int, int, int, tuple[tuple[str, int], ...], tuple[tuple[int, tuple[int, int]], ...]]
+_Ranges = tuple[tuple[int, tuple[int, int]], ...]
+"""Pairs of an API key and its (min, max) versions."""
+_Key = tuple[str, int, bytes, bool, int, int, int, tuple[tuple[str, int], ...], _Ranges]
 _encoded: dict[_Key, bytes] = {}
 _ENCODED_MAX: Final = 64
 _REQUEST_BYTES_MAX: Final = 256
@@ -80,15 +82,10 @@ def handle(broker: Broker, context: RequestContext, request: ApiVersionsRequest)
     on_controller = context.listener_name in broker.config.listeners.controller_names
     controller = None if on_controller else broker.controller.versions
     highest = partial(broker.highest_version, client_id=context.client_id)
-    response = ApiVersionsResponse(
-        error_code=errors.NONE,
-        api_keys=[
-            ApiVersionsResponse.ApiVersion(api_key=api.key, min_version=low, max_version=high)
-            for api in served_apis(apis.CONTROLLER if on_controller else apis.BROKER)
-            for low, high in (_versions(api, api.high if on_controller else highest(api.key), controller),)
-            if max(low, api.low) <= high
-        ],
-    )
+    limits = () if on_controller else tuple((key, highest(key)) for key in broker.version_limits or ())
+    listener = apis.CONTROLLER if on_controller else apis.BROKER
+    rows = _rows(listener, limits, None if controller is None else tuple(controller.items()))
+    response = ApiVersionsResponse(error_code=errors.NONE, api_keys=list(rows))
     if context.api_version >= 3:
         has_v2 = on_controller or all(highest(key) >= version for key, version in _TRANSACTIONS_V2.items())
         _add_features(broker, context.api_version, response, None if has_v2 else TRANSACTION_VERSION)
@@ -96,6 +93,23 @@ def handle(broker: Broker, context: RequestContext, request: ApiVersionsRequest)
             own = ApiVersionsResponse.SupportedFeatureKey(name=KLAMM_FEATURE, min_version=1, max_version=1)
             response.supported_features.append(own)
     return response
+
+
+@lru_cache(maxsize=16)
+def _rows(
+    listener: int, limits: tuple[tuple[int, int], ...], controller: _Ranges | None
+) -> tuple[ApiVersionsResponse.ApiVersion, ...]:
+    """Return the APIs to advertise. Responses share these rows, so do not modify them.
+
+    `limits` has the highest versions that the client may use, and `controller` the versions of the active controller.
+    """
+    highest, forwarded = dict(limits), None if controller is None else dict(controller)
+    return tuple(
+        ApiVersionsResponse.ApiVersion(api_key=api.key, min_version=low, max_version=high)
+        for api in served_apis(listener)
+        for low, high in (_versions(api, highest.get(api.key, api.high), forwarded),)
+        if max(low, api.low) <= high
+    )
 
 
 def _versions(api: Api, high: int, controller: Mapping[int, tuple[int, int]] | None) -> tuple[int, int]:
