@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode, admit_clients
 from klamm.control.errors import ControlError
+from klamm.launch.node import NodeInProcess
 from klamm.launch.spec import SHARED
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SystemEntropy
@@ -136,7 +137,8 @@ async def open_port(
     for node in nodes:
         _keep_ports(node)
     secret = new_secret(SystemEntropy()) if is_private else ""
-    port = ControlPort(cluster, TcpNetwork(), brokers[0].plan.config(), plan.spec.http_hosts, secret)
+    config = brokers[0].node.config if isinstance(brokers[0], NodeInProcess) else brokers[0].plan.config()
+    port = ControlPort(cluster, TcpNetwork(), config, plan.spec.http_hosts, secret)
     resources.push_async_callback(port.close)
     return await port.open(address)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import re
 import threading
 import weakref
 from collections.abc import Callable, Coroutine, Mapping
@@ -339,7 +338,7 @@ class ClusterThread:
                 spec = spec._replace(memory=False, data_dir=self._temporary_directory(resources))
         # These variables are meant for the user's other brokers, not for a test cluster.
         given = os.environ if self._environ is None else self._environ
-        environ = {name: value for name, value in given.items() if not re.match("KAFKA_|CLUSTER_ID$", name)}
+        environ = {name: given[name] for name in given if not name.startswith("KAFKA_") and name != "CLUSTER_ID"}
         plan = plan_cluster(spec, environ, ports)
         if not self._as_processes and len(plan.nodes) > 1:  # a test that holds the GIL stalls all nodes at once
             new_node = partial(NodeInProcess, clock=RunningClock(SystemClock(asyncio.get_running_loop())))

@@ -55,6 +55,9 @@ def ring_of(api_key: int) -> int:
     return 0 if api_key == apis.PRODUCE else 1 if api_key in (apis.FETCH, apis.SHARE_FETCH) else 2
 
 
+_RING_BY_API: Final = tuple(map(ring_of, range(256)))
+
+
 class Entry:
     """A request and its response, or several Produce requests that native code has served together.
 
@@ -124,7 +127,7 @@ class RequestRecorder:
     def __init__(self, topic_names: Callable[[], Mapping[bytes, str]]) -> None:
         self.topic_names = topic_names
         self.rings = Ring(), Ring(), Ring()
-        self.by_api = [self.rings[ring_of(key)] for key in range(256)]
+        self.by_api = [self.rings[index] for index in _RING_BY_API]
         """The ring for each value of an API key's low byte."""
         self.connection_count = 0
 
