@@ -107,16 +107,16 @@ async def test_a_partition_is_opened_when_descriptors_are_available(
 ) -> None:
     monkeypatch.setattr(replicas, "_RETRY_MS", 10.0)
     await harness.start(1, dirs=("/a", "/b"))
-    opened, disk = harness[1].disk.open, harness[1].disk
+    listed, disk = harness[1].disk.list_directory, harness[1].disk
     refused: list[str] = []
 
-    def open_(path: str, *, create: bool = False) -> Any:
-        if len(refused) < 3 and path.endswith(".log"):
+    def list_directory(path: str) -> list[str]:
+        if len(refused) < 3 and path.endswith(("-0", "-1")):
             refused.append(path)
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE), path)
-        return opened(path, create=create)
+        return listed(path)
 
-    disk.open = open_  # type: ignore[method-assign]
+    disk.list_directory = list_directory  # type: ignore[method-assign]
     harness.create([1], partitions=2)
     assert (await harness[1].produced(batch(1))).error_code == errors.NOT_LEADER_OR_FOLLOWER, "to be tried again"
     await eventually(lambda: len(harness[1].log_dirs.logs) == 2)
