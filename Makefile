@@ -11,7 +11,14 @@ UV = $(shell $(PIP) config list | grep -qE 'index|constraint' || command -v uv)
 WITH_UV = "$(UV)" pip install --quiet --python $(BIN)/python --reinstall-package klamm --editable
 # Compiling all modules of all packages would take most of the time.
 WITH_PIP := $(PIP) install --quiet --no-compile --editable
-install = $(if $(UV),$(WITH_UV) '$(1)' || )$(WITH_PIP) '$(1)'
+IS_NATIVE := "import sys, klamm.native; sys.exit(not klamm.native.IS_ON)"
+# Both installers hide the output of a build that succeeds.
+define install
+$(if $(UV),$(WITH_UV) '$(1)' || )$(WITH_PIP) '$(1)'
+@[ -n "$$KLAMM_PURE_PYTHON" ] || $(BIN)/python -c $(IS_NATIVE) || \
+	echo "klamm's optional C extension was not built, so klamm is slower." \
+		"To see why, run: KLAMM_REQUIRE_NATIVE=1 make -W pyproject.toml $@"
+endef
 IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 
 TYPES := types-linux types-darwin types-win32
