@@ -78,6 +78,8 @@ class FakePartition:
         self.log_start_offset = offset
 
     def read(self, offset: int, max_bytes: int) -> bytes:
+        if offset >= self.end:  # a reader that has caught up asks often
+            return b""
         found = bytearray()
         for batch in batches(bytes(self.data)):
             if batch.last_offset >= offset:
