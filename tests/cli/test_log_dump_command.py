@@ -192,6 +192,19 @@ def test_lines_for_people(tmp_path: Path, capsys: pytest.CaptureFixture[str]) ->
     assert "batch 0-1  at 0" in out and "| 1  2023-11-14T22:13:20.001Z" in out and 'key: "k1"  value: "v1"' in out
 
 
+@pytest.mark.parametrize(
+    ("name", "status"),
+    [("*.log", 0), ("00000000000000000000.log", 0), ("*.index", 0), ("00000000000000000005.log", 2), ("*.txt", 2)],
+)
+def test_the_first_segment_of_an_empty_partition_may_be_named(tmp_path, capsys, name, status):
+    (tmp_path / "partition.metadata").touch()
+    assert main(["log", "dump", "--json", str(tmp_path / name)]) == status
+    out, err = capsys.readouterr()
+    assert (out, "no segment" in err) == ("", status == 0)
+    (tmp_path / "leader-epoch-checkpoint").touch()  # the partition has had records, so its segment is lost
+    assert main(["log", "dump", str(tmp_path / name)]) == 2
+
+
 def test_what_cannot_be_read_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     odd = tmp_path / "notes.txt"
     odd.write_text("")

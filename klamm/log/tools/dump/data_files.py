@@ -7,8 +7,11 @@ A temporary suffix does not change a file's kind. These suffixes are `.deleted` 
 from __future__ import annotations
 
 import re
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
+from klamm.log.partition import partition_metadata
+from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_stem
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -49,6 +52,7 @@ _BY_NAME: Final = {
 }
 OFFSET_CHECKPOINTS: Final = tuple(name for name, kind in _BY_NAME.items() if kind == OFFSET_CHECKPOINT)
 
+_FIRST_FILES: Final = tuple(file_stem(0) + suffix for suffix in (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX))
 _PENDING: Final = (".deleted", ".cleaned", ".swap")
 _NUMBERED: Final = re.compile(r"(?P<offset>\d+)(?:-(?P<epoch>\d+))?(?P<suffix>\.[a-z]+)\Z")
 _PARTITION: Final = re.compile(
@@ -111,6 +115,19 @@ def data_file(path: str) -> DataFile | None:
     if (match["epoch"] is not None) != (kind == METADATA_SNAPSHOT):
         return None
     return DataFile(path, kind, int(match["offset"]), int(match["epoch"] or -1), pending, topic)
+
+
+def names_unwritten_segment(disk: Disk, path: str) -> bool:
+    """Return whether `path` names files that an empty partition gets only with its first record. Raises OSError.
+
+    The name may be a pattern such as `*.log`, which a shell passes on if no file matches it.
+    """
+    directory, _, name = path.rpartition("/")
+    return (
+        any(fnmatchcase(first, name) for first in _FIRST_FILES)
+        and disk.is_directory(directory)
+        and disk.list_directory(directory) == [partition_metadata.FILE]
+    )
 
 
 def find_files(disk: Disk, path: str) -> list[DataFile]:
