@@ -645,6 +645,15 @@ KNOWN: Sequence[Known] = (
         test="tests/server/security/test_listener_changes.py",
         hides="No: klamm is stricter than Kafka here.",
     ),
+    Known(
+        54,
+        "A partition gets its first segment file with its first record",
+        "Kafka creates an empty segment and its indexes together with the partition. klamm creates only the directory "
+        "and `partition.metadata`, unless the topic has `preallocate=true`. Kafka opens such a directory as an empty "
+        "log.",
+        at("live_configs.preallocate", "empty", ("*", ABSENT, "0")),
+        hides="No: clients cannot see the files.",
+    ),
 )
 
 
