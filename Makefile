@@ -16,8 +16,8 @@ IS_NATIVE := "import sys, klamm.native; sys.exit(not klamm.native.IS_ON)"
 define install
 $(if $(UV),$(WITH_UV) '$(1)' || )$(WITH_PIP) '$(1)'
 @[ -n "$$KLAMM_PURE_PYTHON" ] || $(BIN)/python -c $(IS_NATIVE) || \
-	echo "klamm's optional C extension was not built, so klamm is slower." \
-		"To see why, run: KLAMM_REQUIRE_NATIVE=1 make -W pyproject.toml $@"
+	echo "klamm's optional C extension cannot be loaded, and klamm is slower without it." \
+		"To see why its build has failed, run: KLAMM_REQUIRE_NATIVE=1 make -W pyproject.toml $@"
 endef
 IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 

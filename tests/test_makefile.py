@@ -26,4 +26,4 @@ def test_a_missing_c_extension_is_reported(tmp_path, is_built, pure, is_reported
     environment = {"PATH": os.environ["PATH"], "KLAMM_PURE_PYTHON": pure}
     command = ["make", ".venv/.installed", "UV=", "WITH_PIP=true"]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=True)
-    assert ("C extension was not built" in done.stdout, done.stderr) == (is_reported, "")
+    assert ("C extension cannot be loaded" in done.stdout, done.stderr) == (is_reported, "")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode, admit_clients
 from klamm.control.errors import ControlError
-from klamm.launch.node import NodeInProcess
+from klamm.launch.node import NodeInProcess, NodeRunner
 from klamm.launch.spec import SHARED
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SystemEntropy
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from klamm.control.seed import Seed
-    from klamm.launch.node import NodeRunner
     from klamm.launch.plan import ClusterPlan
 
 log = logging.getLogger("klamm.launch.controlling")  # a released name, which users configure

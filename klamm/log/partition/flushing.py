@@ -52,7 +52,7 @@ class FlushState:
         self.last_flush_ms = now_ms
         self.is_running = False
         self.has_new_files = has_new_files
-        """Whether the directory has file names that are not synced."""
+        """Whether the directory has file names that are not synced, or will get one with the log's first append."""
         self.unsynced_names: list[int] = []
         """Base offsets of the rolled segments whose file names may not survive a power cut yet, the oldest first."""
         self._sealing: list[int] = []
@@ -98,7 +98,7 @@ class FlushState:
         # After a crash the indexes of the segment with the recovery point are rebuilt, so they are not written.
         indexes = [w for segment in segments if segment.is_sealed and (w := segment.index_writes()) is not None]
         has_new_files = self.has_new_files or bool(indexes)
-        self.has_new_files = not all_segments.last.has_file  # a later flush must sync the name of that file
+        self.has_new_files = not all_segments.last.has_file
 
         def work() -> None:
             for path in paths:

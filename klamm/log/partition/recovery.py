@@ -143,7 +143,10 @@ class _LoadedLog(NamedTuple):
 
 
 def _create(disk: Disk, directory: str, config: LogConfig, offset: int, now_ms: int) -> _LoadedLog:
-    """Start a log at `offset` in a directory that has no segments. Most logs get their first file with a record."""
+    """Start a log at `offset` in a directory that has no segments.
+
+    At offset 0 and without preallocation, the segment's file is left to the first append.
+    """
     if offset or config.preallocated_bytes:
         segment = LogSegment.create(disk, directory, offset, now_ms, config.preallocated_bytes)
     else:

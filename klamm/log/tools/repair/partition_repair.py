@@ -205,7 +205,7 @@ def _finish_empty(disk: Disk, log: PartitionLog) -> None:
     log's producers, even after a clean shutdown.
     """
     for segment in log.segments:
-        if not segment.size:
+        if segment.has_file and not segment.size:
             disk.remove(segment.path_of(TXN_INDEX_SUFFIX))
             for suffix in (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX):
                 disk.write_atomic(segment.path_of(suffix), b"")
