@@ -189,7 +189,7 @@ class LostData:
         if any(map(self._is_directory_gone, lost)):
             way_back = "If a log directory is missing, mount or restore it, and list it in log.dirs as before"
         else:
-            way_back = "Put the partition directories back"
+            way_back = "Put the partition directories back, with their segments"
         raise StorageError(
             f"{_names([replica.key for replica in lost])}: not found in {paths}, and no other broker has the records. "
             f"{way_back}. To go on with empty partitions, {self._how_to_accept()}"

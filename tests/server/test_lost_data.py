@@ -127,6 +127,26 @@ async def test_a_loss_is_accepted_once(lose: Callable[[Any], None]) -> None:
     await refused(disk, "t-0: not found")
 
 
+async def test_synced_segments_are_missed_after_a_crash() -> None:
+    disk = await filled()
+    await (await start(disk)).halt()
+    disk.remove(f"/second/t-1/{SEGMENT}")
+    disk.make_directory(f"/second/t-1.{'0' * 32}-delete")
+    await refused(disk, "t-1: not found.*with their segments")
+    disk.write_atomic(ACCEPT, b"")
+    assert await ends(disk) == [1, 0]
+
+
+async def test_a_log_that_ends_below_its_high_watermark_is_reported(caplog: pytest.LogCaptureFixture) -> None:
+    disk = await filled(is_clean=False)
+    disk.write_atomic(f"/second/{HIGH_WATERMARK}", b"0\n1\nt 1 1\n")
+    disk.remove(f"/second/t-1/{SEGMENT}")  # as a power cut can, because it was never synced
+    assert await ends(disk) == [1, 0]
+    assert [text for text in caplog.messages if "high watermark" in text] == [
+        "/second/t-1 ends at offset 0, but its high watermark was 1"
+    ]
+
+
 async def test_a_partition_without_records_is_created_again() -> None:
     disk = await filled()
     node = await start(disk)

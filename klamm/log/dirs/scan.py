@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Container, Mapping
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.records import LOG_OVERHEAD
@@ -100,7 +101,7 @@ class DirectoryScan:
         """Future logs that are already in the directory that the metadata assigns to their replica."""
         self._strays: dict[TopicPartition, list[_PartitionDir]] = {}
         """The non-empty `-stray` directories whose replicas the metadata does assign to this node."""
-        self._emptied: list[_PartitionDir] = []
+        self._emptied: dict[TopicPartition, list[_PartitionDir]] = {}
         """The partition directories whose segment files were deleted by something other than the broker."""
         self._dropped: list[_PartitionDir] = []
         self._others: list[_PartitionDir] = []
@@ -142,10 +143,11 @@ class DirectoryScan:
                 raise LogDirError(
                     f"{path} is not a partition directory: move it elsewhere, a log directory must have no others"
                 )
+            key = parsed[:2]
             if parsed.suffix:
                 self._add_suffixed(_PartitionDir(plan, name, parsed))
-            elif is_clean and plan.recovery_points.get(parsed[:2], 0) > 0 and not _has_segment(disk, path):
-                self._emptied.append(_PartitionDir(plan, name, parsed))
+            elif has_lost_segments(disk, path, plan.log_starts.get(key, 0), plan.recovery_points.get(key, 0)):
+                self._emptied.setdefault(key, []).append(_PartitionDir(plan, name, parsed))
             else:
                 plan.names.append((name, parsed))
 
@@ -199,6 +201,8 @@ class DirectoryScan:
 
     def had_records(self, key: TopicPartition) -> bool:
         """Return whether the checkpoints suggest that a partition whose directory is missing had records."""
+        if key in self._emptied:
+            return True
         for plan in self.plans:
             if plan.is_clean:
                 if plan.recovery_points.get(key, 0) > 0 or plan.high_watermarks.get(key, 0) > 0:
@@ -218,7 +222,7 @@ class DirectoryScan:
             if entry.path not in returning:
                 resume(entry.plan.directory, entry.name, entry.parsed, delete_delay_ms)
         dropped = {entry.path for entry in self._dropped}
-        for entry in (*self._emptied, *self._dropped):
+        for entry in chain(*self._emptied.values(), self._dropped):
             try:
                 if entry.path in dropped:
                     begin_delete(entry.plan.directory, entry.name, *entry.key, delete_delay_ms)
@@ -251,10 +255,15 @@ class DirectoryScan:
             take_offline(entry.plan.directory, error)
 
 
-def _has_segment(disk: Disk, path: str) -> bool:
-    if disk.exists(f"{path}/{_FIRST_SEGMENT}"):
-        return True
-    return any(LOG_SUFFIX in name for name in disk.list_directory(path))  # includes `.log.swap` from compaction
+def has_lost_segments(disk: Disk, path: str, log_start_offset: int, recovery_point: int) -> bool:
+    """Return whether a partition directory has no segment, although its checkpoints show synced records.
+
+    The high watermark is no such evidence, because a power cut can remove a segment that was never synced. Raises
+    OSError.
+    """
+    if recovery_point <= log_start_offset or disk.exists(f"{path}/{_FIRST_SEGMENT}"):
+        return False
+    return not any(LOG_SUFFIX in name for name in disk.list_directory(path))  # includes `.log.swap` from compaction
 
 
 def has_records(disk: Disk, path: str) -> bool:

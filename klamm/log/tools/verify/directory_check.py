@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.request import TopicPartition
 from klamm.log.dirs import meta_properties
 from klamm.log.dirs.meta_properties import MetaProperties
+from klamm.log.dirs.scan import has_lost_segments
 from klamm.log.disk import checkpoint
 from klamm.log.disk.log_dir import CLEAN_SHUTDOWN, LOCK
 from klamm.log.tools.dump.data_files import OFFSET_CHECKPOINTS, partition_name
@@ -96,6 +97,12 @@ def check_directory(
                 partition = _check_in_use(disk, inner, settings, report)
                 if partition is not None:
                     checked.partitions[name] = partition
+            elif parsed.topic != checkpoint.METADATA_TOPIC and has_lost_segments(
+                disk, inner, settings.log_start_offset, settings.recovery_point
+            ):
+                message = f"there is no segment, but the records below offset {settings.recovery_point} were synced"
+                recovery = "klamm fetches them from another replica, or else refuses to start"
+                report(Finding(ERROR, "missing_segments", inner, message, recovery))
             else:
                 checked.partitions[name] = check_partition(disk, inner, settings, report)
     _check_offsets(checked, report)

@@ -46,6 +46,16 @@ def test_a_sound_directory_is_left_alone(data: Path, run: Any) -> None:
     assert contents(data) == before
 
 
+def test_lost_segments_stay_an_error(data: Path, run: Any) -> None:
+    for path in logs(data):
+        path.unlink()
+    before = contents(data)
+    status, rows = run("verify", "--json", data)
+    assert (status, [row["code"] for row in rows if row.get("severity") == "error"]) == (1, ["missing_segments"])
+    assert run("repair", "--json", data)[0] == 1
+    assert contents(data) == before, "startup needs the checkpoints to recognize the loss"
+
+
 def test_a_damaged_batch_ends_the_log(data: Path, run: Any) -> None:
     everything = offsets(run, data)
     _, second, third = logs(data)
