@@ -68,6 +68,9 @@ def _planner(
         name = partition_name(path)
         if name is None:
             return None
+        if checked.has_lost_segments:
+            actions.leave(path, "its segments are missing: restore them from a backup")
+            return None
         is_metadata = path.endswith(f"/{METADATA_PARTITION_DIR}")
         if is_metadata and not is_cut_wanted and any(not damage.is_tail for damage in checked.damages):
             reason = "there is valid metadata after the damage; --cut-metadata deletes it"

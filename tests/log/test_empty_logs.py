@@ -60,9 +60,14 @@ def test_a_flush_of_the_empty_log_does_not_replace_the_sync_of_the_segments_name
     assert harness.open().log_end_offset == 1
 
 
-def test_a_higher_start_offset_is_kept_in_a_file_name(harness):
+@pytest.mark.parametrize("seed", range(4))
+def test_a_higher_start_offset_is_kept_in_a_synced_file_name(harness, seed):
+    harness.disk = FaultyDisk(seed)
     harness.open(topic_id=ID)
+    for path in ("/", "/data"):
+        harness.disk.fsync_directory(path)
     harness.open(log_start_offset=7)
+    harness.disk.power_cut()
     assert harness.open().log_end_offset == 7
 
 

@@ -127,11 +127,11 @@ async def test_a_loss_is_accepted_once(lose: Callable[[Any], None]) -> None:
     await refused(disk, "t-0: not found")
 
 
-async def test_synced_segments_are_missed_after_a_crash() -> None:
+async def test_lost_segments_are_recognized_after_a_crash() -> None:
     disk = await filled()
     await (await start(disk)).halt()
-    disk.remove(f"/second/t-1/{SEGMENT}")
-    disk.make_directory(f"/second/t-1.{'0' * 32}-delete")
+    disk.rename(f"/second/t-1/{SEGMENT}", f"/second/t-1/{SEGMENT}.quarantine")
+    disk.make_directory(f"/second/t-1.{'0' * 32}-delete")  # an earlier topic of this name does not explain the loss
     await refused(disk, "t-1: not found.*with their segments")
     disk.write_atomic(ACCEPT, b"")
     assert await ends(disk) == [1, 0]
@@ -143,7 +143,7 @@ async def test_a_log_that_ends_below_its_high_watermark_is_reported(caplog: pyte
     disk.remove(f"/second/t-1/{SEGMENT}")  # as a power cut can, because it was never synced
     assert await ends(disk) == [1, 0]
     assert [text for text in caplog.messages if "high watermark" in text] == [
-        "/second/t-1 ends at offset 0, but its high watermark was 1"
+        "/second/t-1 ends at offset 0, below its high watermark 1, as after a power failure or a deleted file"
     ]
 
 

@@ -93,6 +93,7 @@ def check(
     A data directory is also checked against its metadata. A single partition directory is checked without metadata.
     """
     from klamm.log.disk.log_dir import LOCK
+    from klamm.log.tools.lost_segments import lost_partitions
     from klamm.log.tools.verify.directory_check import DirectoryChecked, check_directory, is_data_directory
     from klamm.log.tools.verify.partition_check import PartitionSettings, check_partition
     from klamm.metadata.storage_check import check_storage
@@ -101,8 +102,9 @@ def check(
     single: list[DirectoryChecked] = []
     for path in paths:
         if not is_data_directory(disk, path):
-            settings = PartitionSettings(is_deep=is_deep, progress=progress)
             parent, _, name = path.rpartition("/")
+            is_lost = name in lost_partitions(disk, parent, {name})
+            settings = PartitionSettings(is_deep=is_deep, progress=progress, has_lost_segments=is_lost)
             partition = check_partition(disk, path, settings, report)
             single.append(DirectoryChecked(parent, partitions={name: partition}))
             continue

@@ -143,7 +143,8 @@ class LogLoader:
             cleaned_offset=plan.cleaned.get(key, 0),
         )
         if (committed := plan.high_watermarks.get(key, 0)) > log.log_end_offset:
-            _logger.warning("%s ends at offset %d, but its high watermark was %d", path, log.log_end_offset, committed)
+            message = "%s ends at offset %d, below its high watermark %d, as after a power failure or a deleted file"
+            _logger.warning(message, path, log.log_end_offset, committed)
         (self.futures if parsed.suffix else self.logs).append(log)
 
     def _report(self) -> None:

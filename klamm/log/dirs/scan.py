@@ -25,7 +25,8 @@ from klamm.log.dirs.leftovers import (
 from klamm.log.disk import checkpoint
 from klamm.log.disk.checkpoint import METADATA_TOPIC
 from klamm.log.disk.log_dir import LogDir, LogDirError
-from klamm.log.segment.segment_file import LOG_SUFFIX, file_stem
+from klamm.log.partition.swap import SWAP_SUFFIX
+from klamm.log.segment.segment_file import DELETED_SUFFIX, LOG_SUFFIX, file_stem
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -42,6 +43,8 @@ REFILLING: Final = "klamm.refilling"
 The file is removed when the replica is in sync again. Kafka ignores it.
 """
 _FIRST_SEGMENT: Final = file_stem(0) + LOG_SUFFIX
+_SEGMENT_SUFFIXES: Final = (LOG_SUFFIX, LOG_SUFFIX + SWAP_SUFFIX, LOG_SUFFIX + DELETED_SUFFIX)
+"""An interrupted compaction or truncation can leave only segments with the second or third suffix."""
 
 AssignedDirectory = Callable[[str, int, bytes | None], bytes | None]
 """A function that returns the id of the log directory to which the metadata assigns a replica.
@@ -263,7 +266,7 @@ def has_lost_segments(disk: Disk, path: str, log_start_offset: int, recovery_poi
     """
     if recovery_point <= log_start_offset or disk.exists(f"{path}/{_FIRST_SEGMENT}"):
         return False
-    return not any(LOG_SUFFIX in name for name in disk.list_directory(path))  # includes `.log.swap` from compaction
+    return not any(name.endswith(_SEGMENT_SUFFIXES) for name in disk.list_directory(path))
 
 
 def has_records(disk: Disk, path: str) -> bool:

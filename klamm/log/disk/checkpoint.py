@@ -84,6 +84,22 @@ def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
     return offsets
 
 
+def salvage_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
+    """Return the entries that can still be parsed with certainty from a damaged checkpoint file."""
+    offsets: dict[TopicPartition, int] = {}
+    for line in disk.read(path).decode("utf-8", "replace").split("\n")[2:-1]:
+        words = line.split()  # Kafka on Windows ends lines with CR LF
+        if (
+            len(words) == 3
+            and words[1].isascii()
+            and words[1].isdecimal()
+            and words[2].isascii()
+            and words[2].isdecimal()
+        ):
+            offsets[words[0], int(words[1])] = int(words[2])
+    return offsets
+
+
 def write_offsets(disk: Disk, path: str, offsets: Mapping[TopicPartition, int]) -> None:
     """Replace the checkpoint file atomically."""
     lines = [f"{topic} {index} {offset}\n" for (topic, index), offset in sorted(offsets.items())]

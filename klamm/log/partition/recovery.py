@@ -148,12 +148,24 @@ def _create(disk: Disk, directory: str, config: LogConfig, offset: int, now_ms: 
     At offset 0 and without preallocation, the segment's file is left to the first append.
     """
     if offset or config.preallocated_bytes:
-        segment = LogSegment.create(disk, directory, offset, now_ms, config.preallocated_bytes)
+        segment = _first_segment(disk, directory, config, offset, now_ms)
     else:
         segment = LogSegment.without_file(disk, directory, now_ms)
     producers = ProducerState()
     producers.map_end_offset = offset
     return _LoadedLog([segment], LeaderEpochs(), producers, offset, offset, offset, None)
+
+
+def _first_segment(disk: Disk, directory: str, config: LogConfig, offset: int, now_ms: int) -> LogSegment:
+    """Create the file of an empty log's segment.
+
+    An offset above 0 becomes the recovery point, so the file's name is synced. Otherwise a power cut could leave a log
+    that seems to have lost its segments.
+    """
+    segment = LogSegment.create(disk, directory, offset, now_ms, config.preallocated_bytes)
+    if offset:
+        disk.fsync_directory(directory)
+    return segment
 
 
 def _load(
@@ -194,7 +206,7 @@ def _load(
             epochs.clear()
             disk.write_atomic(f"{directory}/{epoch_checkpoint.FILE}", epochs.encode())
         _remove(disk, segments)
-        segments = [LogSegment.create(disk, directory, log_start_offset, now_ms, config.preallocated_bytes)]
+        segments = [_first_segment(disk, directory, config, log_start_offset, now_ms)]
         end_offset, is_read, gap_offset = log_start_offset, False, None
     start_offset = max(log_start_offset, segments[0].base_offset)
     epochs.truncate_from_end(end_offset)

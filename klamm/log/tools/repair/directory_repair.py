@@ -11,10 +11,10 @@ from klamm.log.disk import checkpoint
 from klamm.log.tools.dump.data_files import partition_name
 from klamm.log.tools.repair.actions import WRITE, Action, Actions
 from klamm.log.tools.repair.partition_repair import PartitionPlan, repair_partition
+from klamm.log.tools.verify.segment_check import OFFSET_MAX
 
 if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
-    from klamm.log.disk.disk import Disk
     from klamm.log.tools.verify.directory_check import DirectoryChecked
     from klamm.log.tools.verify.partition_check import PartitionChecked
     from klamm.runtime.clock import Clock
@@ -34,12 +34,12 @@ def repair_directory(
         if parsed is None:
             continue
         plan = plan_of(f"{checked.path}/{name}", partition)
-        ends[parsed.topic, parsed.partition] = (
-            partition.end_offset if plan is None else repair_partition(actions, plan, clock, entropy)
-        )
+        end_offset = partition.end_offset if plan is None else repair_partition(actions, plan, clock, entropy)
+        # Startup recognizes lost segments by the checkpoints, so those entries must stay.
+        ends[parsed.topic, parsed.partition] = OFFSET_MAX if partition.has_lost_segments else end_offset
     for name in checked.malformed:
         path = f"{checked.path}/{name}"
-        kept = {key: offset for key, offset in salvaged(actions.disk, path).items() if key in ends}
+        kept = {key: offset for key, offset in checkpoint.salvage_offsets(actions.disk, path).items() if key in ends}
         actions.move_file(path, "its format is invalid")
         _write(actions, path, _lowered(name, kept, ends), f"the {len(kept)} readable entries")
     for name, offsets in checked.checkpoints.items():
@@ -57,22 +57,6 @@ def _lowered(
         # A wrong start offset cannot be restored: without an entry, the log starts with its first segment.
         return {key: offset for key, offset in offsets.items() if 0 <= offset <= ends.get(key, offset)}
     return {key: max(0, min(offset, ends.get(key, offset))) for key, offset in offsets.items()}
-
-
-def salvaged(disk: Disk, path: str) -> dict[TopicPartition, int]:
-    """Return the entries that can still be parsed with certainty from a damaged checkpoint file."""
-    offsets: dict[TopicPartition, int] = {}
-    for line in disk.read(path).decode("utf-8", "replace").split("\n")[2:-1]:
-        words = line.split()  # Kafka on Windows ends lines with CR LF
-        if (
-            len(words) == 3
-            and words[1].isascii()
-            and words[1].isdecimal()
-            and words[2].isascii()
-            and words[2].isdecimal()
-        ):
-            offsets[words[0], int(words[1])] = int(words[2])
-    return offsets
 
 
 def _write(actions: Actions, path: str, offsets: dict[TopicPartition, int], message: str) -> None:

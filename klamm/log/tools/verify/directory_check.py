@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.request import TopicPartition
 from klamm.log.dirs import meta_properties
 from klamm.log.dirs.meta_properties import MetaProperties
-from klamm.log.dirs.scan import has_lost_segments
 from klamm.log.disk import checkpoint
 from klamm.log.disk.log_dir import CLEAN_SHUTDOWN, LOCK
 from klamm.log.tools.dump.data_files import OFFSET_CHECKPOINTS, partition_name
+from klamm.log.tools.lost_segments import lost_partitions
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Finding, Report
 from klamm.log.tools.verify.partition_check import PartitionChecked, PartitionSettings, check_partition
 
@@ -79,11 +79,14 @@ def check_directory(
     for name in OFFSET_CHECKPOINTS:
         _read_checkpoint(disk, checked, name, report)
     names = disk.list_directory(path)
+    directories = {name for name in names if disk.is_directory(f"{path}/{name}")}
+    # A running broker can delete a partition and create it again between the two reads.
+    lost = set() if is_running else lost_partitions(disk, path, directories)
     for name in names:
         inner = f"{path}/{name}"
-        parsed = partition_name(name) if disk.is_directory(inner) else None
+        parsed = partition_name(name) if name in directories else None
         if parsed is None:
-            if disk.is_directory(inner) and name != "remote-log-index-cache":
+            if name in directories and name != "remote-log-index-cache":
                 recovery = "Kafka and klamm refuse to start"
                 report(Finding(ERROR, "odd_directory", inner, "this is not the name of a partition", recovery))
         elif parsed.state is not None:
@@ -92,17 +95,11 @@ def check_directory(
             if parsed.state == "future":
                 checked.futures.add((parsed.topic, parsed.partition))
         else:
-            settings = _settings(checked, (parsed.topic, parsed.partition), is_deep, progress)
+            settings = _settings(checked, (parsed.topic, parsed.partition), is_deep, progress, name in lost)
             if is_running:
                 partition = _check_in_use(disk, inner, settings, report)
                 if partition is not None:
                     checked.partitions[name] = partition
-            elif parsed.topic != checkpoint.METADATA_TOPIC and has_lost_segments(
-                disk, inner, settings.log_start_offset, settings.recovery_point
-            ):
-                message = f"there is no segment, but the records below offset {settings.recovery_point} were synced"
-                recovery = "klamm fetches them from another replica, or else refuses to start"
-                report(Finding(ERROR, "missing_segments", inner, message, recovery))
             else:
                 checked.partitions[name] = check_partition(disk, inner, settings, report)
     _check_offsets(checked, report)
@@ -137,7 +134,11 @@ def _check_in_use(disk: Disk, path: str, settings: PartitionSettings, report: Re
 
 
 def _settings(
-    checked: DirectoryChecked, key: TopicPartition, is_deep: bool, progress: Callable[[int], None] | None
+    checked: DirectoryChecked,
+    key: TopicPartition,
+    is_deep: bool,
+    progress: Callable[[int], None] | None,
+    has_lost_segments: bool,
 ) -> PartitionSettings:
     return PartitionSettings(
         is_clean=checked.is_clean,
@@ -146,6 +147,7 @@ def _settings(
         recovery_point=checked.checkpoints.get(checkpoint.RECOVERY_POINT, {}).get(key, 0),
         log_start_offset=checked.checkpoints.get(checkpoint.LOG_START_OFFSET, {}).get(key, 0),
         progress=progress,
+        has_lost_segments=has_lost_segments,
     )
 
 
@@ -190,7 +192,7 @@ def _check_offsets(checked: DirectoryChecked, report: Report) -> None:
             if partition is None:
                 message = f"{topic}-{index} is not in this directory"
                 report(Finding(INFO, "checkpoint_without_partition", path, message, "the entry is removed"))
-            elif offset > partition.end_offset and not checked.is_running:
+            elif offset > partition.end_offset and not checked.is_running and not partition.has_lost_segments:
                 message = f"{topic}-{index} has {offset}, its log ends at {partition.end_offset}"
                 report(Finding(severity, "checkpoint_beyond_log", path, message, recovery, offset))
                 checked.lowered.setdefault(name, {})[topic, index] = partition.end_offset

@@ -38,6 +38,7 @@ class PartitionSettings:
     recovery_point: int = 0
     log_start_offset: int = 0
     progress: Callable[[int], None] | None = None
+    has_lost_segments: bool = False
 
 
 @dataclass
@@ -53,6 +54,7 @@ class PartitionChecked:
     """Files that must be rebuilt or removed."""
     is_index_wrong: bool = False
     wrong_epochs: list[WrongEpoch] = field(default_factory=list)
+    has_lost_segments: bool = False
 
     @property
     def needs_repair(self) -> bool:
@@ -270,4 +272,9 @@ class PartitionCheck:
 
 def check_partition(disk: Disk, directory: str, settings: PartitionSettings, report: Report) -> PartitionChecked:
     """Check everything in a partition directory. Raises OSError."""
+    if settings.has_lost_segments:
+        message = "there is no segment, although the recovery point shows synced records"
+        recovery = "klamm fetches the records from another replica, or else refuses to start"
+        report(Finding(ERROR, "missing_segments", directory, message, recovery))
+        return PartitionChecked(has_lost_segments=True)
     return PartitionCheck(disk, directory, settings, report).run()

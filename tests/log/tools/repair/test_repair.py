@@ -46,14 +46,28 @@ def test_a_sound_directory_is_left_alone(data: Path, run: Any) -> None:
     assert contents(data) == before
 
 
-def test_lost_segments_stay_an_error(data: Path, run: Any) -> None:
+@pytest.mark.parametrize("named", ["", "t-0"])
+def test_lost_segments_stay_an_error(data: Path, run: Any, named: str) -> None:
     for path in logs(data):
         path.unlink()
     before = contents(data)
-    status, rows = run("verify", "--json", data)
-    assert (status, [row["code"] for row in rows if row.get("severity") == "error"]) == (1, ["missing_segments"])
-    assert run("repair", "--json", data)[0] == 1
+    status, rows = run("verify", "--json", data / named)
+    assert (status, [row["code"] for row in rows if "code" in row]) == (1, ["missing_segments"])
+    for options in (["--dry-run"], []):
+        status, rows = run("repair", "--json", *options, data / named)
+        assert (status, steps(rows)) == (1, [("leave", "t-0")])
     assert contents(data) == before, "startup needs the checkpoints to recognize the loss"
+
+
+def test_a_damaged_checkpoint_still_shows_lost_segments(data: Path, run: Any) -> None:
+    for path in (data / "t-0").glob("[0l]*"):
+        path.unlink()
+    points = data / checkpoint.RECOVERY_POINT
+    before = checkpoint.read_offsets(RealDisk(), str(points))
+    points.write_text(points.read_text() + "nonsense\n")
+    assert run("repair", "--json", data)[0] == 1
+    assert checkpoint.read_offsets(RealDisk(), str(points))["t", 0] == before["t", 0] > 0
+    assert run("dump", data / "t-0/*.log")[0] == 2
 
 
 def test_a_damaged_batch_ends_the_log(data: Path, run: Any) -> None:
