@@ -69,7 +69,9 @@ def _planner(
         if name is None:
             return None
         if checked.has_lost_segments:
-            actions.leave(path, "its segments are missing: restore them from a backup")
+            actions.leave(
+                path, "its segments are missing: restore them, or start klamm to refetch them or to accept the loss"
+            )
             return None
         is_metadata = path.endswith(f"/{METADATA_PARTITION_DIR}")
         if is_metadata and not is_cut_wanted and any(not damage.is_tail for damage in checked.damages):

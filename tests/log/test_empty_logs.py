@@ -61,14 +61,27 @@ def test_a_flush_of_the_empty_log_does_not_replace_the_sync_of_the_segments_name
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_a_higher_start_offset_is_kept_in_a_synced_file_name(harness, seed):
+@pytest.mark.parametrize("other_files", [[], ["unknown"]])
+def test_a_higher_start_offset_is_kept_in_a_synced_file_name(harness, seed, other_files):
     harness.disk = FaultyDisk(seed)
     harness.open(topic_id=ID)
+    for name in other_files:
+        harness.disk.write_atomic(f"/data/t-0/{name}", b"")
     for path in ("/", "/data"):
         harness.disk.fsync_directory(path)
     harness.open(log_start_offset=7)
     harness.disk.power_cut()
     assert harness.open().log_end_offset == 7
+
+
+@pytest.mark.parametrize(("suffix", "is_lost"), [(".swap", False), (".deleted", False), (".quarantine", True)])
+def test_an_interrupted_compaction_or_truncation_is_no_loss(harness, suffix, is_lost):
+    dirs = harness.started()
+    harness.append(dirs.create("t", 0, ID, LogConfig()))
+    dirs.close(1)
+    harness.disk.remove("/data/.kafka_cleanshutdown")
+    harness.disk.rename(f"/data/t-0/{FIRST}.log", f"/data/t-0/{FIRST}.log{suffix}")
+    assert (harness.started().get("t", 0) is None) == is_lost
 
 
 def test_a_follower_can_start_at_a_higher_offset(harness):

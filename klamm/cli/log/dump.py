@@ -124,7 +124,9 @@ def _options(args: argparse.Namespace, progress: object) -> DumpOptions:
 def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
     """Return the data files under `paths`, and an exit status that is 2 if a path was invalid."""
     from klamm.log.tools.dump.data_files import data_file, find_files, names_unwritten_segment
+    from klamm.log.tools.lost_segments import LostSegments
 
+    lost = LostSegments(disk)
     files: list[DataFile] = []
     status = 0
     for argument in paths:
@@ -134,7 +136,7 @@ def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
                 files += (contained := find_files(disk, path))
                 if not contained:
                     status = _error(f"{argument}: no Kafka files in this directory")
-            elif names_unwritten_segment(disk, path):
+            elif names_unwritten_segment(disk, path) and not lost.is_lost(path.rpartition("/")[0]):
                 print(f"klamm: {argument}: no segment, which is normal before the first record", file=sys.stderr)
             elif not disk.exists(path):
                 status = _error(f"{argument}: no such file or directory")

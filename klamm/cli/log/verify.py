@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
@@ -93,24 +94,29 @@ def check(
     A data directory is also checked against its metadata. A single partition directory is checked without metadata.
     """
     from klamm.log.disk.log_dir import LOCK
-    from klamm.log.tools.lost_segments import lost_partitions
+    from klamm.log.tools.lost_segments import LostSegments
     from klamm.log.tools.verify.directory_check import DirectoryChecked, check_directory, is_data_directory
     from klamm.log.tools.verify.partition_check import PartitionSettings, check_partition
     from klamm.metadata.storage_check import check_storage
 
+    def is_in_use(log_directory: str) -> bool:
+        lock = f"{log_directory}/{LOCK}"
+        # Do not open a lock file that this process has locked, because closing it would release the lock.
+        return not has_lock and disk.exists(lock) and disk.is_locked(lock)
+
+    lost = LostSegments(disk)
     whole: list[DirectoryChecked] = []
     single: list[DirectoryChecked] = []
     for path in paths:
         if not is_data_directory(disk, path):
             parent, _, name = path.rpartition("/")
-            is_lost = name in lost_partitions(disk, parent, {name})
+            places = path, absolute(os.path.realpath(path))  # either end of a link can be in the log directory
+            is_lost = any(lost.is_lost(each) and not is_in_use(each.rpartition("/")[0]) for each in places)
             settings = PartitionSettings(is_deep=is_deep, progress=progress, has_lost_segments=is_lost)
             partition = check_partition(disk, path, settings, report)
             single.append(DirectoryChecked(parent, partitions={name: partition}))
             continue
-        lock = f"{path}/{LOCK}"
-        # Do not open a lock file that this process has locked, because closing it would release the lock.
-        is_running = not has_lock and disk.exists(lock) and disk.is_locked(lock)
+        is_running = is_in_use(path)
         whole.append(check_directory(disk, path, report, is_running=is_running, is_deep=is_deep, progress=progress))
     storage = check_storage(disk, whole, report) if whole else None
     return [*whole, *single], storage

@@ -44,7 +44,7 @@ The file is removed when the replica is in sync again. Kafka ignores it.
 """
 _FIRST_SEGMENT: Final = file_stem(0) + LOG_SUFFIX
 _SEGMENT_SUFFIXES: Final = (LOG_SUFFIX, LOG_SUFFIX + SWAP_SUFFIX, LOG_SUFFIX + DELETED_SUFFIX)
-"""An interrupted compaction or truncation can leave only segments with the second or third suffix."""
+"""An interrupted compaction can leave only `.log.swap` files, and an interrupted truncation only `.log.deleted`."""
 
 AssignedDirectory = Callable[[str, int, bytes | None], bytes | None]
 """A function that returns the id of the log directory to which the metadata assigns a replica.

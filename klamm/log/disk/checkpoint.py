@@ -89,13 +89,7 @@ def salvage_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
     offsets: dict[TopicPartition, int] = {}
     for line in disk.read(path).decode("utf-8", "replace").split("\n")[2:-1]:
         words = line.split()  # Kafka on Windows ends lines with CR LF
-        if (
-            len(words) == 3
-            and words[1].isascii()
-            and words[1].isdecimal()
-            and words[2].isascii()
-            and words[2].isdecimal()
-        ):
+        if len(words) == 3 and all(each.isascii() and each.isdecimal() and len(each) < 20 for each in words[1:]):
             offsets[words[0], int(words[1])] = int(words[2])
     return offsets
 

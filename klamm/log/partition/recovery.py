@@ -148,7 +148,7 @@ def _create(disk: Disk, directory: str, config: LogConfig, offset: int, now_ms: 
     At offset 0 and without preallocation, the segment's file is left to the first append.
     """
     if offset or config.preallocated_bytes:
-        segment = _first_segment(disk, directory, config, offset, now_ms)
+        segment = _create_first_segment(disk, directory, config, offset, now_ms)
     else:
         segment = LogSegment.without_file(disk, directory, now_ms)
     producers = ProducerState()
@@ -156,7 +156,7 @@ def _create(disk: Disk, directory: str, config: LogConfig, offset: int, now_ms: 
     return _LoadedLog([segment], LeaderEpochs(), producers, offset, offset, offset, None)
 
 
-def _first_segment(disk: Disk, directory: str, config: LogConfig, offset: int, now_ms: int) -> LogSegment:
+def _create_first_segment(disk: Disk, directory: str, config: LogConfig, offset: int, now_ms: int) -> LogSegment:
     """Create the file of an empty log's segment.
 
     An offset above 0 becomes the recovery point, so the file's name is synced. Otherwise a power cut could leave a log
@@ -206,7 +206,7 @@ def _load(
             epochs.clear()
             disk.write_atomic(f"{directory}/{epoch_checkpoint.FILE}", epochs.encode())
         _remove(disk, segments)
-        segments = [_first_segment(disk, directory, config, log_start_offset, now_ms)]
+        segments = [_create_first_segment(disk, directory, config, log_start_offset, now_ms)]
         end_offset, is_read, gap_offset = log_start_offset, False, None
     start_offset = max(log_start_offset, segments[0].base_offset)
     epochs.truncate_from_end(end_offset)

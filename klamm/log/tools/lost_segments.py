@@ -1,8 +1,7 @@
-"""Finds the partitions that have lost all their segments, by the same rule as startup."""
+"""Tells a partition that has lost all its segments from one that has never had a record."""
 
 from __future__ import annotations
 
-from collections.abc import Container
 from typing import TYPE_CHECKING
 
 from klamm.log.dirs.scan import has_lost_segments
@@ -12,18 +11,30 @@ if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
 
 
-def lost_partitions(disk: Disk, log_directory: str, names: Container[str]) -> set[str]:
-    """Return those of the partition directories `names` whose synced records are gone. Raises OSError."""
-    try:
-        points = checkpoint.salvage_offsets(disk, f"{log_directory}/{checkpoint.RECOVERY_POINT}")
-    except (FileNotFoundError, PermissionError):  # for example, a partition's directory was copied elsewhere
-        return set()
-    path = f"{log_directory}/{checkpoint.LOG_START_OFFSET}"
-    starts = checkpoint.salvage_offsets(disk, path) if disk.exists(path) else {}
-    return {
-        name
-        for (topic, index), point in points.items()
-        if (name := f"{topic}-{index}") in names
-        and topic != checkpoint.METADATA_TOPIC  # a snapshot can have its records
-        and has_lost_segments(disk, f"{log_directory}/{name}", starts.get((topic, index), 0), point)
-    }
+class LostSegments:
+    """Applies startup's rule to partition directories, and reads each checkpoint file only once.
+
+    Unlike startup, it also uses the readable entries of a damaged checkpoint, because a repair would keep them.
+    """
+
+    def __init__(self, disk: Disk) -> None:
+        self._disk = disk
+        self._offsets: dict[str, dict[str, int]] = {}
+        """The offsets by the checkpoint's path, and then by the name of the partition's directory."""
+
+    def is_lost(self, directory: str) -> bool:
+        """Return whether the partition directory has no segment although it had synced records. Raises OSError."""
+        parent, _, name = directory.rpartition("/")
+        start = self._read(f"{parent}/{checkpoint.LOG_START_OFFSET}").get(name, 0)
+        point = self._read(f"{parent}/{checkpoint.RECOVERY_POINT}").get(name, 0)
+        is_metadata = name == f"{checkpoint.METADATA_TOPIC}-0"  # a snapshot can have its records
+        return not is_metadata and has_lost_segments(self._disk, directory, start, point)
+
+    def _read(self, path: str) -> dict[str, int]:
+        if path not in self._offsets:
+            try:
+                entries = checkpoint.salvage_offsets(self._disk, path)
+            except OSError:  # for example, the partition's directory was copied elsewhere
+                entries = {}
+            self._offsets[path] = {f"{topic}-{index}": offset for (topic, index), offset in entries.items()}
+        return self._offsets[path]

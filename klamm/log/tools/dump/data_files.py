@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.log.partition import partition_metadata
 from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_stem
-from klamm.log.tools.lost_segments import lost_partitions
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -124,12 +123,10 @@ def names_unwritten_segment(disk: Disk, path: str) -> bool:
     The name may be a pattern such as `*.log`, which a shell passes on if no file matches it.
     """
     directory, _, name = path.rpartition("/")
-    log_directory, _, partition = directory.rpartition("/")
     return (
         any(fnmatchcase(first, name) for first in _FIRST_FILES)
         and disk.is_directory(directory)
         and disk.list_directory(directory) == [partition_metadata.FILE]
-        and not lost_partitions(disk, log_directory, {partition})
     )
 
 

@@ -12,7 +12,7 @@ from klamm.log.dirs.meta_properties import MetaProperties
 from klamm.log.disk import checkpoint
 from klamm.log.disk.log_dir import CLEAN_SHUTDOWN, LOCK
 from klamm.log.tools.dump.data_files import OFFSET_CHECKPOINTS, partition_name
-from klamm.log.tools.lost_segments import lost_partitions
+from klamm.log.tools.lost_segments import LostSegments
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Finding, Report
 from klamm.log.tools.verify.partition_check import PartitionChecked, PartitionSettings, check_partition
 
@@ -79,14 +79,12 @@ def check_directory(
     for name in OFFSET_CHECKPOINTS:
         _read_checkpoint(disk, checked, name, report)
     names = disk.list_directory(path)
-    directories = {name for name in names if disk.is_directory(f"{path}/{name}")}
-    # A running broker can delete a partition and create it again between the two reads.
-    lost = set() if is_running else lost_partitions(disk, path, directories)
+    lost = LostSegments(disk)
     for name in names:
         inner = f"{path}/{name}"
-        parsed = partition_name(name) if name in directories else None
+        parsed = partition_name(name) if disk.is_directory(inner) else None
         if parsed is None:
-            if name in directories and name != "remote-log-index-cache":
+            if disk.is_directory(inner) and name != "remote-log-index-cache":
                 recovery = "Kafka and klamm refuse to start"
                 report(Finding(ERROR, "odd_directory", inner, "this is not the name of a partition", recovery))
         elif parsed.state is not None:
@@ -95,7 +93,9 @@ def check_directory(
             if parsed.state == "future":
                 checked.futures.add((parsed.topic, parsed.partition))
         else:
-            settings = _settings(checked, (parsed.topic, parsed.partition), is_deep, progress, name in lost)
+            # A running broker may have deleted the partition and created it again since the checkpoints were read.
+            is_lost = not is_running and lost.is_lost(inner)
+            settings = _settings(checked, (parsed.topic, parsed.partition), is_deep, progress, is_lost)
             if is_running:
                 partition = _check_in_use(disk, inner, settings, report)
                 if partition is not None:

@@ -274,7 +274,7 @@ def check_partition(disk: Disk, directory: str, settings: PartitionSettings, rep
     """Check everything in a partition directory. Raises OSError."""
     if settings.has_lost_segments:
         message = "there is no segment, although the recovery point shows synced records"
-        recovery = "klamm fetches the records from another replica, or else refuses to start"
+        recovery = "if the checkpoint is intact, klamm refetches the records or refuses to start"
         report(Finding(ERROR, "missing_segments", directory, message, recovery))
         return PartitionChecked(has_lost_segments=True)
     return PartitionCheck(disk, directory, settings, report).run()

@@ -46,8 +46,10 @@ def test_a_sound_directory_is_left_alone(data: Path, run: Any) -> None:
     assert contents(data) == before
 
 
-@pytest.mark.parametrize("named", ["", "t-0"])
+@pytest.mark.parametrize("named", ["", "t-0", pytest.param("../t-0", marks=pytest.mark.posix("it needs a link"))])
 def test_lost_segments_stay_an_error(data: Path, run: Any, named: str) -> None:
+    if named == "../t-0":
+        (data / named).symlink_to(data / "t-0")
     for path in logs(data):
         path.unlink()
     before = contents(data)
@@ -64,7 +66,7 @@ def test_a_damaged_checkpoint_still_shows_lost_segments(data: Path, run: Any) ->
         path.unlink()
     points = data / checkpoint.RECOVERY_POINT
     before = checkpoint.read_offsets(RealDisk(), str(points))
-    points.write_text(points.read_text() + "nonsense\n")
+    points.write_text(points.read_text() + f"other 0 {5000 * '9'}\n")
     assert run("repair", "--json", data)[0] == 1
     assert checkpoint.read_offsets(RealDisk(), str(points))["t", 0] == before["t", 0] > 0
     assert run("dump", data / "t-0/*.log")[0] == 2
