@@ -52,5 +52,6 @@ def damage(path: Path, chance: random.Random) -> str:
     else:
         size = min(len(data) - at, chance.randrange(1, 30))
         data[at : at + size] = chance.randbytes(size)
+    path.chmod(0o644)  # Kafka's snapshots are read-only
     path.write_bytes(data)
     return f"{how} at {at}"
