@@ -20,7 +20,7 @@ from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.metadata.raft import election_state
 from klamm.metadata.raft.election_state import ElectionState
 from klamm.metadata.snapshot_file import BOOTSTRAP_FILE
-from klamm.metadata.storage_format import METADATA_PARTITION_DIR
+from klamm.metadata.storage_format import ACCEPT_LOSS, METADATA_PARTITION_DIR
 
 if TYPE_CHECKING:
     from klamm.log.tools.verify.directory_check import DirectoryChecked
@@ -69,9 +69,8 @@ def _planner(
         if name is None:
             return None
         if checked.has_lost_segments:
-            actions.leave(
-                path, "its segments are missing: restore them, or start klamm to refetch them or to accept the loss"
-            )
+            way_out = f"Without another replica, restore them, or create the file {ACCEPT_LOSS} in the log directory"
+            actions.leave(path, f"its segments are missing. {way_out}")
             return None
         is_metadata = path.endswith(f"/{METADATA_PARTITION_DIR}")
         if is_metadata and not is_cut_wanted and any(not damage.is_tail for damage in checked.damages):

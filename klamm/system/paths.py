@@ -16,3 +16,8 @@ def of_file_url(url: str) -> str:
 
     path = unquote(url[len("file:") :].removeprefix("//localhost").removeprefix("//"))
     return path[1:] if os.path.splitdrive(path[1:])[0].endswith(":") else path
+
+
+def link_ends(path: str) -> set[str]:
+    """Return an absolute path, and also its target if it leads through a symbolic link."""
+    return {path, absolute(os.path.realpath(path))}

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from klamm.system.paths import absolute
+from klamm.system.paths import absolute, link_ends
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
@@ -136,7 +136,7 @@ def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
                 files += (contained := find_files(disk, path))
                 if not contained:
                     status = _error(f"{argument}: no Kafka files in this directory")
-            elif names_unwritten_segment(disk, path) and not lost.is_lost(path.rpartition("/")[0]):
+            elif names_unwritten_segment(disk, path) and not any(map(lost.is_lost, link_ends(path.rpartition("/")[0]))):
                 print(f"klamm: {argument}: no segment, which is normal before the first record", file=sys.stderr)
             elif not disk.exists(path):
                 status = _error(f"{argument}: no such file or directory")

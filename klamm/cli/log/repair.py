@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
-from klamm.system.paths import absolute
+from klamm.system.paths import absolute, link_ends
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import ReadOnlyDisk, RealDisk
@@ -71,12 +72,16 @@ def _locked(disk: RealDisk, paths: Sequence[str]) -> Iterator[None]:
 
     Raises LockedError if one is already locked.
     """
+    from klamm.log.dirs import meta_properties
     from klamm.log.disk.log_dir import LOCK
     from klamm.log.tools.verify.directory_check import is_data_directory
 
     with ExitStack() as held:
         homes = {path if is_data_directory(disk, path) else path.rpartition("/")[0] for path in paths}
-        for home in sorted(homes):
+        # A partition that is named through a link belongs to the data directory at the link's other end.
+        parents = {each.rpartition("/")[0] for path in set(paths) - homes for each in link_ends(path)}
+        homes |= {parent for parent in parents if disk.exists(f"{parent}/{meta_properties.FILE}")}
+        for home in {os.path.realpath(home): home for home in sorted(homes)}.values():
             disk.list_directory(home)  # fails if it is missing, so that the lock does not create it
             lock = disk.lock(f"{home}/{LOCK}")
             held.callback(lock.release)

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from klamm.system.paths import absolute
+from klamm.system.paths import absolute, link_ends
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import ReadOnlyDisk
@@ -110,8 +109,7 @@ def check(
     for path in paths:
         if not is_data_directory(disk, path):
             parent, _, name = path.rpartition("/")
-            places = path, absolute(os.path.realpath(path))  # either end of a link can be in the log directory
-            is_lost = any(lost.is_lost(each) and not is_in_use(each.rpartition("/")[0]) for each in places)
+            is_lost = any(lost.is_lost(each) and not is_in_use(each.rpartition("/")[0]) for each in link_ends(path))
             settings = PartitionSettings(is_deep=is_deep, progress=progress, has_lost_segments=is_lost)
             partition = check_partition(disk, path, settings, report)
             single.append(DirectoryChecked(parent, partitions={name: partition}))

@@ -25,16 +25,17 @@ class LostSegments:
     def is_lost(self, directory: str) -> bool:
         """Return whether the partition directory has no segment although it had synced records. Raises OSError."""
         parent, _, name = directory.rpartition("/")
-        start = self._read(f"{parent}/{checkpoint.LOG_START_OFFSET}").get(name, 0)
-        point = self._read(f"{parent}/{checkpoint.RECOVERY_POINT}").get(name, 0)
-        is_metadata = name == f"{checkpoint.METADATA_TOPIC}-0"  # a snapshot can have its records
-        return not is_metadata and has_lost_segments(self._disk, directory, start, point)
+        if name == f"{checkpoint.METADATA_TOPIC}-0":  # a snapshot can have its records
+            return False
+        try:
+            start = self._read(f"{parent}/{checkpoint.LOG_START_OFFSET}").get(name, 0)
+            point = self._read(f"{parent}/{checkpoint.RECOVERY_POINT}").get(name, 0)
+        except OSError:  # an unreadable checkpoint is no evidence
+            return False
+        return has_lost_segments(self._disk, directory, start, point)
 
     def _read(self, path: str) -> dict[str, int]:
         if path not in self._offsets:
-            try:
-                entries = checkpoint.salvage_offsets(self._disk, path)
-            except OSError:  # for example, the partition's directory was copied elsewhere
-                entries = {}
+            entries = checkpoint.salvage_offsets(self._disk, path) if self._disk.exists(path) else {}
             self._offsets[path] = {f"{topic}-{index}": offset for (topic, index), offset in entries.items()}
         return self._offsets[path]

@@ -72,6 +72,27 @@ def test_a_damaged_checkpoint_still_shows_lost_segments(data: Path, run: Any) ->
     assert run("dump", data / "t-0/*.log")[0] == 2
 
 
+@pytest.mark.posix("it needs a link")
+def test_a_link_leads_to_the_partitions_data_directory(data: Path, run: Any) -> None:
+    for path in (data / "t-0").glob("[0l]*"):
+        path.unlink()
+    (link := data.parent / "t-0").symlink_to(data / "t-0")
+    assert run("dump", link / "*.log")[0] == 2
+    lock = RealDisk().lock(str(data / ".lock"))
+    try:
+        assert run("repair", "--json", link) == (2, [])
+    finally:
+        lock.release()
+
+
+def test_an_unreadable_checkpoint_is_no_evidence_of_a_loss(data: Path, run: Any) -> None:
+    for path in (data / "t-0").glob("[0l]*"):
+        path.unlink()
+    (data / checkpoint.LOG_START_OFFSET).unlink(missing_ok=True)
+    (data / checkpoint.LOG_START_OFFSET).mkdir()
+    assert run("verify", "--json", data / "t-0")[0] == 0
+
+
 def test_a_damaged_batch_ends_the_log(data: Path, run: Any) -> None:
     everything = offsets(run, data)
     _, second, third = logs(data)
