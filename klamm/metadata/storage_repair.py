@@ -69,8 +69,11 @@ def _planner(
         if name is None:
             return None
         if checked.has_lost_segments:
-            way_out = f"Without another replica, restore them, or create the file {ACCEPT_LOSS} in the log directory"
-            actions.leave(path, f"its segments are missing. {way_out}")
+            reason = (
+                "its segments are missing. Start klamm to refetch them from another replica. If there is none, restore "
+                f"them, or accept the loss by creating {ACCEPT_LOSS} in the log directory"
+            )
+            actions.leave(path, reason)
             return None
         is_metadata = path.endswith(f"/{METADATA_PARTITION_DIR}")
         if is_metadata and not is_cut_wanted and any(not damage.is_tail for damage in checked.damages):

@@ -264,9 +264,13 @@ def has_lost_segments(disk: Disk, path: str, log_start_offset: int, recovery_poi
     The high watermark is no such evidence, because a power cut can remove a segment that was never synced. Raises
     OSError.
     """
-    if recovery_point <= log_start_offset or disk.exists(f"{path}/{_FIRST_SEGMENT}"):
-        return False
-    return not any(name.endswith(_SEGMENT_SUFFIXES) for name in disk.list_directory(path))
+    return recovery_point > log_start_offset and not has_segment(disk, path)
+
+
+def has_segment(disk: Disk, path: str) -> bool:
+    if disk.exists(f"{path}/{_FIRST_SEGMENT}"):
+        return True
+    return any(name.endswith(_SEGMENT_SUFFIXES) for name in disk.list_directory(path))
 
 
 def has_records(disk: Disk, path: str) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from klamm.log.dirs.scan import has_lost_segments
+from klamm.log.dirs.scan import has_lost_segments, has_segment
 from klamm.log.disk import checkpoint
 
 if TYPE_CHECKING:
@@ -25,17 +25,21 @@ class LostSegments:
     def is_lost(self, directory: str) -> bool:
         """Return whether the partition directory has no segment although it had synced records. Raises OSError."""
         parent, _, name = directory.rpartition("/")
-        if name == f"{checkpoint.METADATA_TOPIC}-0":  # a snapshot can have its records
+        is_metadata = name == f"{checkpoint.METADATA_TOPIC}-0"  # a snapshot can have its records
+        if is_metadata or has_segment(self._disk, directory):
             return False
-        try:
-            start = self._read(f"{parent}/{checkpoint.LOG_START_OFFSET}").get(name, 0)
-            point = self._read(f"{parent}/{checkpoint.RECOVERY_POINT}").get(name, 0)
-        except OSError:  # an unreadable checkpoint is no evidence
-            return False
+        start = self._read(f"{parent}/{checkpoint.LOG_START_OFFSET}").get(name, 0)
+        point = self._read(f"{parent}/{checkpoint.RECOVERY_POINT}").get(name, 0)
         return has_lost_segments(self._disk, directory, start, point)
 
     def _read(self, path: str) -> dict[str, int]:
         if path not in self._offsets:
-            entries = checkpoint.salvage_offsets(self._disk, path) if self._disk.exists(path) else {}
+            try:
+                entries = checkpoint.salvage_offsets(self._disk, path)
+            except FileNotFoundError:
+                entries = {}
+            except OSError as error:
+                reason = f"cannot check for lost segments without {path.rpartition('/')[2]}: {error.strerror}"
+                raise OSError(error.errno, reason, path) from error
             self._offsets[path] = {f"{topic}-{index}": offset for (topic, index), offset in entries.items()}
         return self._offsets[path]

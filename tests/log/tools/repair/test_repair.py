@@ -85,12 +85,14 @@ def test_a_link_leads_to_the_partitions_data_directory(data: Path, run: Any) -> 
         lock.release()
 
 
-def test_an_unreadable_checkpoint_is_no_evidence_of_a_loss(data: Path, run: Any) -> None:
-    for path in (data / "t-0").glob("[0l]*"):
-        path.unlink()
+def test_only_a_partition_without_segments_needs_readable_checkpoints(data: Path, capsys: Any) -> None:
     (data / checkpoint.LOG_START_OFFSET).unlink(missing_ok=True)
     (data / checkpoint.LOG_START_OFFSET).mkdir()
-    assert run("verify", "--json", data / "t-0")[0] == 0
+    assert main(["log", "verify", str(data / "t-0")]) == 0
+    for path in (data / "t-0").glob("[0l]*"):
+        path.unlink()
+    assert main(["log", "verify", str(data / "t-0")]) == 2
+    assert f"cannot check for lost segments without {checkpoint.LOG_START_OFFSET}" in capsys.readouterr().err
 
 
 def test_a_damaged_batch_ends_the_log(data: Path, run: Any) -> None:
