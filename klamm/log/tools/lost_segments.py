@@ -39,7 +39,8 @@ class LostSegments:
             except FileNotFoundError:
                 entries = {}
             except OSError as error:
-                reason = f"cannot check for lost segments without {path.rpartition('/')[2]}: {error.strerror}"
+                name = path.rpartition("/")[2]
+                reason = f"cannot check for lost segments until you make {name} readable: {error.strerror}"
                 raise OSError(error.errno, reason, path) from error
             self._offsets[path] = {f"{topic}-{index}": offset for (topic, index), offset in entries.items()}
         return self._offsets[path]

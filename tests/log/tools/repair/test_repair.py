@@ -92,7 +92,7 @@ def test_only_a_partition_without_segments_needs_readable_checkpoints(data: Path
     for path in (data / "t-0").glob("[0l]*"):
         path.unlink()
     assert main(["log", "verify", str(data / "t-0")]) == 2
-    assert f"cannot check for lost segments without {checkpoint.LOG_START_OFFSET}" in capsys.readouterr().err
+    assert f"until you make {checkpoint.LOG_START_OFFSET} readable" in capsys.readouterr().err
 
 
 def test_a_damaged_batch_ends_the_log(data: Path, run: Any) -> None:
