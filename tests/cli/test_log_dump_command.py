@@ -198,11 +198,21 @@ def test_lines_for_people(tmp_path: Path, capsys: pytest.CaptureFixture[str]) ->
 )
 def test_the_first_segment_of_an_empty_partition_may_be_named(tmp_path, capsys, name, status):
     (tmp_path / "partition.metadata").touch()
-    assert main(["log", "dump", "--json", str(tmp_path / name)]) == status
-    out, err = capsys.readouterr()
-    assert (out, "no segment" in err) == ("", status == 0)
+    found, facts = dump(capsys, tmp_path / name)
+    assert (found, [fact["size"] for fact in facts if fact["fact"] == "file"]) == (status, [] if status else [0])
     (tmp_path / "leader-epoch-checkpoint").touch()  # the partition has had records, so its segment is lost
     assert main(["log", "dump", str(tmp_path / name)]) == 2
+
+
+@pytest.mark.parametrize("named", ["", "t-0"])
+def test_a_partition_without_a_segment_is_dumped_like_one_with_empty_files(tmp_path, capsys, named):
+    (tmp_path / "t-0").mkdir()
+    (tmp_path / "t-0/partition.metadata").write_text("version: 0\ntopic_id: qrWnBT2TSAawEhQbsaXuTQ")
+    without_files = dump(capsys, tmp_path / named)
+    for suffix in ("log", "index", "timeindex"):
+        (tmp_path / f"t-0/00000000000000000000.{suffix}").touch()
+    assert without_files == dump(capsys, tmp_path / named)
+    assert without_files[0] == 0
 
 
 def test_what_cannot_be_read_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -6,6 +6,7 @@ import argparse
 import json
 import sys
 from collections.abc import Iterable
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
 from klamm.system.paths import absolute, link_ends
@@ -123,23 +124,34 @@ def _options(args: argparse.Namespace, progress: object) -> DumpOptions:
 
 def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
     """Return the data files under `paths`, and an exit status that is 2 if a path was invalid."""
-    from klamm.log.tools.dump.data_files import data_file, find_files, names_unwritten_segment
+    from klamm.log.tools.dump.data_files import PARTITION_METADATA, data_file, find_files, unwritten_files
     from klamm.log.tools.lost_segments import LostSegments
 
     lost = LostSegments(disk)
+
+    def unwritten_beside(path: str) -> list[DataFile]:
+        directory = path.rpartition("/")[0]
+        found = unwritten_files(disk, directory)
+        return [] if found and any(map(lost.is_lost, link_ends(directory))) else found
+
+    def unwritten_named(path: str) -> list[DataFile]:
+        pattern = path.rpartition("/")[2]  # a shell passes `*.log` on if no file matches it
+        return [each for each in unwritten_beside(path) if fnmatchcase(each.path.rpartition("/")[2], pattern)]
+
     files: list[DataFile] = []
     status = 0
     for argument in paths:
         path = absolute(argument)
         try:
             if disk.is_directory(path):
-                files += (contained := find_files(disk, path))
+                for each in (contained := find_files(disk, path)):
+                    files += [each, *(unwritten_beside(each.path) if each.kind == PARTITION_METADATA else ())]
                 if not contained:
                     status = _error(f"{argument}: no Kafka files in this directory")
-            elif names_unwritten_segment(disk, path) and not any(map(lost.is_lost, link_ends(path.rpartition("/")[0]))):
-                print(f"klamm: {argument}: no segment, which is normal before the first record", file=sys.stderr)
             elif not disk.exists(path):
-                status = _error(f"{argument}: no such file or directory")
+                files += (named := unwritten_named(path))
+                if not named:
+                    status = _error(f"{argument}: no such file or directory")
             elif (file := data_file(path)) is not None:
                 files.append(file)
             else:

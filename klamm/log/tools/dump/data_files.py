@@ -7,7 +7,6 @@ A temporary suffix does not change a file's kind. These suffixes are `.deleted` 
 from __future__ import annotations
 
 import re
-from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
 from klamm.log.partition import partition_metadata
@@ -83,6 +82,8 @@ class DataFile(NamedTuple):
     """The temporary suffix of a file that is waiting to be deleted or swapped in, or None."""
     topic: str | None = None
     """The topic in the directory's name."""
+    is_unwritten: bool = False
+    """Whether the file does not exist yet, because its partition has never had a record. It is dumped as empty."""
 
     @property
     def stem(self) -> str:
@@ -117,17 +118,12 @@ def data_file(path: str) -> DataFile | None:
     return DataFile(path, kind, int(match["offset"]), int(match["epoch"] or -1), pending, topic)
 
 
-def names_unwritten_segment(disk: Disk, path: str) -> bool:
-    """Return whether `path` names files that an empty partition gets only with its first record. Raises OSError.
-
-    The name may be a pattern such as `*.log`, which a shell passes on if no file matches it.
-    """
-    directory, _, name = path.rpartition("/")
-    return (
-        any(fnmatchcase(first, name) for first in _FIRST_FILES)
-        and disk.is_directory(directory)
-        and disk.list_directory(directory) == [partition_metadata.FILE]
-    )
+def unwritten_files(disk: Disk, directory: str) -> list[DataFile]:
+    """Return the first segment and its indexes, if `directory` has only `partition.metadata`. Raises OSError."""
+    if not disk.is_directory(directory) or disk.list_directory(directory) != [partition_metadata.FILE]:
+        return []
+    files = (data_file(f"{directory}/{name}") for name in _FIRST_FILES)
+    return [file._replace(is_unwritten=True) for file in files if file is not None]
 
 
 def find_files(disk: Disk, path: str) -> list[DataFile]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.log.segment.segment_file import LOG_SUFFIX
 from klamm.log.tools.dump import data_files
 from klamm.log.tools.dump.data_files import DataFile
 from klamm.log.tools.dump.facts import DumpOptions, Fact, Facts
@@ -21,6 +23,11 @@ def dump(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
 
     Raises OSError.
     """
+    if file.is_unwritten:
+        disk = MemoryDisk()
+        disk.make_directory(file.path.rpartition("/")[0])
+        for path in (file.path, file.stem + LOG_SUFFIX):  # an index is compared with its segment
+            disk.write_atomic(path, b"")
     start: Fact = {"fact": "file", "file": file.path, "kind": file.kind, "size": disk.size(file.path)}
     if file.pending is not None:
         start["pending"] = file.pending
