@@ -215,6 +215,14 @@ def test_a_partition_without_a_segment_is_dumped_like_one_with_empty_files(tmp_p
     assert without_files[0] == 0
 
 
+def test_a_directory_is_dumped_although_its_checkpoint_is_unreadable(tmp_path, capsys):
+    (tmp_path / "t-0").mkdir()
+    (tmp_path / "t-0/partition.metadata").write_text("version: 0\ntopic_id: qrWnBT2TSAawEhQbsaXuTQ")
+    (tmp_path / "recovery-point-offset-checkpoint").mkdir()
+    status, facts = dump(capsys, tmp_path / "t-0")
+    assert (status, [fact["kind"] for fact in facts if fact["fact"] == "file"]) == (0, ["partition_metadata"])
+
+
 def test_what_cannot_be_read_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     odd = tmp_path / "notes.txt"
     odd.write_text("")

@@ -6,6 +6,7 @@ import argparse
 import json
 import sys
 from collections.abc import Iterable
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
@@ -145,7 +146,9 @@ def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
         try:
             if disk.is_directory(path):
                 for each in (contained := find_files(disk, path)):
-                    files += [each, *(unwritten_beside(each.path) if each.kind == PARTITION_METADATA else ())]
+                    files.append(each)
+                    with suppress(OSError):  # if a checkpoint is unreadable, only the files that exist are shown
+                        files += unwritten_beside(each.path) if each.kind == PARTITION_METADATA else ()
                 if not contained:
                     status = _error(f"{argument}: no Kafka files in this directory")
             elif not disk.exists(path):
