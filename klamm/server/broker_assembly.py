@@ -84,7 +84,9 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
         session_ms=config.int("broker.session.timeout.ms"),
         registration_timeout_ms=config.int("initial.broker.registration.timeout.ms"),
     )
-    dependencies = ReplicationDependencies(channels, broker.controller, lambda: lifecycle.broker_epoch)
+    dependencies = ReplicationDependencies(
+        channels, broker.runtime.steps, broker.controller, lambda: lifecycle.broker_epoch
+    )
     broker.replicas = Replicas(config.node_id, broker.log_dirs, broker.settings, dependencies)
     lifecycle.applied_offset = lambda: broker.replicas.applied_offset(metadata.current_offset)
     broker.version_limits = config.version_limits

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, cast
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
+from klamm.runtime.steps import Pace
 from klamm.runtime.timers import Timers
 from klamm.server.replication import following
 from klamm.server.replication.fetched_partition import Data, FetchedPartition, Key, Position
@@ -26,12 +27,15 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.runtime.clock import Timer
     from klamm.runtime.reply import Reply
+    from klamm.runtime.steps import Scheduler, Work
     from klamm.server.network.broker_channels import BrokerChannels
     from klamm.server.quotas.replication_quota import ReplicationQuota
     from klamm.server.replication.followed_partition import FollowedPartition
 
 log = logging.getLogger(__name__)
 
+_PARTITIONS_PER_STEP: Final = 64
+"""How many partitions of a response are applied in one step. Each may have to create a segment file."""
 _THROTTLED_MS: Final = 100.0
 _RETRY_MAX_MS: Final = 60_000.0
 """The maximum retry delay after repeated unexpected errors of a partition.
@@ -56,6 +60,7 @@ class FetcherDependencies(NamedTuple):
 
     node_id: int
     brokers: BrokerChannels
+    steps: Scheduler
     settings: FetcherSettings
     broker_epoch: Callable[[], int]
     fetch_version: Callable[[], int]
@@ -222,12 +227,20 @@ class ReplicaFetcher:
             return
         self._session_id = response.session_id
         self._session_epoch = self._session_epoch % 0x7FFFFFFF + 1 if response.session_id else 0
+        self._dependencies.steps.begin(self._apply_all(response))
+
+    def _apply_all(self, response: FetchResponse) -> Work[None]:
+        """Apply a response to the logs. The next request waits, because it must have all new fetch positions."""
+        self._is_in_flight, pace = True, Pace(_PARTITIONS_PER_STEP)
         for topic in response.responses:
             for data in topic.partitions:
                 fetched = self._partitions.get((topic.topic_id, data.partition_index))
                 # Without `sent`, the data is for a request from before the partition was removed and added again.
                 if fetched is not None and fetched.sent is not None and not fetched.is_delayed:
                     self._guarded(fetched, partial(self._apply, fetched, data))
+                if pace.is_over():
+                    yield
+        self._is_in_flight = False
         self._continue()
 
     def _continue(self) -> None:

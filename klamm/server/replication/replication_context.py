@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from klamm.metadata.image.cluster import Endpoint
     from klamm.metadata.image.image import MetadataImage
     from klamm.runtime.clock import Clock, Timer
+    from klamm.runtime.steps import Scheduler
     from klamm.server.config.settings import Settings
     from klamm.server.network.controller_channel import ControllerClient
     from klamm.server.replication.alter_partition import AlterPartitionManager
@@ -43,6 +44,7 @@ class ReplicationDependencies(NamedTuple):
     """
 
     channels: Channels
+    steps: Scheduler
     controller: ControllerClient
     broker_epoch: Callable[[], int]
 
@@ -100,6 +102,7 @@ class ReplicationContext:
         fetcher_dependencies = FetcherDependencies(
             self._node_id,
             BrokerChannels(dependencies.channels, self.endpoint),
+            dependencies.steps,
             settings,
             dependencies.broker_epoch,
             lambda: fetch_version((self.image or EMPTY).metadata_version),

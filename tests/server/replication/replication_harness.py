@@ -89,7 +89,7 @@ class LabBroker:
             self.log_dirs.format("cluster", self.node_id)
         self.log_dirs.load(assigned_directory=self._belongs)
         settings = Settings(self.config, self.node_id)
-        ports = ReplicationDependencies(Channels(TcpNetwork(), clock), harness, lambda: self.epoch)
+        ports = ReplicationDependencies(Channels(TcpNetwork(), clock), runtime.steps, harness, lambda: self.epoch)
         self.replicas = Replicas(self.node_id, self.log_dirs, settings, ports)
         self.replicas.report_directory = self._assign
         broker = self.broker = Broker()
