@@ -12,8 +12,8 @@
 A request with acks=0 gets no response. If it fails, the connection is closed so that the client notices.
 
 A request takes one of three code paths. Native code serves most requests before they reach this module
-(`network/produce_shortcut.py`). `read_small` and `handle_small` serve single-topic requests without building message
-objects. `handle` serves all other requests.
+(`network/produce_shortcut.py`). `read_small` and `handle_small` serve requests for up to 126 partitions of one topic
+without building message objects. `handle` serves all other requests.
 """
 
 from __future__ import annotations
@@ -59,15 +59,15 @@ ADDS_SINCE: Final = 12
 _IDS_SINCE: Final = 13
 _VERIFIED_AT_ONCE: Final = 128
 _SMALL_PARTITIONS_MAX: Final = 126
-"""The most partitions that `handle_small` serves, all in one step. A compact count up to this takes one byte."""
+"""The most partitions that `handle_small` serves, all in one step. `_read_flexible` cannot parse a higher count."""
 
 
 def handle(
     broker: Broker, context: RequestContext, request: ProduceRequest
 ) -> ProduceResponse | Reply[Message | None] | Work[ProduceResponse | Reply[Message | None] | None] | None:
     work = _in_steps(broker, context, request)
-    # A small frame may be in the shared scratch buffer, which is valid only until this returns. So finish it now, which
-    # also keeps later requests from overtaking it.
+    # The dispatcher copies a larger frame, and makes later requests wait for it. A small frame may be in the shared
+    # scratch buffer, which is valid only until this returns, so finish it now.
     return work if _size_at_least(request) > SMALL_FRAME_BYTES else run_to_completion(work)
 
 
@@ -203,7 +203,7 @@ Outcome = Appended | Reply[Appended] | KafkaError
 
 
 def read_small(frame: memoryview, body_at: int, version: int) -> Small | None:
-    """Parse a valid request for a single topic and not too many partitions. Return None for any other request.
+    """Parse a valid request for at most `_SMALL_PARTITIONS_MAX` partitions of one topic. Return None for any other.
 
     If the request has a transactional id, all its batches must be transactional and have the same producer.
     """

@@ -68,10 +68,10 @@ class Dispatcher:
         self._policies = HeaderPolicies(broker, kind)
         self._steps = steps or Scope(broker.runtime.steps)
         self._reached, self._hint = reached, hint
-        self._produces: dict[int, Reply[None]] = {}
+        self._produces: dict[int, Reply[bool]] = {}
         """The latest Produce request of each connection that takes several steps and has not taken effect yet.
 
-        The key is the connection id.
+        The key is the connection id. The reply's result says whether the request closes the connection.
         """
 
     def connected(self, connection: Connection) -> bool:
@@ -114,6 +114,7 @@ class Dispatcher:
             return self._call(connection, header, frame, correlation_id)
         small = None if route.read_small is None else route.read_small(frame, header.body_at, version)
         request: Message | None = None
+        # Above SMALL_FRAME_BYTES, Produce's `handle` may yield. Only `_call` copies the frame and keeps the order then.
         if (small is None and len(frame) > SMALL_FRAME_BYTES) or (
             broker.policies is not None
             and not self._allows(header, small)
@@ -260,18 +261,24 @@ class Dispatcher:
         return self._steps.begin(call.serve(work))
 
     def _after_previous_produce(self, connection_id: int, work: Work[HandlerResult]) -> Work[HandlerResult]:
-        """Run `work` once the connection's previous Produce request has taken effect, to keep batches in order."""
-        before, has_effect = self._produces.get(connection_id), Reply[None]()
+        """Run `work` once the connection's previous Produce request has taken effect, to keep batches in order.
+
+        If a previous request with acks=0 has failed, the connection is closed, and `work` is dropped as in Kafka.
+        """
+        before, has_effect, is_closing = self._produces.get(connection_id), Reply[bool](), False
         self._produces[connection_id] = has_effect
         try:
             if before is not None:
-                yield before
+                is_closing = yield before
                 yield  # unwind the previous request's stack, or a long pipeline would recurse deeply
-            return (yield from work)
+            return None if is_closing else (yield from work)
+        except AcksZeroError:
+            is_closing = True
+            raise
         finally:
             if self._produces.get(connection_id) is has_effect:
                 del self._produces[connection_id]
-            has_effect.resolve(None)
+            has_effect.resolve(is_closing)
 
 
 def _raised(error: Exception) -> Reply[Any]:

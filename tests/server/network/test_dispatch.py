@@ -203,6 +203,7 @@ class TestOrderOfProduce:
         broker: Any = SimpleNamespace(
             clock=self.clock,
             runtime=Runtime(self.clock),
+            replicas=SimpleNamespace(read_done=lambda: None),
             policies=None,
             request_counts=RequestCounts(),
             is_lenient=False,

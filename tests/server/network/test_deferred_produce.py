@@ -1,0 +1,86 @@
+"""Produce requests that do not append during a socket read: they have several steps, wait, or come over HTTP."""
+
+import pytest
+
+from compat.harness.waiting import eventually
+from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.produce import ProduceRequest
+from klamm.kproto.records import Record, build_batch
+from tests.served_node import served_node
+from tests.server.read_events import Peer, plain_node
+
+VERSION = 11
+Topic = ProduceRequest.TopicProduceData
+
+
+class ClosablePeer(Peer):
+    is_closed = False
+
+    def pause_reading(self):
+        pass
+
+    def close(self):
+        self.is_closed = True
+
+    def is_closing(self):
+        return self.is_closed
+
+
+def produce(topics, partitions, size, acks=1):
+    batch = build_batch([Record(0, 1_700_000_000_000, None, bytes(size))])
+    rows = [Topic.PartitionProduceData(index=index, records=batch) for index in range(partitions)]
+    topic_data = [Topic(name=name, partition_data=rows) for name in topics]
+    return ProduceRequest(acks=acks, timeout_ms=10_000, topic_data=topic_data)
+
+
+async def waiting_consumer(served):
+    """Create the topics a and b, and start a fetch of b's last partition that outlasts the test."""
+    await served.create("a", 5)
+    await served.create("b", 5)
+    row = FetchRequest.FetchTopic.FetchPartition(partition=4, fetch_offset=0, partition_max_bytes=1 << 20)
+    topics = [FetchRequest.FetchTopic(topic="b", partitions=[row])]
+    consumer = Peer(served)
+    consumer.send(consumer.frame(FetchRequest(max_wait_ms=600_000, min_bytes=1, topics=topics), VERSION))
+    await eventually(lambda: served.node.broker.replicas.get("b", 4).waiters)
+    return consumer
+
+
+async def has_records(served, consumer):
+    """Look as soon as the broker has finished its work, because its periodic work would wake the fetch too."""
+    broker = served.node.broker
+    await eventually(lambda: broker.log_dirs.get("b", 4).log_end_offset and broker.runtime.steps.is_idle)
+    return consumer.has_response and bool((await consumer.response()).responses[0].partitions[0].records)
+
+
+@pytest.mark.parametrize(
+    "requests",
+    [
+        pytest.param([produce(["a", "b"], 5, 2000)], id="in steps"),
+        pytest.param([produce(["a", "b"], 5, 8000)], id="larger than the read buffer"),
+        pytest.param([produce(["a", "b"], 4, 3000), produce(["b"], 5, 1)], id="behind another"),
+        pytest.param([produce(["missing", "b"], 5, 2000, acks=0)], id="partly failing with acks=0"),
+    ],
+)
+async def test_a_waiting_fetch_gets_the_last_records(requests):
+    async with plain_node(None) as served:
+        consumer, producer = await waiting_consumer(served), ClosablePeer(served)
+        producer.send(b"".join(producer.frame(request, VERSION) for request in requests))
+        assert await has_records(served, consumer)
+
+
+async def test_a_waiting_fetch_gets_the_records_of_the_rest_proxy():
+    async with served_node("rest") as served:
+        consumer = await waiting_consumer(served)
+        body, headers = {"records": [{"value": 1}]}, {"content-type": "application/vnd.kafka.json.v2+json"}
+        assert (await served.http("POST", "/topics/b/partitions/4", body, headers, "rest")).status == 200
+        assert await has_records(served, consumer)
+
+
+async def test_requests_behind_a_failure_with_acks_0_are_dropped():
+    async with plain_node(None) as served:
+        await served.create("a", 5)
+        producer = ClosablePeer(served)
+        requests = [produce(["a", "missing"], 5, 2000, acks=0), *[produce(["a"], 1, 1, acks=0)] * 3]
+        producer.send(b"".join(producer.frame(request, VERSION) for request in requests))
+        await eventually(lambda: producer.is_closed and served.node.broker.runtime.steps.is_idle)
+        assert served.node.broker.log_dirs.get("a", 0).log_end_offset == 1
