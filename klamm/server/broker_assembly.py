@@ -103,7 +103,7 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
     _add_coordinators(broker, brokers)
     broker.verification = TransactionVerification(
         broker.replicas,
-        TransactionPartitions(brokers, lambda: broker.replicas.image, request_timeout_ms),
+        TransactionPartitions(brokers, broker.runtime.steps, lambda: broker.replicas.image, request_timeout_ms),
         broker.settings,
         broker.runtime,
         RetryLimits(

@@ -88,7 +88,7 @@ class ReplicaFetcher:
         self._forgotten: dict[Key, None] = {}
         """Partitions to remove from the fetch session."""
         self._session_id = self._session_epoch = 0
-        self._is_in_flight = self._is_closed = False
+        self._is_in_flight = self._is_applying = self._is_closed = False
         self._writes = 0
         self._delays: Timers[FetchedPartition, None] = Timers(dependencies.brokers.clock, self._end_delays)
         self._retry_timer: Timer | None = None
@@ -153,8 +153,8 @@ class ReplicaFetcher:
     # -- requests --
 
     def wake(self) -> None:
-        """Send the next Fetch request, unless a request, a write or a retry backoff is still in progress."""
-        if self._is_in_flight or self._writes or self._is_closed or self._retry_timer is not None:
+        """Send the next Fetch request, unless a request, a response, a write or a retry backoff is in progress."""
+        if self._is_in_flight or self._is_applying or self._writes or self._is_closed or self._retry_timer is not None:
             return
         self._throttle()
         if not any(f.sent is not None for f in self._partitions.values()) and not self._changed:
@@ -231,7 +231,8 @@ class ReplicaFetcher:
 
     def _apply_all(self, response: FetchResponse) -> Work[None]:
         """Apply a response to the logs. The next request waits, because it must have all new fetch positions."""
-        self._is_in_flight, pace = True, Pace(_PARTITIONS_PER_STEP)
+        self._is_applying = True
+        pace = Pace(_PARTITIONS_PER_STEP)
         for topic in response.responses:
             for data in topic.partitions:
                 fetched = self._partitions.get((topic.topic_id, data.partition_index))
@@ -240,7 +241,7 @@ class ReplicaFetcher:
                     self._guarded(fetched, partial(self._apply, fetched, data))
                 if pace.is_over():
                     yield
-        self._is_in_flight = False
+        self._is_applying = False
         self._continue()
 
     def _continue(self) -> None:

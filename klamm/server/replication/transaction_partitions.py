@@ -20,16 +20,20 @@ from klamm.kproto.messages.add_partitions_to_txn import (
     AddPartitionsToTxnTopic,
 )
 from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Pace
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataImage
+    from klamm.runtime.steps import Scheduler, Work
     from klamm.server.network.broker_channels import BrokerChannel, BrokerChannels
 
 log = logging.getLogger(__name__)
 
 TRANSACTION_STATE_TOPIC: Final = "__transaction_state"
 _CLIENT_ID: Final = "klamm-node-transactions"
+_PARTITIONS_PER_STEP: Final = 64
+"""How many results of a response are delivered in one step. Each may append a batch and create a segment file."""
 
 
 class TransactionOperation(Enum):
@@ -84,7 +88,7 @@ class _Coordinator:
         self.channel = channel
         self.unsent: _Transactions = {}
         self.is_busy = False
-        """Whether a request is in flight or scheduled for the next event loop iteration."""
+        """Whether a request is scheduled or in flight, or its results are still being delivered."""
 
 
 class TransactionPartitions:
@@ -94,8 +98,13 @@ class TransactionPartitions:
     """
 
     def __init__(
-        self, channels: BrokerChannels, image: Callable[[], MetadataImage | None], request_timeout_ms: float
+        self,
+        channels: BrokerChannels,
+        steps: Scheduler,
+        image: Callable[[], MetadataImage | None],
+        request_timeout_ms: float,
     ) -> None:
+        self._steps = steps
         self._channels, self._image, self._request_timeout_ms = channels, image, request_timeout_ms
         self._coordinators: dict[int, _Coordinator] = {}
 
@@ -156,18 +165,21 @@ class TransactionPartitions:
             request = AddPartitionsToTxnRequest(
                 transactions=[transaction.row(name) for name, transaction in sent.items()]
             )
-            coordinator.channel.send(request).then(lambda result: self._responded(coordinator, sent, result))
+            coordinator.channel.send(request).then(
+                lambda result: self._steps.begin(self._responded(coordinator, sent, result))
+            )
 
-    def _responded(self, coordinator: _Coordinator, sent: _Transactions, result: Message | Exception) -> None:
+    def _responded(self, coordinator: _Coordinator, sent: _Transactions, result: Message | Exception) -> Work[None]:
         code = _code_of_all(result)
         if code:
             for transaction in sent.values():
                 transaction.fail(code)
         else:
             assert isinstance(result, AddPartitionsToTxnResponse)
+            pace = Pace(_PARTITIONS_PER_STEP)
             for row in result.results_by_transaction:
                 if row.transactional_id in sent:
-                    _resolve(sent[row.transactional_id], row)
+                    yield from _resolve(sent[row.transactional_id], row, pace)
             for transaction in sent.values():
                 transaction.fail(errors.NETWORK_EXCEPTION)  # fails only the partitions missing from the response
         self._send(coordinator)
@@ -192,7 +204,9 @@ def _code_of_all(result: Message | Exception) -> int:
     return errors.INVALID_TXN_STATE if is_refused else result.error_code
 
 
-def _resolve(transaction: _Transaction, row: AddPartitionsToTxnResponse.AddPartitionsToTxnResult) -> None:
+def _resolve(
+    transaction: _Transaction, row: AddPartitionsToTxnResponse.AddPartitionsToTxnResult, pace: Pace
+) -> Work[None]:
     for topic in row.topic_results:
         for result in topic.results_by_partition:
             code = result.partition_error_code
@@ -203,3 +217,5 @@ def _resolve(transaction: _Transaction, row: AddPartitionsToTxnResponse.AddParti
             reply = transaction.partitions.get((topic.name, result.partition_index))
             if reply is not None:
                 reply.resolve(code)
+            if pace.is_over():
+                yield

@@ -98,6 +98,7 @@ class LabBroker:
         broker.replicas, broker.log_dirs, broker.entropy = self.replicas, self.log_dirs, entropy
         self.partitions_to_txn = TransactionPartitions(
             BrokerChannels(ports.channels, self.replicas.endpoint),
+            runtime.steps,
             lambda: self.replicas.image,
             self.config.int("request.timeout.ms"),
         )

@@ -42,6 +42,11 @@ async def most_in_one_iteration(logs):
     return most
 
 
+async def new_logs(served):
+    await served.create(TOPIC, PARTITIONS)
+    return [served.node.broker.log_dirs.get(TOPIC, index) for index in range(PARTITIONS)]
+
+
 def produce(partitions, data):
     rows = [Topic.PartitionProduceData(index=index, records=data) for index in range(partitions)]
     return ProduceRequest(acks=1, timeout_ms=10_000, topic_data=[Topic(name=TOPIC, partition_data=rows)])
@@ -53,17 +58,22 @@ def values(log):
 
 
 @pytest.mark.parametrize("version", [7, 11])
-async def test_a_leader_appends_in_steps_and_in_order(version):
+async def test_a_leader_keeps_the_order_of_requests(version):
     async with plain_node(None) as served:
-        await served.create(TOPIC, PARTITIONS)
-        logs = [served.node.broker.log_dirs.get(TOPIC, index) for index in range(PARTITIONS)]
-        peer = Peer(served)
+        logs, peer = await new_logs(served), Peer(served)
         peer.send(peer.frame(produce(PARTITIONS, batch(size=0)), version))
-        # This request overwrites the buffer into which the first was read.
-        peer.send(peer.frame(produce(PARTITIONS, batch(size=0, first=1)), version))
+        # This small request overwrites the buffer into which the first was read, and must not overtake it.
+        peer.send(peer.frame(produce(100, batch(size=0, first=1)), version))
+        await eventually(lambda: logs[99].log_end_offset == 2)
+        assert [values(log) for log in logs] == [[b"0-", b"1-"]] * 100 + [[b"0-"]] * (PARTITIONS - 100)
+
+
+@pytest.mark.parametrize("version", [7, 11])
+async def test_a_leader_appends_in_steps(version):
+    async with plain_node(None) as served:
+        logs, peer = await new_logs(served), Peer(served)
+        peer.send(peer.frame(produce(PARTITIONS, batch(size=0)), version))
         assert await most_in_one_iteration(logs) <= 64
-        await eventually(lambda: all(log.log_end_offset == 2 for log in logs))
-        assert [values(log) for log in logs] == [[b"0-", b"1-"]] * PARTITIONS
 
 
 async def fill_leader(harness):

@@ -17,6 +17,7 @@ from klamm.kproto.messages.add_partitions_to_txn import (
 )
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Scheduler
 from klamm.server.replication.transaction_partitions import TransactionOperation, TransactionPartitions
 from tests.clock import FakeClock
 from tests.server.handlers.group_broker import topic_records
@@ -34,7 +35,7 @@ class Channels:
         for record in topic_records("__transaction_state", 3):
             delta.apply(record)
         self.image = delta.build(0, 0)
-        self.partitions = TransactionPartitions(self, lambda: self.image, 1000)  # type: ignore[arg-type]
+        self.partitions = TransactionPartitions(self, Scheduler(self.clock), lambda: self.image, 1000)  # type: ignore[arg-type]
 
     def endpoint(self, broker_id: int) -> object:
         return object() if broker_id == 1 else None
@@ -89,6 +90,16 @@ class Channels:
 @pytest.fixture
 def channels() -> Channels:
     return Channels()
+
+
+def test_many_results_are_delivered_in_steps(channels: Channels) -> None:
+    replies = [channels.ask(index) for index in range(300)]
+    channels.next()
+    channels.respond(*[errors.NONE] * 300)
+    channels.ask(300)
+    assert sum(reply.is_resolved for reply in replies) == 64
+    assert [row.topics[0].partitions for row in channels.next().transactions] == [[300]]
+    assert [reply.result() for reply in replies] == [errors.NONE] * 300
 
 
 def test_what_is_asked_together_is_one_request(channels: Channels) -> None:
