@@ -216,11 +216,12 @@ def test_a_partition_without_a_segment_is_dumped_like_one_with_empty_files(tmp_p
 
 
 def test_a_directory_is_dumped_although_its_checkpoint_is_unreadable(tmp_path, capsys):
-    (tmp_path / "t-0").mkdir()
-    (tmp_path / "t-0/partition.metadata").write_text("version: 0\ntopic_id: qrWnBT2TSAawEhQbsaXuTQ")
+    for name in ("t-0", "t-1"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "partition.metadata").write_text("version: 0\ntopic_id: qrWnBT2TSAawEhQbsaXuTQ")
     (tmp_path / "recovery-point-offset-checkpoint").mkdir()
-    status, facts = dump(capsys, tmp_path / "t-0")
-    assert (status, [fact["kind"] for fact in facts if fact["fact"] == "file"]) == (0, ["partition_metadata"])
+    status, facts = dump(capsys, tmp_path)
+    assert (status, [fact["kind"] for fact in facts if fact["fact"] == "file"]) == (0, ["partition_metadata"] * 2)
 
 
 def test_what_cannot_be_read_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
