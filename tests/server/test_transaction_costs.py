@@ -6,6 +6,7 @@ Each bound is a little above the actual count. See `test_request_costs.py`.
 from __future__ import annotations
 
 import logging
+import math
 import sys
 from contextlib import nullcontext
 from pathlib import Path
@@ -14,6 +15,7 @@ import pytest
 
 from klamm import native
 from klamm.kproto import apis
+from klamm.runtime import steps
 from tests.counting import Meter
 from tests.server.read_events import plain_node
 from tests.server.transaction_requests import TransactionScenarios
@@ -44,8 +46,9 @@ async def test_transactions_stay_cheap(tmp_path: Path, caplog: pytest.LogCapture
 
 
 @pytest.mark.parametrize("partitions", [10, 127, 200])
-async def test_a_transaction_has_three_records_and_counts_as_two_own_requests(partitions: int) -> None:
+async def test_a_transaction_has_three_records_and_counts_as_two_own_requests(partitions: int, monkeypatch) -> None:
     """With 127 partitions, Produce is no small request. With 200, the partitions are not verified in one step."""
+    monkeypatch.setattr(steps, "MS_PER_TURN", math.inf)  # each further loop iteration would ask the coordinator again
     async with plain_node(None, **SETTINGS) as served:
         await TransactionScenarios(served, nullcontext(), ROUNDS).version_2(partitions)
         broker = served.node.broker

@@ -165,11 +165,12 @@ class TransactionPartitions:
             request = AddPartitionsToTxnRequest(
                 transactions=[transaction.row(name) for name, transaction in sent.items()]
             )
-            coordinator.channel.send(request).then(
-                lambda result: self._steps.begin(self._responded(coordinator, sent, result))
-            )
+            coordinator.channel.send(request).then(lambda result: self._responded(coordinator, sent, result))
 
-    def _responded(self, coordinator: _Coordinator, sent: _Transactions, result: Message | Exception) -> Work[None]:
+    def _responded(self, coordinator: _Coordinator, sent: _Transactions, result: Message | Exception) -> None:
+        self._steps.begin(self._deliver(coordinator, sent, result))
+
+    def _deliver(self, coordinator: _Coordinator, sent: _Transactions, result: Message | Exception) -> Work[None]:
         code = _code_of_all(result)
         if code:
             for transaction in sent.values():
