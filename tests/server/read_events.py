@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, closing
 from itertools import count
 from pathlib import Path
@@ -81,9 +81,9 @@ class Peer(asyncio.Transport):
 
 
 @asynccontextmanager
-async def plain_node(data_dir: Path | None, **settings: str) -> AsyncIterator[ServedNode]:
+async def plain_node(data_dir: Path | None, faults: Sequence[Any] = (), **settings: str) -> AsyncIterator[ServedNode]:
     """Run a node without HTTP services, which would observe requests. Without `data_dir`, it runs in memory."""
-    spec = ClusterSpec(data_dir=data_dir and str(data_dir), settings=settings)
+    spec = ClusterSpec(data_dir=data_dir and str(data_dir), faults=faults, settings=settings)
     async with started_node(spec) as started:
         with closing(ServedNode(started.node, {})) as served:
             yield served

@@ -129,6 +129,7 @@ def _in_steps(
                 yield
         if results:
             topics.append(Topic(name=name, topic_id=topic_id, partition_responses=results))
+    broker.runtime.steps.queue(broker.replicas.read_done)  # in case this step is not part of a socket read
     if waiting is not None:
         return waiting.begin(broker.clock, request.timeout_ms)
     return _respond(acks, topics, broker, context)

@@ -123,7 +123,7 @@ class RequestCall:
         """
         self.request = request
         try:
-            response = yield from self.respond(self._handling(self._apply_policies(request, None, handler)))
+            response = yield from self.respond(self._measured(self._apply_policies(request, None, handler)))
             if self._fault is not None:
                 chunks = yield from self.encode(response)
                 if chunks != (yield from self._fault.on_response_bytes(chunks)):
@@ -142,7 +142,7 @@ class RequestCall:
 
         Afterwards the request has taken effect, but its response may still be pending.
         """
-        return self._handling(self._handle(frame))
+        return self._measured(self._handle(frame))
 
     def respond(self, handling: HandlerResult) -> Work[Response]:
         """Wait for the response and apply throttling. Raises ProtocolError if the connection must be closed."""
@@ -161,23 +161,6 @@ class RequestCall:
                 observer.ended(self, response if isinstance(response, Message) else None)
 
     # -- up to the handler
-
-    def _handling(self, work: Work[HandlerResult]) -> Work[HandlerResult]:
-        return self._measured(self._waking_fetches(work) if self.context.api_key == apis.PRODUCE else work)
-
-    def _waking_fetches(self, work: Work[HandlerResult]) -> Work[HandlerResult]:
-        """Run a Produce request, and then wake the fetches that wait for its records.
-
-        The end of a socket read wakes them too, but the request may append later, or may not come from a socket.
-        """
-        steps, wake = self._broker.runtime.steps, self._broker.replicas.read_done
-        try:
-            result = yield from work
-        except Exception:  # not `finally`, which the garbage collector would run for abandoned work on any thread
-            steps.queue(wake)
-            raise
-        steps.queue(wake)
-        return result
 
     def _measured(self, work: Work[HandlerResult]) -> Work[HandlerResult]:
         """Measure the time of `work` for the request quota.

@@ -68,10 +68,10 @@ class Dispatcher:
         self._policies = HeaderPolicies(broker, kind)
         self._steps = steps or Scope(broker.runtime.steps)
         self._reached, self._hint = reached, hint
-        self._produces: dict[int, Reply[bool]] = {}
+        self._produces: dict[int, Reply[None]] = {}
         """The latest Produce request of each connection that takes several steps and has not taken effect yet.
 
-        The key is the connection id. The reply's result says whether the request closes the connection.
+        The key is the connection id.
         """
 
     def connected(self, connection: Connection) -> bool:
@@ -257,28 +257,29 @@ class Dispatcher:
             body = memoryview(bytearray(frame)) if header.route.is_pipelined else bytes(frame)
         work = call.handle(body)
         if header.route.is_pipelined:
-            work = self._after_previous_produce(connection.id, work)
+            work = self._after_previous_produce(connection, work)
         return self._steps.begin(call.serve(work))
 
-    def _after_previous_produce(self, connection_id: int, work: Work[HandlerResult]) -> Work[HandlerResult]:
+    def _after_previous_produce(self, connection: Connection, work: Work[HandlerResult]) -> Work[HandlerResult]:
         """Run `work` once the connection's previous Produce request has taken effect, to keep batches in order.
 
-        If a previous request with acks=0 has failed, the connection is closed, and `work` is dropped as in Kafka.
+        If this node has closed the connection by then, `work` is dropped, because Kafka would not have read it.
         """
-        before, has_effect, is_closing = self._produces.get(connection_id), Reply[bool](), False
-        self._produces[connection_id] = has_effect
+        before, has_effect = self._produces.get(connection.id), Reply[None]()
+        self._produces[connection.id] = has_effect
         try:
             if before is not None:
-                is_closing = yield before
+                yield before
                 yield  # unwind the previous request's stack, or a long pipeline would recurse deeply
-            return None if is_closing else (yield from work)
-        except AcksZeroError:
-            is_closing = True
-            raise
+                if connection.is_ended:
+                    return None
+                # A small request appends in this step. Its socket read is over, so that cannot wake the fetches.
+                self._broker.runtime.steps.queue(self._broker.replicas.read_done)
+            return (yield from work)
         finally:
-            if self._produces.get(connection_id) is has_effect:
-                del self._produces[connection_id]
-            has_effect.resolve(is_closing)
+            if self._produces.get(connection.id) is has_effect:
+                del self._produces[connection.id]
+            has_effect.resolve(None)
 
 
 def _raised(error: Exception) -> Reply[Any]:

@@ -180,7 +180,8 @@ class ReplicationContext:
     def read_done(self) -> None:
         """Wake the requests that wait for partitions that have changed.
 
-        This is called each time the requests from one socket read have been served.
+        This is called each time the requests from one socket read have been served. Code that changes a partition at
+        any other time must call it too.
         """
         while self._to_wake:
             to_wake, self._to_wake[:] = list(self._to_wake), []

@@ -10,6 +10,7 @@ from tests.served_node import served_node
 from tests.server.read_events import Peer, plain_node
 
 VERSION = 11
+ON_B = {"api": "Produce", "topic": "b"}
 Topic = ProduceRequest.TopicProduceData
 
 
@@ -21,6 +22,12 @@ class ClosablePeer(Peer):
 
     def close(self):
         self.is_closed = True
+
+    def abort(self):
+        self.close()
+
+    def leave(self):
+        self._connection.connection_lost(None)
 
     def is_closing(self):
         return self.is_closed
@@ -46,7 +53,7 @@ async def waiting_consumer(served):
 
 
 async def has_records(served, consumer):
-    """Look as soon as the broker has finished its work, because its periodic work would wake the fetch too."""
+    """Return whether the fetch has its records once the broker is idle. Later, periodic work would wake it too."""
     broker = served.node.broker
     await eventually(lambda: broker.log_dirs.get("b", 4).log_end_offset and broker.runtime.steps.is_idle)
     return consumer.has_response and bool((await consumer.response()).responses[0].partitions[0].records)
@@ -76,11 +83,32 @@ async def test_a_waiting_fetch_gets_the_records_of_the_rest_proxy():
         assert await has_records(served, consumer)
 
 
-async def test_requests_behind_a_failure_with_acks_0_are_dropped():
-    async with plain_node(None) as served:
-        await served.create("a", 5)
+@pytest.mark.parametrize(
+    ("other_topic", "acks", "faults"),
+    [
+        pytest.param("missing", 0, [], id="unknown topic"),
+        pytest.param("b", 0, [ON_B | {"do": "error", "error": "NOT_LEADER_OR_FOLLOWER"}], id="error rule"),
+        pytest.param("b", 1, [ON_B | {"do": "lose_response"}], id="lost response"),
+    ],
+)
+async def test_requests_behind_one_that_closes_the_connection_are_dropped(other_topic, acks, faults):
+    async with plain_node(None, faults) as served:
+        await served.create("a", 10)
+        await served.create("b", 10)
         producer = ClosablePeer(served)
-        requests = [produce(["a", "missing"], 5, 2000, acks=0), *[produce(["a"], 1, 1, acks=0)] * 3]
+        requests = [produce(["a", other_topic], 10, 2000, acks), *[produce(["a"], 1, 1, acks)] * 3]
         producer.send(b"".join(producer.frame(request, VERSION) for request in requests))
         await eventually(lambda: producer.is_closed and served.node.broker.runtime.steps.is_idle)
         assert served.node.broker.log_dirs.get("a", 0).log_end_offset == 1
+
+
+async def test_requests_with_acks_0_are_appended_although_the_client_has_left():
+    async with plain_node(None) as served:
+        await served.create("a", 5)
+        await served.create("b", 5)
+        producer = ClosablePeer(served)
+        requests = [produce(["a", "b"], 5, 2000, acks=0), *[produce(["a"], 1, 1, acks=0)] * 3]
+        producer.send(b"".join(producer.frame(request, VERSION) for request in requests))
+        producer.leave()
+        await eventually(lambda: served.node.broker.runtime.steps.is_idle)
+        assert served.node.broker.log_dirs.get("a", 0).log_end_offset == 4
