@@ -129,7 +129,8 @@ def _in_steps(
                 yield
         if results:
             topics.append(Topic(name=name, topic_id=topic_id, partition_responses=results))
-    broker.runtime.steps.queue(broker.replicas.read_done)  # in case this step is not part of a socket read
+    # Wake the waiting fetches, because this step may run outside a socket read.
+    broker.runtime.steps.queue(broker.replicas.read_done)
     if waiting is not None:
         return waiting.begin(broker.clock, request.timeout_ms)
     return _respond(acks, topics, broker, context)

@@ -171,7 +171,9 @@ class Connection(Stream):
         self._in_flight_bytes = 0
         self._out: Encoded = []
         self.has_eof = False
-        self.is_ended = False  # whether this node closed the connection
+        self._is_ended = False  # whether this node closed the connection
+        self.has_failed_request = False
+        """Whether a pending request has ended with an error that closes the connection."""
         self._error: ProtocolError | None = None  # the reason to close after the last response
         self._is_serving_later = False
         self._held_bytes = 0
@@ -247,17 +249,17 @@ class Connection(Stream):
         return bool(self._slots or self._postponed)
 
     def close(self) -> None:
-        self.is_ended = True
+        self._is_ended = True
         super().close()
 
     def abort(self) -> None:
-        self.is_ended = True
+        self._is_ended = True
         super().abort()
 
     @property
     def was_closed_by_node(self) -> bool:
         """Whether this node closed the connection while the client still had it open. Such a client may reconnect."""
-        return self.is_ended and not self.has_eof
+        return self._is_ended and not self.has_eof
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.transport = self.shortcut = None
@@ -342,7 +344,7 @@ class Connection(Stream):
         if transport is None or transport.is_closing() or self.is_busy or frames.tail or frames.is_large:
             return None
         transport.set_protocol(asyncio.Protocol())
-        self.is_ended = True
+        self._is_ended = True
         self.connection_lost(None)
         return transport
 
@@ -463,6 +465,7 @@ class Connection(Stream):
         if self.transport is None:
             return
         if isinstance(result, Exception):
+            self.has_failed_request = True
             self._fail(result)
             return
         self.active_s = self._now()

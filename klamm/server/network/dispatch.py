@@ -263,7 +263,7 @@ class Dispatcher:
     def _after_previous_produce(self, connection: Connection, work: Work[HandlerResult]) -> Work[HandlerResult]:
         """Run `work` once the connection's previous Produce request has taken effect, to keep batches in order.
 
-        If this node has closed the connection by then, `work` is dropped, because Kafka would not have read it.
+        If an earlier request has closed the connection, `work` is dropped, because Kafka would not have read it.
         """
         before, has_effect = self._produces.get(connection.id), Reply[None]()
         self._produces[connection.id] = has_effect
@@ -271,9 +271,9 @@ class Dispatcher:
             if before is not None:
                 yield before
                 yield  # unwind the previous request's stack, or a long pipeline would recurse deeply
-                if connection.is_ended:
+                if connection.has_failed_request:
                     return None
-                # A small request appends in this step. Its socket read is over, so that cannot wake the fetches.
+                # A small request appends in this step, after its socket read. So wake the waiting fetches afterwards.
                 self._broker.runtime.steps.queue(self._broker.replicas.read_done)
             return (yield from work)
         finally:

@@ -1,17 +1,27 @@
 """Produce requests that do not append during a socket read: they have several steps, wait, or come over HTTP."""
 
+import math
+import struct
+
 import pytest
 
 from compat.harness.waiting import eventually
+from klamm.kproto import apis
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
+from klamm.server.network import listener
 from tests.served_node import served_node
 from tests.server.read_events import Peer, plain_node
 
 VERSION = 11
 ON_B = {"api": "Produce", "topic": "b"}
 Topic = ProduceRequest.TopicProduceData
+
+
+@pytest.fixture(autouse=True)
+def pipelines_are_served_in_one_read(monkeypatch):
+    monkeypatch.setattr(listener, "MS_PER_TURN", math.inf)
 
 
 class ClosablePeer(Peer):
@@ -102,13 +112,18 @@ async def test_requests_behind_one_that_closes_the_connection_are_dropped(other_
         assert served.node.broker.log_dirs.get("a", 0).log_end_offset == 1
 
 
-async def test_requests_with_acks_0_are_appended_although_the_client_has_left():
+@pytest.mark.parametrize("ending", ["the client leaves", "a later request is invalid"])
+async def test_queued_requests_are_appended_after_another_close(ending):
     async with plain_node(None) as served:
         await served.create("a", 5)
         await served.create("b", 5)
         producer = ClosablePeer(served)
         requests = [produce(["a", "b"], 5, 2000, acks=0), *[produce(["a"], 1, 1, acks=0)] * 3]
         producer.send(b"".join(producer.frame(request, VERSION) for request in requests))
-        producer.leave()
+        if ending == "the client leaves":
+            producer.leave()
+        else:
+            producer.send(struct.pack(">ihhih", 10, apis.PRODUCE, 99, 7, -1))
+            assert producer.is_closed
         await eventually(lambda: served.node.broker.runtime.steps.is_idle)
         assert served.node.broker.log_dirs.get("a", 0).log_end_offset == 4

@@ -29,7 +29,8 @@ class FakeConnection:
         self.principal, self.is_encrypted, self.is_token = "User:ANONYMOUS", False, False
         self.known_headers: dict[int, KnownHeader] = {}
         self.long_poll, self.request_size_max = None, 1 << 20
-        self.client_host, self.id, self.is_open, self.is_ended = "192.0.2.7", 5, True, False
+        self.client_host, self.id, self.is_open = "192.0.2.7", 5, True
+        self.has_failed_request = False
 
 
 class Served:
