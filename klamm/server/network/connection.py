@@ -173,7 +173,10 @@ class Connection(Stream):
         self.has_eof = False
         self._is_ended = False  # whether this node closed the connection
         self.has_failed_request = False
-        """Whether a pending request has ended with an error that closes the connection."""
+        """Whether a pending request has failed with an error that closes the connection.
+
+        A request that is rejected at once does not count, because earlier requests may still be queued.
+        """
         self._error: ProtocolError | None = None  # the reason to close after the last response
         self._is_serving_later = False
         self._held_bytes = 0
@@ -462,11 +465,12 @@ class Connection(Stream):
             self.pause(_IN_FLIGHT)
 
     def _resolved(self, slot: _Slot, result: Encoded | Exception) -> None:
-        if self.transport is None:
-            return
         if isinstance(result, Exception):
             self.has_failed_request = True
-            self._fail(result)
+            if self.transport is not None:
+                self._fail(result)
+            return
+        if self.transport is None:
             return
         self.active_s = self._now()
         self._pending_count -= 1

@@ -263,7 +263,8 @@ class Dispatcher:
     def _after_previous_produce(self, connection: Connection, work: Work[HandlerResult]) -> Work[HandlerResult]:
         """Run `work` once the connection's previous Produce request has taken effect, to keep batches in order.
 
-        If an earlier request has closed the connection, `work` is dropped, because Kafka would not have read it.
+        If an earlier request has failed with an error that closes the connection, `work` is dropped. Kafka reads one
+        request at a time, so it would not have read this one.
         """
         before, has_effect = self._produces.get(connection.id), Reply[None]()
         self._produces[connection.id] = has_effect

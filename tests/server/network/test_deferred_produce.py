@@ -101,19 +101,23 @@ async def test_a_waiting_fetch_gets_the_records_of_the_rest_proxy():
         pytest.param("b", 1, [ON_B | {"do": "lose_response"}], id="lost response"),
     ],
 )
-async def test_requests_behind_one_that_closes_the_connection_are_dropped(other_topic, acks, faults):
+@pytest.mark.parametrize("client_leaves", [False, True])
+async def test_requests_behind_one_that_closes_the_connection_are_dropped(other_topic, acks, faults, client_leaves):
     async with plain_node(None, faults) as served:
         await served.create("a", 10)
         await served.create("b", 10)
         producer = ClosablePeer(served)
         requests = [produce(["a", other_topic], 10, 2000, acks), *[produce(["a"], 1, 1, acks)] * 3]
         producer.send(b"".join(producer.frame(request, VERSION) for request in requests))
-        await eventually(lambda: producer.is_closed and served.node.broker.runtime.steps.is_idle)
+        if client_leaves:
+            producer.leave()
+        await eventually(lambda: served.node.broker.runtime.steps.is_idle)
+        assert client_leaves or producer.is_closed
         assert served.node.broker.log_dirs.get("a", 0).log_end_offset == 1
 
 
 @pytest.mark.parametrize("ending", ["the client leaves", "a later request is invalid"])
-async def test_queued_requests_are_appended_after_another_close(ending):
+async def test_queued_requests_are_appended_if_no_earlier_request_failed(ending):
     async with plain_node(None) as served:
         await served.create("a", 5)
         await served.create("b", 5)
