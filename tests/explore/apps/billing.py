@@ -4,13 +4,15 @@ import json
 import os
 import signal
 import sys
+import threading
 import time
 import uuid
 
 from confluent_kafka import Consumer, KafkaException, Producer
 
 is_fixed = "fixed" in sys.argv
-signal.signal(signal.SIGTERM, signal.default_int_handler)
+stopping = threading.Event()
+signal.signal(signal.SIGTERM, lambda *_: stopping.set())  # an exception could lose the record that was just polled
 config = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], "log_level": 0}
 consumer = Consumer(
     config | {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": not is_fixed}
@@ -24,21 +26,19 @@ def stop_on_error(error, _):
         raise KafkaException(error)
 
 
-try:
-    while True:
-        if (record := consumer.poll(0.1)) is None or record.error():
-            continue
-        try:
-            order = json.loads(record.value())
-        except (TypeError, ValueError):
-            if is_fixed:
-                continue
-            raise
-        invoice = {"id": str(uuid.uuid4()), "at": time.time(), "order": order["id"], "cents": 350 * order["cups"]}
-        producer.produce("invoices", json.dumps(invoice), record.key(), on_delivery=stop_on_error)
+while not stopping.is_set():
+    if (record := consumer.poll(0.1)) is None or record.error():
+        continue
+    try:
+        order = json.loads(record.value())
+    except (TypeError, ValueError):
         if is_fixed:
-            producer.flush()
-            consumer.commit(record, asynchronous=False)
-except KeyboardInterrupt:
-    producer.flush()
-    consumer.close()
+            continue
+        raise
+    invoice = {"id": str(uuid.uuid4()), "at": time.time(), "order": order["id"], "cents": 350 * order["cups"]}
+    producer.produce("invoices", json.dumps(invoice), record.key(), on_delivery=stop_on_error)
+    if is_fixed:
+        producer.flush()
+        consumer.commit(record, asynchronous=False)
+producer.flush()
+consumer.close()
