@@ -12,8 +12,8 @@
 A request with acks=0 gets no response. If it fails, the connection is closed so that the client notices.
 
 A request takes one of three code paths. Native code serves most requests before they reach this module
-(`network/produce_shortcut.py`). `read_small` and `handle_small` serve requests for up to 126 partitions of one topic
-without building message objects. `handle` serves all other requests.
+(`network/produce_shortcut.py`). `read_small` and `handle_small` serve single-topic requests without building message
+objects. `handle` serves all other requests.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from typing import Any, Final
 
 from klamm.kproto import compression, errors, records
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.frame import SCRATCH_BYTES
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
@@ -32,7 +33,6 @@ from klamm.log.partition.validation import NotOneBatch
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Pace, Work, run_to_completion
 from klamm.server.broker import Broker
-from klamm.server.network.api_table import SMALL_FRAME_BYTES
 from klamm.server.network.dispatch import AcksZeroError
 from klamm.server.replication.current_leader import address_of, current_leader
 from klamm.server.replication.partition import Partition
@@ -58,17 +58,15 @@ _ABORTABLE_SINCE: Final = 11
 ADDS_SINCE: Final = 12
 _IDS_SINCE: Final = 13
 _VERIFIED_AT_ONCE: Final = 128
-_SMALL_PARTITIONS_MAX: Final = 126
-"""The most partitions that `handle_small` serves, all in one step. `_read_flexible` cannot parse a higher count."""
 
 
 def handle(
     broker: Broker, context: RequestContext, request: ProduceRequest
 ) -> ProduceResponse | Reply[Message | None] | Work[ProduceResponse | Reply[Message | None] | None] | None:
     work = _in_steps(broker, context, request)
-    # The dispatcher copies a larger frame, and makes later requests wait for it. A small frame may be in the shared
-    # scratch buffer, which is valid only until this returns, so finish it now.
-    return work if _size_at_least(request) > SMALL_FRAME_BYTES else run_to_completion(work)
+    # A small frame may be in the shared scratch buffer, which is valid only until this returns. So finish it now, which
+    # also keeps later requests from overtaking it.
+    return work if _size_at_least(request) > SCRATCH_BYTES else run_to_completion(work)
 
 
 def _size_at_least(request: ProduceRequest) -> int:
@@ -76,7 +74,7 @@ def _size_at_least(request: ProduceRequest) -> int:
     size = 0
     for topic in request.topic_data:
         size += 6 * len(topic.partition_data)
-        if size > SMALL_FRAME_BYTES:
+        if size > SCRATCH_BYTES:
             break
         size += sum([len(data.records) for data in topic.partition_data if data.records is not None])
     return size
@@ -205,7 +203,7 @@ Outcome = Appended | Reply[Appended] | KafkaError
 
 
 def read_small(frame: memoryview, body_at: int, version: int) -> Small | None:
-    """Parse a valid request for at most `_SMALL_PARTITIONS_MAX` partitions of one topic. Return None for any other.
+    """Parse a valid request for a single topic. Return None for any other request.
 
     If the request has a transactional id, all its batches must be transactional and have the same producer.
     """
@@ -246,7 +244,7 @@ def _read_flexible(frame: memoryview, body_at: int, version: int) -> Small | Non
     position = body_at + (25 if has_id else 9 + name_size)
     response_start = bytes(frame[body_at + 7 : position])
     count = frame[position - 1] - 1
-    if not 0 < count <= _SMALL_PARTITIONS_MAX:
+    if not 0 < count < 127:
         return None
     batches = {}
     for _ in range(count):
@@ -282,17 +280,14 @@ def _read_old(frame: memoryview, body_at: int) -> Small | None:
         return None
     position = body_at + 18 + name_size
     response_start = bytes(frame[body_at + 8 : position])
-    count = int.from_bytes(response_start[-4:])
-    if not 0 < count <= _SMALL_PARTITIONS_MAX:
-        return None
     batches = {}
-    for _ in range(count):
+    for _ in range(int.from_bytes(response_start[-4:])):
         index, size = _OLD_PARTITION(frame, position)
         if size < records.HEADER_SIZE or index in batches:
             return None
         position += 8 + size
         batches[index] = frame[position - size : position]
-    if position != len(frame):
+    if not batches or position != len(frame):
         return None
     topic = response_start[6:-4].decode()
     resources = topic if transactional_id is None else (topic, transactional_id)

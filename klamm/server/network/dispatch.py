@@ -19,7 +19,6 @@ from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope, resumed
 from klamm.server.network.address_hint import LOOKUPS
-from klamm.server.network.api_table import SMALL_FRAME_BYTES
 from klamm.server.network.call import RequestCall
 from klamm.server.network.error_responses import error_response
 from klamm.server.network.header_policies import HeaderPolicies
@@ -114,8 +113,7 @@ class Dispatcher:
             return self._call(connection, header, frame, correlation_id)
         small = None if route.read_small is None else route.read_small(frame, header.body_at, version)
         request: Message | None = None
-        # Above SMALL_FRAME_BYTES, Produce's `handle` may yield. Only `_call` copies the frame and keeps the order then.
-        if (small is None and len(frame) > SMALL_FRAME_BYTES) or (
+        if (
             broker.policies is not None
             and not self._allows(header, small)
             and (request := self._policies.allowed_fetch(header, frame)) is None

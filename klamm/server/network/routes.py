@@ -98,8 +98,7 @@ class Route:
         self.direct_bytes = -1 if self.is_forwarded else SCRATCH_BYTES if self.is_pipelined else SMALL_FRAME_BYTES
         """The maximum size of a request that can take the fast path, which bypasses `RequestCall`.
 
-        The limit is higher for Produce, because most of its bytes are records, which need no decoding. Above
-        `SMALL_FRAME_BYTES`, only a request that `read_small` accepts takes the fast path.
+        The limit is higher for Produce, because most of its bytes are records, which need no decoding.
         """
         self.has_short_responses = row.has_short_responses
         self.tagged_from = api.high + 1

@@ -1,4 +1,4 @@
-"""Produce requests that do not append during a socket read: they have several steps, wait, or come over HTTP."""
+"""When a Produce request appends: during its socket read, or later if it is large, waits, or comes over HTTP."""
 
 import math
 import struct
@@ -8,6 +8,7 @@ import pytest
 from compat.harness.waiting import eventually
 from klamm.kproto import apis
 from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.server.network import listener
@@ -16,6 +17,7 @@ from tests.server.read_events import Peer, plain_node
 
 VERSION = 11
 ON_B = {"api": "Produce", "topic": "b"}
+UNSUPPORTED_PRODUCE = struct.pack(">ihhih", 10, apis.PRODUCE, 99, 7, -1)
 Topic = ProduceRequest.TopicProduceData
 
 
@@ -72,10 +74,9 @@ async def has_records(served, consumer):
 @pytest.mark.parametrize(
     "requests",
     [
-        pytest.param([produce(["a", "b"], 5, 2000)], id="in steps"),
         pytest.param([produce(["a", "b"], 5, 8000)], id="larger than the read buffer"),
-        pytest.param([produce(["a", "b"], 4, 3000), produce(["b"], 5, 1)], id="behind another"),
-        pytest.param([produce(["missing", "b"], 5, 2000, acks=0)], id="partly failing with acks=0"),
+        pytest.param([produce(["a", "b"], 4, 9000), produce(["b"], 5, 1)], id="behind another"),
+        pytest.param([produce(["missing", "b"], 5, 8000, acks=0)], id="partly failing with acks=0"),
     ],
 )
 async def test_a_waiting_fetch_gets_the_last_records(requests):
@@ -107,7 +108,7 @@ async def test_requests_behind_one_that_closes_the_connection_are_dropped(other_
         await served.create("a", 10)
         await served.create("b", 10)
         producer = ClosablePeer(served)
-        requests = [produce(["a", other_topic], 10, 2000, acks), *[produce(["a"], 1, 1, acks)] * 3]
+        requests = [produce(["a", other_topic], 10, 4000, acks), *[produce(["a"], 1, 1, acks)] * 3]
         producer.send(b"".join(producer.frame(request, VERSION) for request in requests))
         if client_leaves:
             producer.leave()
@@ -122,12 +123,46 @@ async def test_queued_requests_are_appended_if_no_earlier_request_failed(ending)
         await served.create("a", 5)
         await served.create("b", 5)
         producer = ClosablePeer(served)
-        requests = [produce(["a", "b"], 5, 2000, acks=0), *[produce(["a"], 1, 1, acks=0)] * 3]
+        requests = [produce(["a", "b"], 5, 8000, acks=0), *[produce(["a"], 1, 1, acks=0)] * 3]
         producer.send(b"".join(producer.frame(request, VERSION) for request in requests))
         if ending == "the client leaves":
             producer.leave()
         else:
-            producer.send(struct.pack(">ihhih", 10, apis.PRODUCE, 99, 7, -1))
+            producer.send(UNSUPPORTED_PRODUCE)
             assert producer.is_closed
         await eventually(lambda: served.node.broker.runtime.steps.is_idle)
         assert served.node.broker.log_dirs.get("a", 0).log_end_offset == 4
+
+
+# The next requests have 20 to 62 KB, so they fit the read buffer.
+WITHIN_ONE_READ = pytest.mark.parametrize(
+    ("topics", "partitions", "size"), [(["a", "b"], 5, 2000), (["a", "b"], 5, 6000), (["a"], 300, 1)]
+)
+
+
+@WITHIN_ONE_READ
+@pytest.mark.parametrize("version", [7, VERSION])
+async def test_a_request_that_fits_the_read_buffer_is_appended_during_its_read(topics, partitions, size, version):
+    """A client with acks=0 may close the connection or look for its records as soon as it has sent them."""
+    async with plain_node(None) as served:
+        for name in topics:
+            await served.create(name, partitions)
+        producer = ClosablePeer(served)
+        requests = [produce(topics, partitions, size, acks=0), MetadataRequest(topics=[]), produce(["a"], 1, 1, acks=0)]
+        producer.send(b"".join(producer.frame(request, version) for request in requests))
+        producer.leave()
+        logs = [served.node.broker.log_dirs.get(name, index) for name in topics for index in range(partitions)]
+        assert [log.log_end_offset for log in logs] == [2] + [1] * (len(logs) - 1)
+
+
+@WITHIN_ONE_READ
+async def test_a_request_that_fits_the_read_buffer_gets_its_response_before_an_invalid_one(topics, partitions, size):
+    async with plain_node(None) as served:
+        for name in topics:
+            await served.create(name, partitions)
+        producer = ClosablePeer(served)
+        producer.send(producer.frame(produce(topics, partitions, size), VERSION) + UNSUPPORTED_PRODUCE)
+        assert producer.is_closed
+        assert producer.has_response
+        results = [result for topic in (await producer.response()).responses for result in topic.partition_responses]
+        assert [result.error_code for result in results] == [0] * (len(topics) * partitions)

@@ -54,7 +54,7 @@ async def bytecodes(served, version, partitions=1, codec=0, has_id=False) -> int
 
 
 BOUNDS = {
-    (3, 1, compression.NONE, False): (195, 1670),
+    (3, 1, compression.NONE, False): (195, 1650),
     (7, 1, compression.NONE, True): (195, 1900),
     (7, 12, compression.NONE, True): (195, 16200),
     (10, 1, compression.LZ4, False): (245, 1780),

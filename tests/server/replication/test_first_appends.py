@@ -1,4 +1,4 @@
-"""The first append to a partition creates its segment file. Many such appends do not block the event loop."""
+"""The first append to a partition creates its segment file. Long lists of such appends run in steps."""
 
 import asyncio
 
@@ -42,37 +42,19 @@ async def most_in_one_iteration(logs):
     return most
 
 
-async def new_logs(served):
-    await served.create(TOPIC, PARTITIONS)
-    return [served.node.broker.log_dirs.get(TOPIC, index) for index in range(PARTITIONS)]
-
-
-def produce(partitions, data):
-    rows = [Topic.PartitionProduceData(index=index, records=data) for index in range(partitions)]
-    return ProduceRequest(acks=1, timeout_ms=10_000, topic_data=[Topic(name=TOPIC, partition_data=rows)])
-
-
 def values(log):
     data = log.read(0, 1 << 20, max_offset=log.log_end_offset).data
     return [bytes(record.value) for found in records.batches(data) for record in records.iter_records(found)]
 
 
-@pytest.mark.parametrize("version", [7, 11])
-async def test_a_leader_keeps_the_order_of_requests(version):
+async def test_a_leader_appends_a_large_request_in_steps():
     async with plain_node(None) as served:
-        logs, peer = await new_logs(served), Peer(served)
-        peer.send(peer.frame(produce(PARTITIONS, batch(size=0)), version))
-        # This small request overwrites the buffer into which the first was read, and must not overtake it.
-        peer.send(peer.frame(produce(100, batch(size=0, first=1)), version))
-        await eventually(lambda: logs[99].log_end_offset == 2)
-        assert [values(log) for log in logs] == [[b"0-", b"1-"]] * 100 + [[b"0-"]] * (PARTITIONS - 100)
-
-
-@pytest.mark.parametrize("version", [7, 11])
-async def test_a_leader_appends_in_steps(version):
-    async with plain_node(None) as served:
-        logs, peer = await new_logs(served), Peer(served)
-        peer.send(peer.frame(produce(PARTITIONS, batch(size=0)), version))
+        await served.create(TOPIC, PARTITIONS)
+        logs = [served.node.broker.log_dirs.get(TOPIC, index) for index in range(PARTITIONS)]
+        rows = [Topic.PartitionProduceData(index=index, records=batch(size=200)) for index in range(PARTITIONS)]
+        request = ProduceRequest(acks=1, timeout_ms=10_000, topic_data=[Topic(name=TOPIC, partition_data=rows)])
+        peer = Peer(served)
+        peer.send(peer.frame(request, 11))
         assert await most_in_one_iteration(logs) <= 64
 
 
