@@ -215,6 +215,17 @@ def test_a_partition_without_a_segment_is_dumped_like_one_with_empty_files(tmp_p
     assert without_files[0] == 0
 
 
+@pytest.mark.parametrize("checkpoint", ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"])
+def test_a_lost_segment_is_not_dumped_as_an_empty_one(tmp_path, capsys, checkpoint):
+    for name in ("t-0", "t-1"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "partition.metadata").write_text("version: 0\ntopic_id: qrWnBT2TSAawEhQbsaXuTQ")
+    (tmp_path / checkpoint).write_text("0\n2\nt 0 1\nt 1 0\n")
+    _, facts = dump(capsys, tmp_path / "t-0")
+    assert [fact["kind"] for fact in facts if fact["fact"] == "file"] == ["partition_metadata"]
+    assert [main(["log", "dump", str(tmp_path / name / "*.log")]) for name in ("t-0", "t-1")] == [2, 0]
+
+
 def test_a_directory_is_dumped_although_its_checkpoint_is_unreadable(tmp_path, capsys):
     for name in ("t-0", "t-1"):
         (tmp_path / name).mkdir()

@@ -145,6 +145,7 @@ async def test_a_log_that_ends_below_its_high_watermark_is_reported(caplog: pyte
     assert [text for text in caplog.messages if "high watermark" in text] == [
         "/second/t-1 ends at offset 0, below its high watermark 1, as after a power failure or a deleted file"
     ]
+    assert disk.size(f"/second/t-1/{SEGMENT}") == 0
 
 
 async def test_a_partition_without_records_is_created_again() -> None:

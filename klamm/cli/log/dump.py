@@ -133,7 +133,8 @@ def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
     def unwritten_beside(path: str) -> list[DataFile]:
         directory = path.rpartition("/")[0]
         found = unwritten_files(disk, directory)
-        return [] if found and any(map(lost.is_lost, link_ends(directory))) else found
+        had_records = (lost.is_lost(each) or lost.has_high_watermark(each) for each in link_ends(directory))
+        return [] if found and any(had_records) else found
 
     def unwritten_named(path: str) -> list[DataFile]:
         pattern = path.rpartition("/")[2]  # a shell passes `*.log` on if no file matches it

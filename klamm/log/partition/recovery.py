@@ -95,7 +95,7 @@ def open_log(
         offsets = recovery_point, log_start_offset, cleaned_offset
         loaded = _load(disk, directory, names, config, is_clean, *offsets, now_ms, forget_before_ms, obsolete)
     else:
-        loaded = _create(disk, directory, config, log_start_offset, now_ms)
+        loaded = _create(disk, directory, config, log_start_offset, now_ms, had_records=high_watermark > 0)
     segments = loaded.segments
     is_new = loaded.end_offset == segments[0].base_offset
     log = PartitionLog(
@@ -142,12 +142,16 @@ class _LoadedLog(NamedTuple):
     gap_offset: int | None
 
 
-def _create(disk: Disk, directory: str, config: LogConfig, offset: int, now_ms: int) -> _LoadedLog:
+def _create(
+    disk: Disk, directory: str, config: LogConfig, offset: int, now_ms: int, *, had_records: bool
+) -> _LoadedLog:
     """Start a log at `offset` in a directory that has no segments.
 
-    At offset 0 and without preallocation, the segment's file is left to the first append.
+    At offset 0 and without preallocation, the segment's file is left to the first append. If the log has lost its
+    records (`had_records`), the file is created at once. Otherwise `klamm log dump` would show no segment until the
+    next high watermark checkpoint.
     """
-    if offset or config.preallocated_bytes:
+    if offset or had_records or config.preallocated_bytes:
         segment = _create_first_segment(disk, directory, config, offset, now_ms)
     else:
         segment = LogSegment.without_file(disk, directory, now_ms)

@@ -12,9 +12,10 @@ if TYPE_CHECKING:
 
 
 class LostSegments:
-    """Applies startup's rule to partition directories, and reads each checkpoint file only once.
+    """Checks partition directories for lost segments, and reads each checkpoint file only once.
 
-    Unlike startup, it also uses the readable entries of a damaged checkpoint, because a repair would keep them.
+    `is_lost` applies startup's rule. Unlike startup, it also uses the readable entries of a damaged checkpoint, because
+    a repair would keep them.
     """
 
     def __init__(self, disk: Disk) -> None:
@@ -31,6 +32,11 @@ class LostSegments:
         start = self._read(f"{parent}/{checkpoint.LOG_START_OFFSET}").get(name, 0)
         point = self._read(f"{parent}/{checkpoint.RECOVERY_POINT}").get(name, 0)
         return has_lost_segments(self._disk, directory, start, point)
+
+    def has_high_watermark(self, directory: str) -> bool:
+        """Return whether the checkpointed high watermark is above 0, so the partition had records. Raises OSError."""
+        parent, _, name = directory.rpartition("/")
+        return self._read(f"{parent}/{checkpoint.HIGH_WATERMARK}").get(name, 0) > 0
 
     def _read(self, path: str) -> dict[str, int]:
         if path not in self._offsets:
