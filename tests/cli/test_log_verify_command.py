@@ -28,6 +28,33 @@ def sound(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return path
 
 
+@pytest.mark.parametrize("command", ["verify", "repair"])
+@pytest.mark.parametrize(
+    ("data", "given", "owner"),
+    [("node-1/data", "node-1", "node"), ("node-2/data", "", "cluster"), ("node-1", "", "cluster")],
+)
+def test_a_node_is_not_taken_for_a_partition(sound, tmp_path, capsys, command, data, given, owner):
+    shutil.copytree(sound, tmp_path / data)
+    files = sorted(tmp_path.rglob("*"))
+    assert main(["log", command, str(tmp_path / given)]) == 2
+    message = f"directory of a {owner}: give a data directory, such as {(tmp_path / data).as_posix()}\n"
+    assert message in capsys.readouterr().err
+    assert sorted(tmp_path.rglob("*")) == files
+    assert main(["log", command, str(tmp_path / data)]) == 0
+
+
+def test_a_node_without_meta_properties_is_not_taken_for_a_partition(tmp_path, capsys):
+    (tmp_path / "node-1/data").mkdir(parents=True)
+    assert main(["log", "verify", str(tmp_path / "node-1")]) == 2
+    assert "directory of a node" in capsys.readouterr().err
+
+
+def test_a_data_directory_is_checked_although_it_contains_a_node(sound, tmp_path):
+    shutil.copytree(sound, tmp_path / "data")
+    shutil.copytree(sound, tmp_path / "data/node-1/data")
+    assert main(["log", "verify", str(tmp_path / "data")]) == 1
+
+
 def test_lines_and_exit_status(sound: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["log", "verify", str(sound)]) == 0
     assert capsys.readouterr().out.startswith("2 partitions, ")

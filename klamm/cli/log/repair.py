@@ -49,12 +49,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    from klamm.cli.log.verify import reject_cluster_directories
     from klamm.kproto.errors import KafkaError
     from klamm.log.disk.disk import LockedError, RealDisk
 
     paths = [absolute(path) for path in args.directories]
     disk = RealDisk()
     try:
+        reject_cluster_directories(disk, paths)
         with _locked(disk, paths):
             return _repair(args, disk, paths)
     except LockedError as error:

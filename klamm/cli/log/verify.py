@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import errno
 import json
 import sys
 from collections.abc import Callable, Sequence
@@ -11,7 +12,7 @@ from typing import TYPE_CHECKING
 from klamm.system.paths import absolute, link_ends
 
 if TYPE_CHECKING:
-    from klamm.log.disk.disk import ReadOnlyDisk
+    from klamm.log.disk.disk import Disk, ReadOnlyDisk
     from klamm.log.tools.verify.directory_check import DirectoryChecked
     from klamm.log.tools.verify.findings import Finding
     from klamm.metadata.storage_check import StorageChecked
@@ -24,7 +25,7 @@ Checks the format, CRC and order of all batches (with --deep also every record);
 transactions, producer snapshots and leader epochs with the log; checks checkpoints, meta.properties,
 quorum-state, the metadata log and its snapshots; and compares the partitions with the metadata.
 
-exit status: 0 no errors or warnings, 1 errors or warnings, 2 a directory cannot be read
+exit status: 0 no errors or warnings, 1 errors or warnings, 2 DIR is unreadable or a cluster's or node's directory
 
 examples:
   klamm log verify data
@@ -60,6 +61,7 @@ def run(args: argparse.Namespace) -> int:
 
     paths = [absolute(path) for path in args.directories]
     try:
+        reject_cluster_directories(disk, paths)
         total = sum(size_of(disk, path) for path in paths)
         with progress_bar("checking", total, not sys.stdout.isatty()) as progress:
             checked, _ = check(disk, paths, report, args.deep, progress)
@@ -77,6 +79,31 @@ def run(args: argparse.Namespace) -> int:
             f"{partitions} partition{'s' if partitions != 1 else ''}, {total} bytes: {totals.replace('info', 'note')}"
         )
     return 1 if counts["error"] or counts["warning"] else 0
+
+
+def reject_cluster_directories(disk: Disk, paths: Sequence[str]) -> None:
+    """Raise OSError if a path is the directory of a cluster or of a node, instead of a data directory inside it.
+
+    Without this check, `node-1` would be read as partition 1 of the topic "node".
+    """
+    from klamm.launch.directories import LOG_DIRECTORY
+    from klamm.launch.plan import nodes_in
+    from klamm.log.dirs import meta_properties
+    from klamm.log.tools.verify.directory_check import is_data_directory
+
+    def is_formatted(directory: str) -> bool:
+        return disk.exists(f"{directory}/{meta_properties.FILE}")
+
+    for path in paths:
+        if is_formatted(path):
+            continue
+        nodes = [f"{path}/{name}" for name in nodes_in(path)] if is_data_directory(disk, path) else [path]
+        for node in nodes:
+            inner = node if is_formatted(node) else f"{node}/{LOG_DIRECTORY}"
+            if disk.is_directory(inner):
+                owner = "node" if node == path else "cluster"
+                message = f"this is the directory of a {owner}: give a data directory, such as {inner}"
+                raise OSError(errno.EINVAL, message, path)
 
 
 def check(
