@@ -108,7 +108,7 @@ async def test_requests_behind_one_that_closes_the_connection_are_dropped(other_
         await served.create("a", 10)
         await served.create("b", 10)
         producer = ClosablePeer(served)
-        requests = [produce(["a", other_topic], 10, 4000, acks), *[produce(["a"], 1, 1, acks)] * 3]
+        requests = [produce(["a", other_topic], 10, 8000, acks), *[produce(["a"], 1, 1, acks)] * 3]
         producer.send(b"".join(producer.frame(request, VERSION) for request in requests))
         if client_leaves:
             producer.leave()
