@@ -49,6 +49,12 @@ def test_a_node_without_meta_properties_is_not_taken_for_a_partition(tmp_path, c
     assert "directory of a node" in capsys.readouterr().err
 
 
+def test_a_partition_is_checked_although_it_contains_a_directory_named_data(sound, tmp_path):
+    shutil.copytree(sound / "t-0", tmp_path / "t-0")
+    (tmp_path / "t-0/data").mkdir()
+    assert main(["log", "verify", str(tmp_path / "t-0")]) == 0
+
+
 def test_a_data_directory_is_checked_although_it_contains_a_node(sound, tmp_path):
     shutil.copytree(sound, tmp_path / "data")
     shutil.copytree(sound, tmp_path / "data/node-1/data")

@@ -25,7 +25,8 @@ Checks the format, CRC and order of all batches (with --deep also every record);
 transactions, producer snapshots and leader epochs with the log; checks checkpoints, meta.properties,
 quorum-state, the metadata log and its snapshots; and compares the partitions with the metadata.
 
-exit status: 0 no errors or warnings, 1 errors or warnings, 2 DIR is unreadable or a cluster's or node's directory
+exit status: 0 no errors or warnings, 1 errors or warnings,
+             2 DIR is unreadable, or is the directory of a cluster or node
 
 examples:
   klamm log verify data
@@ -89,13 +90,14 @@ def reject_cluster_directories(disk: Disk, paths: Sequence[str]) -> None:
     from klamm.launch.directories import LOG_DIRECTORY
     from klamm.launch.plan import nodes_in
     from klamm.log.dirs import meta_properties
+    from klamm.log.partition import partition_metadata
     from klamm.log.tools.verify.directory_check import is_data_directory
 
     def is_formatted(directory: str) -> bool:
         return disk.exists(f"{directory}/{meta_properties.FILE}")
 
     for path in paths:
-        if is_formatted(path):
+        if is_formatted(path) or disk.exists(f"{path}/{partition_metadata.FILE}"):
             continue
         nodes = [f"{path}/{name}" for name in nodes_in(path)] if is_data_directory(disk, path) else [path]
         for node in nodes:

@@ -148,8 +148,8 @@ def _create(
     """Start a log at `offset` in a directory that has no segments.
 
     At offset 0 and without preallocation, the segment's file is left to the first append. If the log has lost its
-    records (`had_records`), the file is created at once. Otherwise `klamm log dump` would show no segment until the
-    next high watermark checkpoint.
+    records (`had_records`), the file is created at once, because without it `klamm log dump` would show no segment
+    until the next high watermark checkpoint.
     """
     if offset or had_records or config.preallocated_bytes:
         segment = _create_first_segment(disk, directory, config, offset, now_ms)
