@@ -215,24 +215,32 @@ def test_a_partition_without_a_segment_is_dumped_like_one_with_empty_files(tmp_p
     assert without_files[0] == 0
 
 
-@pytest.mark.parametrize("checkpoint", ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"])
-def test_a_lost_segment_is_not_dumped_as_an_empty_one(tmp_path, capsys, checkpoint):
+@pytest.mark.parametrize(
+    ("evidence", "unreadable"),
+    [("recovery-point", "log-start"), ("replication", "recovery-point"), ("log-start", "replication")],
+)
+def test_a_lost_segment_is_not_dumped_as_an_empty_one(tmp_path, capsys, evidence, unreadable):
+    (tmp_path / f"{unreadable}-offset-checkpoint").mkdir()
     for name in ("t-0", "t-1"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "partition.metadata").write_text("version: 0\ntopic_id: qrWnBT2TSAawEhQbsaXuTQ")
-    (tmp_path / checkpoint).write_text("0\n2\nt 0 1\nt 1 0\n")
+    (tmp_path / f"{evidence}-offset-checkpoint").write_text("0\n2\nt 0 1\nt 1 0\n")
     _, facts = dump(capsys, tmp_path / "t-0")
     assert [fact["kind"] for fact in facts if fact["fact"] == "file"] == ["partition_metadata"]
     assert [main(["log", "dump", str(tmp_path / name / "*.log")]) for name in ("t-0", "t-1")] == [2, 0]
 
 
-def test_a_directory_is_dumped_although_its_checkpoint_is_unreadable(tmp_path, capsys):
-    for name in ("t-0", "t-1"):
-        (tmp_path / name).mkdir()
-        (tmp_path / name / "partition.metadata").write_text("version: 0\ntopic_id: qrWnBT2TSAawEhQbsaXuTQ")
-    (tmp_path / "recovery-point-offset-checkpoint").mkdir()
-    status, facts = dump(capsys, tmp_path)
-    assert (status, [fact["kind"] for fact in facts if fact["fact"] == "file"]) == (0, ["partition_metadata"] * 2)
+@pytest.mark.parametrize("name", ["recovery-point", "log-start", "replication"])
+@pytest.mark.parametrize(("named", "segments"), [("", 2), ("t-0", 1), ("t-0/00000000000000000000.log", 1)])
+def test_an_empty_partition_is_dumped_although_a_checkpoint_is_unreadable(tmp_path, capsys, name, named, segments):
+    for partition in ("t-0", "t-1"):
+        (tmp_path / partition).mkdir()
+        (tmp_path / partition / "partition.metadata").write_text("version: 0\ntopic_id: qrWnBT2TSAawEhQbsaXuTQ")
+    (tmp_path / f"{name}-offset-checkpoint").mkdir()
+    assert main(["log", "dump", "--json", str(tmp_path / named)]) == 0
+    out, err = capsys.readouterr()
+    assert out.count('"kind":"log"') == segments
+    assert err.count(f"cannot check for lost segments until you make {name}-offset-checkpoint readable") == 1
 
 
 def test_what_cannot_be_read_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -49,10 +49,33 @@ def test_a_node_without_meta_properties_is_not_taken_for_a_partition(tmp_path, c
     assert "directory of a node" in capsys.readouterr().err
 
 
-def test_a_partition_is_checked_although_it_contains_a_directory_named_data(sound, tmp_path):
-    shutil.copytree(sound / "t-0", tmp_path / "t-0")
-    (tmp_path / "t-0/data").mkdir()
-    assert main(["log", "verify", str(tmp_path / "t-0")]) == 0
+@pytest.mark.parametrize("command", ["verify", "repair"])
+def test_an_empty_partition_is_checked_although_a_checkpoint_is_unreadable(sound, tmp_path, capsys, command):
+    shutil.copytree(sound / "t-0", tmp_path / "t-0", ignore=lambda _, names: set(names) - {"partition.metadata"})
+    (tmp_path / "recovery-point-offset-checkpoint").mkdir()
+    assert main(["log", command, str(tmp_path / "t-0")]) == 0
+    assert capsys.readouterr().err.count("cannot check for lost segments") == 1
+
+
+def test_repair_does_not_hide_lost_segments_if_the_checkpoint_is_unreadable(sound, tmp_path, capsys):
+    shutil.copytree(sound / "t-0", tmp_path / "t-0", ignore=shutil.ignore_patterns("*.log"))
+    (tmp_path / "recovery-point-offset-checkpoint").mkdir()
+    files = sorted((tmp_path / "t-0").iterdir())
+    assert main(["log", "repair", str(tmp_path / "t-0")]) == 2
+    assert sorted((tmp_path / "t-0").iterdir()) == files
+    assert capsys.readouterr().err.count("cannot check for lost segments") == 1
+    assert main(["log", "repair", str(tmp_path)]) == 2
+    assert "recovery-point-offset-checkpoint: " in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("name", "missing", "status"),
+    [("node-0", ["0*", "leader*"], 0), ("node-0", ["partition.metadata"], 1), ("node-events-0", ["*"], 1)],
+)
+def test_a_partition_is_checked_although_it_contains_a_directory_named_data(sound, tmp_path, name, missing, status):
+    shutil.copytree(sound / "t-0", tmp_path / name, ignore=shutil.ignore_patterns(*missing))
+    (tmp_path / name / "data").mkdir()
+    assert main(["log", "verify", str(tmp_path / name)]) == status
 
 
 def test_a_data_directory_is_checked_although_it_contains_a_node(sound, tmp_path):

@@ -6,7 +6,6 @@ import argparse
 import json
 import sys
 from collections.abc import Iterable
-from contextlib import suppress
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
@@ -125,16 +124,16 @@ def _options(args: argparse.Namespace, progress: object) -> DumpOptions:
 
 def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
     """Return the data files under `paths`, and an exit status that is 2 if a path was invalid."""
+    from klamm.cli.log.verify import print_warning
     from klamm.log.tools.dump.data_files import PARTITION_METADATA, data_file, find_files, unwritten_files
     from klamm.log.tools.lost_segments import LostSegments
 
-    lost = LostSegments(disk)
+    lost = LostSegments(disk, print_warning)
 
     def unwritten_beside(path: str) -> list[DataFile]:
         directory = path.rpartition("/")[0]
         found = unwritten_files(disk, directory)
-        had_records = (lost.is_lost(each) or lost.has_high_watermark(each) for each in link_ends(directory))
-        return [] if found and any(had_records) else found
+        return [] if found and any(map(lost.had_records, link_ends(directory))) else found
 
     def unwritten_named(path: str) -> list[DataFile]:
         pattern = path.rpartition("/")[2]  # a shell passes `*.log` on if no file matches it
@@ -148,8 +147,7 @@ def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
             if disk.is_directory(path):
                 for each in (contained := find_files(disk, path)):
                     files.append(each)
-                    with suppress(OSError):  # if a checkpoint is unreadable, only the files that exist are shown
-                        files += unwritten_beside(each.path) if each.kind == PARTITION_METADATA else ()
+                    files += unwritten_beside(each.path) if each.kind == PARTITION_METADATA else ()
                 if not contained:
                     status = _error(f"{argument}: no Kafka files in this directory")
             elif not disk.exists(path):

@@ -15,6 +15,7 @@ from klamm.system.paths import absolute, link_ends
 if TYPE_CHECKING:
     from klamm.log.disk.disk import ReadOnlyDisk, RealDisk
     from klamm.log.tools.repair.actions import Action, Actions
+    from klamm.log.tools.verify.directory_check import DirectoryChecked
     from klamm.log.tools.verify.findings import Finding
 
 _EPILOG = """\
@@ -91,7 +92,7 @@ def _locked(disk: RealDisk, paths: Sequence[str]) -> Iterator[None]:
 
 
 def _repair(args: argparse.Namespace, disk: RealDisk, paths: Sequence[str]) -> int:
-    from klamm.cli.log.verify import check, finding_lines, size_of
+    from klamm.cli.log.verify import check, finding_lines, print_warning, size_of
     from klamm.cli.progress import progress_bar
     from klamm.log.disk.disk import ReadOnlyDisk
     from klamm.log.tools.repair.actions import Actions
@@ -101,8 +102,14 @@ def _repair(args: argparse.Namespace, disk: RealDisk, paths: Sequence[str]) -> i
 
     reading = ReadOnlyDisk()
     findings: list[Finding] = []
+    warnings: list[str] = []
     with progress_bar("checking", sum(size_of(reading, path) for path in paths)) as progress:
-        directories, storage = check(reading, paths, findings.append, args.deep, progress, has_lock=True)
+        directories, storage = check(
+            reading, paths, findings.append, args.deep, progress, has_lock=True, warn=warnings.append
+        )
+    _require_checkpoints(reading, directories)  # its error has the same text as the warning
+    for warning in warnings:
+        print_warning(warning)
     bad = [finding for finding in findings if finding.severity != "info"]
     if not args.json:
         for finding in bad:
@@ -120,6 +127,20 @@ def _repair(args: argparse.Namespace, disk: RealDisk, paths: Sequence[str]) -> i
     return _finish(args, reading, paths, actions, bad)
 
 
+def _require_checkpoints(disk: ReadOnlyDisk, directories: Sequence[DirectoryChecked]) -> None:
+    """Raise OSError if a partition without segments needs a repair, but its checkpoints are unreadable.
+
+    The repair would create an empty segment, and startup could then no longer detect that segments were lost.
+    """
+    from klamm.log.tools.lost_segments import LostSegments
+
+    lost = LostSegments(disk)
+    for directory in directories:
+        for name, partition in directory.partitions.items():
+            for path in link_ends(f"{directory.path}/{name}") if partition.needs_repair else ():
+                lost.is_lost(path)
+
+
 def _finish(
     args: argparse.Namespace, reading: ReadOnlyDisk, paths: Sequence[str], actions: Actions, bad: list[Finding]
 ) -> int:
@@ -129,7 +150,7 @@ def _finish(
     left = bad
     if not args.dry_run:
         left = []
-        check(reading, paths, left.append, args.deep, has_lock=True)
+        check(reading, paths, left.append, args.deep, has_lock=True, warn=lambda _: None)
         left = [finding for finding in left if finding.severity != "info"]
     if args.json:
         summary = {"fact": "summary", "steps": actions.count, "dry_run": args.dry_run, "left": len(left)}

@@ -90,6 +90,7 @@ def reject_cluster_directories(disk: Disk, paths: Sequence[str]) -> None:
     from klamm.launch.directories import LOG_DIRECTORY
     from klamm.launch.plan import nodes_in
     from klamm.log.dirs import meta_properties
+    from klamm.log.dirs.scan import has_segment
     from klamm.log.partition import partition_metadata
     from klamm.log.tools.verify.directory_check import is_data_directory
 
@@ -99,13 +100,21 @@ def reject_cluster_directories(disk: Disk, paths: Sequence[str]) -> None:
     for path in paths:
         if is_formatted(path) or disk.exists(f"{path}/{partition_metadata.FILE}"):
             continue
-        nodes = [f"{path}/{name}" for name in nodes_in(path)] if is_data_directory(disk, path) else [path]
+        if is_data_directory(disk, path):
+            nodes = [f"{path}/{name}" for name in nodes_in(path)]
+        else:
+            is_named_node = path.rpartition("/")[2].rpartition("-")[0] == "node"
+            nodes = [path] if is_named_node and not has_segment(disk, path) else []
         for node in nodes:
             inner = node if is_formatted(node) else f"{node}/{LOG_DIRECTORY}"
             if disk.is_directory(inner):
                 owner = "node" if node == path else "cluster"
                 message = f"this is the directory of a {owner}: give a data directory, such as {inner}"
                 raise OSError(errno.EINVAL, message, path)
+
+
+def print_warning(message: str) -> None:
+    print(f"klamm: warning: {message}", file=sys.stderr)
 
 
 def check(
@@ -116,6 +125,7 @@ def check(
     progress: Callable[[int], None] | None = None,
     *,
     has_lock: bool = False,
+    warn: Callable[[str], None] = print_warning,
 ) -> tuple[list[DirectoryChecked], StorageChecked | None]:
     """Check each path. Raises OSError.
 
@@ -132,7 +142,7 @@ def check(
         # Do not open a lock file that this process has locked, because closing it would release the lock.
         return not has_lock and disk.exists(lock) and disk.is_locked(lock)
 
-    lost = LostSegments(disk)
+    lost = LostSegments(disk, warn)
     whole: list[DirectoryChecked] = []
     single: list[DirectoryChecked] = []
     for path in paths:

@@ -8,6 +8,8 @@ from klamm.log.dirs.scan import has_lost_segments, has_segment
 from klamm.log.disk import checkpoint
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from klamm.log.disk.disk import Disk
 
 
@@ -16,10 +18,13 @@ class LostSegments:
 
     `is_lost` applies startup's rule. Unlike startup, it also uses the readable entries of a damaged checkpoint, because
     a repair would keep them.
+
+    If a checkpoint is unreadable, `warn` gets a message, and the checkpoint counts as empty. Without `warn`, the check
+    raises OSError.
     """
 
-    def __init__(self, disk: Disk) -> None:
-        self._disk = disk
+    def __init__(self, disk: Disk, warn: Callable[[str], None] | None = None) -> None:
+        self._disk, self._warn = disk, warn
         self._offsets: dict[str, dict[str, int]] = {}
         """The offsets by the checkpoint's path, and then by the name of the partition's directory."""
 
@@ -33,10 +38,11 @@ class LostSegments:
         point = self._read(f"{parent}/{checkpoint.RECOVERY_POINT}").get(name, 0)
         return has_lost_segments(self._disk, directory, start, point)
 
-    def has_high_watermark(self, directory: str) -> bool:
-        """Return whether the checkpointed high watermark is above 0, so the partition had records. Raises OSError."""
+    def had_records(self, directory: str) -> bool:
+        """Return whether the checkpointed start offset, recovery point or high watermark is above 0. Raises OSError."""
         parent, _, name = directory.rpartition("/")
-        return self._read(f"{parent}/{checkpoint.HIGH_WATERMARK}").get(name, 0) > 0
+        files = (checkpoint.LOG_START_OFFSET, checkpoint.RECOVERY_POINT, checkpoint.HIGH_WATERMARK)
+        return any(self._read(f"{parent}/{file}").get(name, 0) > 0 for file in files)
 
     def _read(self, path: str) -> dict[str, int]:
         if path not in self._offsets:
@@ -47,6 +53,9 @@ class LostSegments:
             except OSError as error:
                 name = path.rpartition("/")[2]
                 reason = f"cannot check for lost segments until you make {name} readable: {error.strerror}"
-                raise OSError(error.errno, reason, path) from error
+                if self._warn is None:
+                    raise OSError(error.errno, reason, path) from error
+                self._warn(f"{path}: {reason}")
+                entries = {}
             self._offsets[path] = {f"{topic}-{index}": offset for (topic, index), offset in entries.items()}
         return self._offsets[path]

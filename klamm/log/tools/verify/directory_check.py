@@ -171,6 +171,9 @@ def _read_checkpoint(disk: Disk, checked: DirectoryChecked, name: str, report: R
         checked.malformed.append(name)
         recovery = "klamm ignores it; Kafka takes the log directory offline or ignores it, depending on the file"
         report(Finding(ERROR, "malformed_checkpoint", path, error.reason, recovery))
+    except OSError as error:
+        error.filename = path  # an error from reading an open file has no name
+        raise
 
 
 _TOO_HIGH: Final = {

@@ -85,13 +85,13 @@ def test_a_link_leads_to_the_partitions_data_directory(data: Path, run: Any) -> 
         lock.release()
 
 
-def test_only_a_partition_without_segments_needs_readable_checkpoints(data: Path, capsys: Any) -> None:
+def test_lost_segments_are_found_beside_an_unreadable_checkpoint(data: Path, capsys: Any) -> None:
     (data / checkpoint.LOG_START_OFFSET).unlink(missing_ok=True)
     (data / checkpoint.LOG_START_OFFSET).mkdir()
     assert main(["log", "verify", str(data / "t-0")]) == 0
     for path in (data / "t-0").glob("[0l]*"):
         path.unlink()
-    assert main(["log", "verify", str(data / "t-0")]) == 2
+    assert main(["log", "verify", str(data / "t-0")]) == 1
     assert f"until you make {checkpoint.LOG_START_OFFSET} readable" in capsys.readouterr().err
 
 
