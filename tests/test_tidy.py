@@ -13,6 +13,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[1]
 SOURCES = sorted((ROOT / "klamm").rglob("*.py"))
 FUNCTION_LINES_MAX = 70
@@ -215,7 +217,6 @@ def assignments_to_logs(tree: ast.Module, fields: set[str], names: set[str]) -> 
     return found
 
 
-@pytest.mark.slow
 def test_only_a_partition_log_assigns_its_fields() -> None:
     fields = log_fields()
     trees = {name_of(path): ast.parse(path.read_text(encoding="utf-8")) for path in SOURCES}

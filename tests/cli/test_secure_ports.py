@@ -18,7 +18,7 @@ from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, Descr
 from tests.cli.test_start_command import started
 from tests.web import fetch
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds the ports in Linux's /proc")
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="finds the ports in Linux's /proc")]
 
 LOGINS = ["plain", "scram", "oauth"]
 WITH_USERS = ["mtls", *LOGINS, *(f"{tls},{login}" for tls in ("tls", "mtls") for login in LOGINS)]
@@ -66,7 +66,6 @@ def token_url(folder):
     ("kinds", "brokers"),
     [*QUICK, *(pytest.param(kinds, brokers, marks=pytest.mark.soak) for kinds in PRESETS for brokers in (1, 3))],
 )
-@pytest.mark.slow
 def test_every_port(tmp_path, kinds, brokers):
     folder, more = tmp_path / "klamm-secure", ["--brokers", str(brokers)] * (brokers > 1)
     with started(tmp_path, "--secure", kinds, "--memory", "--http", "0", *more) as (process, ready):

@@ -21,6 +21,8 @@ from klamm.system.calls import SYSTEM
 from klamm.testing.wire import WireClient
 from tests.cli.test_start_command import QUICK, clean_environment
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 ENVIRON = clean_environment(**QUICK)
 START = [sys.executable, "-m", "klamm", "start", "--port", "0", "--ready-file", "-", "--stop-on-stdin-close"]
@@ -63,7 +65,6 @@ def is_running(pid: int) -> bool:
 
 
 @pytest.mark.parametrize("more", [[], ["--brokers", "2", "--controllers", "1"]])
-@pytest.mark.slow
 def test_it_prints_one_line_and_stops_cleanly_when_its_standard_input_closes(more: list[str]) -> None:
     with started("--memory", *more) as klamm:
         klamm.process.stdin.write("data is ignored\nrestart\n")
@@ -153,7 +154,6 @@ def test_a_closed_standard_output_does_not_end_the_broker(ready_file: str) -> No
         assert process.wait(60) == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("option", ["--secure=scram", "--as-kafka-server-start"])
 def test_startup_messages_need_no_stdout_reader(option, tmp_path):
     reader, writer = os.pipe()
@@ -166,7 +166,6 @@ def test_startup_messages_need_no_stdout_reader(option, tmp_path):
         assert process.wait(60) == 0
 
 
-@pytest.mark.slow
 def test_it_stops_cleanly_after_a_control_has_failed_to_start_its_node(tmp_path):
     with started("--data-dir", str(tmp_path), "--control", "0") as node:
         control = ["control", "--url", node.ready["control"], "node", "id=1"]

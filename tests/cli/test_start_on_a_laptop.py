@@ -17,6 +17,8 @@ from klamm.kproto.messages.describe_configs import DescribeConfigsRequest, Descr
 from klamm.testing import Cluster, ClusterError
 from klamm.testing.wire import WireClient
 
+pytestmark = pytest.mark.slow
+
 MACOS = """
 import errno, fcntl, os, resource, struct, sys
 
@@ -58,7 +60,6 @@ def killed_after(program: list[str], folder: Path, *arguments: str) -> Iterator[
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="imitates macOS with the means of Linux")
-@pytest.mark.slow
 def test_the_rules_of_macos(tmp_path: Path) -> None:
     import resource
 

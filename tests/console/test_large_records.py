@@ -10,6 +10,8 @@ from klamm.kproto.varint import write_varint
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import served_node
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.soak
 async def test_lists_of_large_records() -> None:

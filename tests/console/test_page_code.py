@@ -30,7 +30,10 @@ console.log(JSON.stringify([
 """
 
 
-pytestmark = pytest.mark.skipif(shutil.which("node") is None, reason="Node.js executes the pages' code")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(shutil.which("node") is None, reason="Node.js executes the pages' code"),
+]
 
 
 def result_of(program: str) -> Any:

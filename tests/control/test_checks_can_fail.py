@@ -26,6 +26,8 @@ from tests.control.test_advance import CONFIG, world_of
 from tests.control.test_requests import exchange, frame
 from tests.control.timer_scenarios import KINDS, ask, join
 
+pytestmark = pytest.mark.slow
+
 RED = (ControlError, KlammWarning)
 ORDER = {"key": "alice", "value": {"cups": 2}, "headers": {"source": "web"}, "timestamp": 5}
 
@@ -264,7 +266,7 @@ def test_after_an_outage_a_wait_needs_the_member_to_be_back(protocol):
         cluster.wait(group="g", timeout=60)
 
 
-@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("process", [False, True])
 def test_an_incomplete_request_log_does_not_look_complete(process):
     with Cluster(process=process) as cluster:
         exchange(cluster, [frame(DescribeGroupsRequest(groups=["g" * 30_000] * 2), 5)] * 50, [1] * 50)

@@ -23,6 +23,8 @@ from klamm.testing.wire import WireClient
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.proxy.test_item_errors import produce
 
+pytestmark = pytest.mark.slow
+
 FAILED = errors.COORDINATOR_LOAD_IN_PROGRESS
 LISTING = {"api": "ListGroups", "error": "COORDINATOR_LOAD_IN_PROGRESS"}
 
@@ -133,7 +135,7 @@ def test_a_wait_that_cannot_end_fails_at_once(cluster):
             control()
 
 
-@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("process", [False, True])
 def test_the_whole_cluster_counts_together(process):
     of_start = "api=ListGroups,nth=2,do=error,error=COORDINATOR_NOT_AVAILABLE"
     with Cluster(brokers=2, controllers=1, process=process, faults=[of_start], topics=["t:1:1"]) as cluster:
@@ -313,7 +315,6 @@ def test_an_unstable_offset_is_an_error_of_partitions(cluster, client, version, 
     assert (of_group.error_code, rows) == (0, [(1, errors.UNSTABLE_OFFSET_COMMIT)])
 
 
-@pytest.mark.slow
 def test_a_bug_while_counting_holds_no_request(monkeypatch, caplog):
     decide, bugs = FaultLedger._decide, [RuntimeError("a bug")]
 

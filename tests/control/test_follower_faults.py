@@ -16,6 +16,8 @@ from klamm.testing.wire import WireClient
 from tests.control.members import producer_of
 from tests.proxy.test_item_errors import produce
 
+pytestmark = pytest.mark.slow
+
 PATIENT = {"replica.lag.time.max.ms": 60_000, "replica.fetch.wait.max.ms": 10_000}
 """Followers stay in the ISR, and their fetches are certainly waiting when a rule is added."""
 
@@ -89,7 +91,7 @@ def test_an_error_cuts_off_one_topic():
         assert append(cluster, "t", -1) == errors.NONE
 
 
-@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("process", [False, True])
 def test_a_follower_that_is_cut_off_at_startup_stays_out_of_the_isr_over_restarts(process):
     options = {"config": {"replica.lag.time.max.ms": 300, "replica.fetch.wait.max.ms": 50}, "process": process}
     with Cluster(brokers=2, controllers=1, topics=["t:1:2"], faults=["follower=*,do=hold"], **options) as cluster:

@@ -16,6 +16,8 @@ from klamm.control.declarations import CONTROLS
 from klamm.testing import Cluster, ClusterError
 from tests.control.members import cluster_id_of, produce
 
+pytestmark = pytest.mark.slow
+
 
 def post(url, path, body=b"", headers=None, method="POST", context=None):
     try:
@@ -134,7 +136,6 @@ def test_a_secured_cluster_needs_an_administrator_also_while_it_is_stopped(tmp_p
         assert [status_for(pair, start) for pair in (b"", b"alice:alice-secret", admin)] == [409, 409, 200]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("options", [["--memory", "--registry", "0"], ["--brokers", "3"]], ids=["one", "three"])
 def test_the_nodes_of_klamm_start_come_back_on_their_ports(tmp_path, options):
     command = [sys.executable, "-m", "klamm", "start", "--port", "0", "--control", "0", "--topic", "t:2", *options]

@@ -29,6 +29,8 @@ from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import producer_of
 from tests.proxy.test_item_errors import produce
 
+pytestmark = pytest.mark.slow
+
 
 def log_in(client, mechanism, message):
     """Return whether the broker accepts a login that takes one message."""
@@ -94,7 +96,7 @@ def test_an_expired_session_is_closed_at_its_next_request_unless_it_logs_in_agai
     assert raised.value.status == 404
 
 
-@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("process", [False, True])
 def test_a_real_producer_logs_in_again_and_nodes_keep_their_sessions(process):
     with Cluster(
         secure="scram", brokers=2, controllers=1, topics=["t:1:2"], process=process, config=LONG_TIMEOUTS

@@ -10,10 +10,10 @@ from klamm.launch.node import NodeInProcess
 from klamm.testing import Cluster, ClusterError, ControlError
 from tests.control.members import member, producer_of
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.parametrize(
-    "options", [{}, {"brokers": 3}, pytest.param({"brokers": 3, "process": True}, marks=pytest.mark.slow)]
-)
+
+@pytest.mark.parametrize("options", [{}, {"brokers": 3}, {"brokers": 3, "process": True}])
 def test_clients_continue_after_an_outage(options):
     quick = {"reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 20}
     with Cluster(topics=["t"], **options) as cluster, member(cluster, **quick) as reader:

@@ -17,6 +17,8 @@ from klamm.testing import Cluster, ControlError
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import member
 
+pytestmark = pytest.mark.slow
+
 PAYMENT = {"type": "record", "name": "Payment", "fields": [{"name": "cents", "type": "long"}]}
 SEED = {"schemas": [{"subject": "paid-value", "schema": PAYMENT}], "topics": {"t": 1, "wide": 5, "paid": 1}}
 
@@ -197,7 +199,6 @@ def test_an_unknown_argument_names_the_known_ones(cluster):
         cluster.produce("t", "a", partiton=0)
 
 
-@pytest.mark.slow
 def test_nodes_in_child_processes():
     with Cluster(brokers=2, controllers=1, process=True, config=LONG_TIMEOUTS, topics=["t:2"]) as cluster:
         cluster.produce("t", records=[{"value": {"n": Decimal("1.10")}, "partition": index} for index in (0, 1)], gap=1)

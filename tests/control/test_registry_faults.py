@@ -11,6 +11,8 @@ from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, Schema
 from klamm.testing import Cluster, ControlError
 from tests.control.test_fault_hits import hits_of
 
+pytestmark = pytest.mark.slow
+
 REGISTRY = {"api": "SchemaRegistry"}
 REGISTER = {**REGISTRY, "method": "post", "path": "/subjects/*/versions"}
 
@@ -108,7 +110,7 @@ def test_rules_for_kafka_and_for_the_registry_do_not_mix(cluster):
     assert [rule.hits for rule in others] == [0, 0]
 
 
-@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("process", [False, True])
 def test_only_clients_are_counted_on_several_brokers_and_after_a_restart(process, tmp_path):
     seed = tmp_path / "seed.json"
     seed.write_text(json.dumps({"schemas": [{"subject": "seeded", "schema": '"long"'}]}))

@@ -17,6 +17,8 @@ from klamm.testing.wire import WireClient
 from tests.control.members import member
 from tests.proxy.test_item_errors import ask, produce
 
+pytestmark = pytest.mark.slow
+
 
 def texts(cluster, kind, since=None):
     return [(row["text"], row["count"]) for row in cluster.report(since)[kind]]
@@ -65,7 +67,7 @@ def test_forwarded_requests_faults_events_and_stopped_nodes():
         assert cluster.report()["text"].endswith("nodes that are not running: 2")
 
 
-@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("process", [False, True])
 def test_the_timeline_survives_a_kill_and_a_reset(process):
     with Cluster(topics=["t"], process=process) as cluster:
         cluster.fault("error", api="JoinGroup", error="COORDINATOR_LOAD_IN_PROGRESS")
@@ -192,7 +194,6 @@ def test_warnings_belong_to_their_cluster():
         assert ("the disk is slow", 1) in texts(one, "warnings")
 
 
-@pytest.mark.slow
 def test_python_still_prints_warnings():
     script = """
 import logging

@@ -37,6 +37,8 @@ from klamm.system.addresses import split_address
 from klamm.testing import Cluster
 from tests.control import members
 
+pytestmark = pytest.mark.slow
+
 SMALL = {"offsets.topic.num.partitions": 1}
 
 

@@ -50,6 +50,8 @@ from tests.control.members import cluster_id_of, member, produce, producer_of
 from tests.control.test_advance import CONFIG, world_of
 from tests.control.timer_scenarios import join
 
+pytestmark = pytest.mark.slow
+
 FEW = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 1}
 
 
@@ -196,7 +198,7 @@ def test_groups_go_and_an_open_transaction_is_aborted():
         assert [record.value for record in cluster.records("u")] == [b"next"]
 
 
-@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("process", [False, True])
 def test_settings_acls_and_users_are_those_of_the_start(process):
     with Cluster(secure="scram,acl", process=process) as cluster:
         admin = AdminClient({**cluster.client_config, "log_level": 0})

@@ -17,6 +17,8 @@ from tests.control.test_advance import CONFIG, world_of
 from tests.control.test_requests import frame
 from tests.control.timer_scenarios import HeartbeatMember, join
 
+pytestmark = pytest.mark.slow
+
 BROKERS = [1, pytest.param(3, marks=pytest.mark.soak)]
 
 
@@ -161,7 +163,7 @@ def test_schemas_return():
         assert call("/subjects/c/versions", {"schema": '"long"'})["id"] > 1
 
 
-@pytest.mark.parametrize("secure", [None, pytest.param("mtls,acl", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("secure", [None, "mtls,acl"])
 def test_connections_stay_open(secure):
     with Cluster(topics=["t"], config=CONFIG, secure=secure) as cluster:
         errors = []

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -22,6 +23,8 @@ from klamm.kproto.formats.group_records import GroupMetadataKey, GroupMetadataVa
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from tests.coordinators.group_harness import SETTINGS, GroupHarness, Member, committed_offsets, subscription
+
+pytestmark = pytest.mark.slow
 
 GROUPS = ("g", "h")
 SEATS = 4

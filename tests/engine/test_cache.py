@@ -7,10 +7,11 @@ import pytest
 
 from klamm.engine.cache import resolved
 
+pytestmark = pytest.mark.slow
+
 POM = "<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>{}</artifactId><version>1</version>{}</project>"  # noqa: E501
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("mvn") is None, reason="needs Maven")
 def test_a_download_with_a_wrong_checksum_is_refused(tmp_path, monkeypatch):
     """The damaged file is a parent POM, which Maven reads before it needs any plugin or other repository."""

@@ -28,6 +28,8 @@ from klamm.system import detached
 from klamm.testing import Cluster, ClusterError
 from tests.cli.test_start_command import started
 
+pytestmark = pytest.mark.slow
+
 MISSING_PROGRAMS = local_nodes.missing_programs
 QUICK = {"broker.heartbeat.interval.ms": 100, "broker.session.timeout.ms": 3000, "offsets.topic.num.partitions": 2}
 
@@ -159,7 +161,6 @@ def test_step_by_step_with_a_topic_created_meanwhile(klamm, capsys, tmp_path):
     assert f"Clients need bootstrap.servers={new}" in klamm(old, "hand-over")
 
 
-@pytest.mark.slow
 def test_the_throttle_holds_and_a_later_run_removes_it(klamm, capsys, monkeypatch):
     monkeypatch.setattr(steps, "MOVING_MAX", 2)
     with Cluster(config=QUICK | {"replica.fetch.response.max.bytes": 1, "replica.fetch.max.bytes": 1}) as cluster:
@@ -183,7 +184,6 @@ def test_the_throttle_holds_and_a_later_run_removes_it(klamm, capsys, monkeypatc
     assert list(run_on(new, members.default_settings())) == ["min.insync.replicas"]
 
 
-@pytest.mark.slow
 def test_the_way_back_keeps_a_stopped_node_with_the_only_copy(klamm, capsys, tmp_path, old_is_kafka):
     with Cluster(brokers=2, data_dir=tmp_path / "old", features={"kraft.version": 1}, config=QUICK) as cluster:
         old, go = cluster.bootstrap_servers, ["hand-over", "--to", "klamm", "--start", "--yes"]
@@ -204,7 +204,6 @@ def test_the_way_back_keeps_a_stopped_node_with_the_only_copy(klamm, capsys, tmp
     assert members.serving_brokers(run_on(new, describe_cluster())) == [3, 4]
 
 
-@pytest.mark.slow
 def test_new_brokers_that_would_lose_records_get_none(klamm, monkeypatch):
     with Cluster(config=QUICK | {"log.retention.ms": -1}, topics=["orders"]) as cluster:
         old, go = cluster.bootstrap_servers, ["hand-over", "--start", "--yes"]
@@ -230,7 +229,6 @@ def second_is_kafka(monkeypatch):
     )
 
 
-@pytest.mark.slow
 def test_giving_up_after_join_leaves_nothing_behind(klamm, capsys, second_is_kafka):
     with Cluster(config=QUICK) as cluster:
         old, go = cluster.bootstrap_servers, ["hand-over", "--start", "--yes"]
@@ -248,7 +246,6 @@ def test_giving_up_after_join_leaves_nothing_behind(klamm, capsys, second_is_kaf
         assert values(capsys, new, "orders") == written
 
 
-@pytest.mark.slow
 def test_an_undo_in_the_last_step_removes_the_cordon_of_the_old_node(klamm, monkeypatch, second_is_kafka):
     def interrupt(*arguments):
         raise KeyboardInterrupt

@@ -29,6 +29,8 @@ from klamm.server.config.unsupported import SIGNED_TOKENS
 from klamm.testing import Cluster
 from tests.cli.test_start_command import started
 
+pytestmark = pytest.mark.slow
+
 PEOPLE = "User:ANONYMOUS;User:CN=Zoë\\, 中"
 
 
@@ -334,7 +336,6 @@ def test_a_node_that_knocks_during_the_start_is_served_after_it(monkeypatch):
         assert early[0].receive(ApiVersionsResponse, 0, 1).error_code == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kinds", ["tls,scram,acl", pytest.param("", marks=pytest.mark.soak)])
 def test_a_single_node_is_found_again_after_a_kill(tmp_path, kinds):
     start, access = ["--secure", kinds] * bool(kinds), ["--command-config=klamm-secure/client.properties"] * bool(kinds)

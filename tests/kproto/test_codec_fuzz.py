@@ -25,6 +25,8 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Field, Message, Struct
 from tests.sampling import sampled
 
+pytestmark = pytest.mark.slow
+
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
 NAMES = [name for name in message_names() if message_class(name).__schema__.versions != (1, 0)]
 CASES = [
@@ -95,7 +97,6 @@ def damaged(rng: random.Random, data: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("name", NAMES)
-@pytest.mark.slow
 def test_damaged_messages(name: str) -> None:
     cls, rng = message_class(name), random.Random(f"damage {name}")
     by_version = seeds(name)
@@ -236,7 +237,6 @@ def traced() -> Iterator[None]:
 
 @pytest.mark.parametrize("name", sampled(NAMES, every=9))
 @pytest.mark.usefixtures("traced")
-@pytest.mark.slow
 def test_memory_is_bounded_by_the_input(name: str) -> None:
     """Full arrays of the smallest elements, and lengths that exceed the data."""
     cls = message_class(name)

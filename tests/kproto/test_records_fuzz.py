@@ -19,6 +19,8 @@ from klamm.kproto.record_encoding import decode_records
 from klamm.kproto.records import Record
 from klamm.kproto.varint import read_varint, read_varlong, write_varint
 
+pytestmark = pytest.mark.slow
+
 LIMIT = 1 << 20
 KAFKAS = [
     bytes.fromhex(json.loads(line)["hex"])

@@ -22,6 +22,8 @@ from klamm.testing import Cluster, ClusterError
 from tests.cli.test_start_command import started
 from tests.launch.test_directories import assert_refused, contents
 
+pytestmark = pytest.mark.slow
+
 DYNAMIC = {"kraft.version": 1}
 
 
@@ -55,7 +57,6 @@ def static(request, filled, tmp_path):
 
 
 @pytest.mark.parametrize("static", ["node-1"], indirect=True)
-@pytest.mark.slow
 def test_the_command_opens_the_earlier_layout_of_the_class(static, tmp_path):
     with started(tmp_path, "--brokers", "3", "--data-dir", "d") as (process, ready):
         assert records(ready["bootstrap_servers"]) == 1
@@ -99,7 +100,6 @@ def test_a_copy_with_dynamic_voters_waits_for_the_original_to_stop(tmp_path):
         assert records(cluster.bootstrap_servers) == 1
 
 
-@pytest.mark.slow
 def test_nodes_that_lose_their_disks_in_turn_become_voters_again(tmp_path):
     # With snapshots, the voters are read from one of them and the rest of the log.
     config = {"metadata.log.max.record.bytes.between.snapshots": 1000, "controller.quorum.fetch.timeout.ms": 300}

@@ -11,6 +11,8 @@ from klamm.metadata.image.image import EMPTY
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.settings import Settings
 
+pytestmark = pytest.mark.slow
+
 FIRST_CLUSTER = """
 import gc, sys
 

@@ -17,6 +17,8 @@ from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.producers import producer_snapshot
 from tests.log.conftest import LogHarness
 
+pytestmark = pytest.mark.slow
+
 CORPUS = Path(__file__).parents[1] / "data" / "damage" / "corpus.jsonl.xz"
 DIRECTORY = "/data/d-0"
 LINES = lzma.decompress(CORPUS.read_bytes()).decode().splitlines()
@@ -93,7 +95,6 @@ def _producers(data: bytes) -> dict[str, list[int]] | str:
 
 
 @pytest.mark.parametrize("row", ROWS, ids=[row["label"] for row in ROWS])
-@pytest.mark.slow
 def test_what_kafka_makes_of_it(row: dict[str, Any]) -> None:
     assert opened(filled(row), row) == row.get("klamm", row["kafka"])
 

@@ -26,7 +26,7 @@ from tests.garbage import ROOT, Probed, probed
 from tests.kit.test_kafka_responses import QUICK
 from tests.server.network.test_every_version import sample
 
-pytestmark = pytest.mark.posix("the cycles inside its event loop have not been examined")
+pytestmark = [pytest.mark.slow, pytest.mark.posix("the cycles inside its event loop have not been examined")]
 
 START = ["start", "--memory", "--port", "0", "--topic", "t", "--control", "0", "--log-level", "error"]
 
@@ -98,7 +98,6 @@ def _come_and_go(address, access):
         _send_raw(address, data)
 
 
-@pytest.mark.slow
 def test_tls_logins_and_denied_requests(tmp_path):
     with probed(tmp_path, *START, "--secure", "tls,plain,acl", "--secure-dir", str(tmp_path / "secure")) as node:
         address, tls = node.ready["bootstrap_servers"], ssl.create_default_context(cafile=tmp_path / "secure/ca.pem")
@@ -124,7 +123,6 @@ def test_the_proxy(node, tmp_path):
         proxy.check(partial(_come_and_go, proxy.ready["bootstrap_servers"], Access()))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("secure", [None, pytest.param("tls,plain", marks=pytest.mark.soak)])
 def test_three_brokers(secure):
     """Replication, the quorum, remote coordinators and moving leaders. All nodes share this interpreter."""

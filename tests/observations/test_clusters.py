@@ -1,5 +1,7 @@
 """The observations in the report and in the console, on different clusters and with an incomplete request log."""
 
+import pytest
+
 from compat.harness.waiting import wait_until
 from klamm.observations import facts
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
@@ -18,6 +20,8 @@ from tests.observations.clients import (
     send,
     take,
 )  # fmt: skip
+
+pytestmark = pytest.mark.slow
 
 
 def in_console(console):

@@ -20,6 +20,8 @@ from compat.harness.waiting import wait_until_ready
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.testing.wire import WireClient
 
+pytestmark = pytest.mark.slow
+
 KLAMM = [sys.executable, "-m", "klamm", "start"]
 
 
@@ -58,7 +60,6 @@ def test_schemas_survive_a_restart(tmp_path: Path) -> None:
         assert call(f"{url}/subjects/b/versions", {"schema": '"long"'})["id"] == 2
 
 
-@pytest.mark.slow
 def test_another_broker_goes_on_when_the_primary_is_killed(tmp_path: Path) -> None:
     with started(tmp_path, "--registry", "0", "--brokers", "3") as ready:
         urls = ready["registry"].split(",")

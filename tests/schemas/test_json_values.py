@@ -9,6 +9,8 @@ from klamm.schemas.budget import TooMuchWorkError
 from klamm.schemas.exact_json import is_json, json_bytes, read_exact, without_spaces, write_exact
 from tests.schemas.converting import Converter
 
+pytestmark = pytest.mark.slow
+
 NEWEST = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
 TEXT = '[12345678901234567.89,1e400,-0,0.10,1E+2,{"é\\n":[null,true,{}]},"\\ud800",' + "9" * 5000 + "]"
 
@@ -85,7 +87,6 @@ def test_alternatives_are_limited():
         Converter("JSON", {**NEWEST, "anyOf": twice}).write("[" * 40 + "1" + "]" * 40)
 
 
-@pytest.mark.slow
 def test_a_pattern_has_a_time_limit():
     with pytest.raises(ValueError, match="takes more than 1 s"):
         Converter("JSON", {"pattern": "^(a|aa)+$"}).write(f'"{"a" * 100}!"')

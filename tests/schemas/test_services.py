@@ -35,6 +35,8 @@ from hypothesis import strategies as st
 from klamm.testing import Cluster
 from tests.schemas.converting import logical, record
 
+pytestmark = pytest.mark.slow
+
 with warnings.catch_warnings(action="ignore"):  # of the libraries that it imports
     from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
     from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
@@ -178,7 +180,6 @@ def avro(services, client):
     return SimpleNamespace(topic=services.topic(), serializer=serializer, deserializer=deserializer)
 
 
-@pytest.mark.slow
 @given(value=ORDERS)
 def test_avro_beside_confluent_kafka(services, avro, value):
     standard = io.StringIO()
@@ -244,7 +245,6 @@ def protobuf(services, client):
     return SimpleNamespace(topic=services.topic(), serializer=serializer, deserializer=deserializer)
 
 
-@pytest.mark.slow
 @given(fields=EVENTS, either=st.sampled_from([{}, {"isPaid": False}, {"rawData": "+/8="}]))
 def test_protobuf_beside_confluent_kafka(services, protobuf, fields, either):
     pool = EVENT.DESCRIPTOR.file.pool
@@ -260,7 +260,6 @@ def json_schema(services, client):
     return SimpleNamespace(topic=services.topic(), serializer=serializer, deserializer=deserializer)
 
 
-@pytest.mark.slow
 @given(value=st.fixed_dictionaries({"id": st.integers(0, 1 << 62), "more": trees(LONG | st.floats(-1e300, 1e300))}))
 def test_json_schema_beside_confluent_kafka(services, json_schema, value):
     check_all_ways(services, json_schema, "jsonschema", value, json.dumps(value))

@@ -15,7 +15,7 @@ from klamm.metadata.storage_format import StorageError
 from klamm.server.node import Node
 from tests.server.replication.test_log_dir_failure import append, create, in_directory, partition, start
 
-pytestmark = pytest.mark.posix("a path in memory would get a drive")
+pytestmark = [pytest.mark.slow, pytest.mark.posix("a path in memory would get a drive")]
 
 ACCEPT = "/first/klamm.accept-loss"
 METADATA = "/first/__cluster_metadata-0"
@@ -80,7 +80,6 @@ async def refused(disk: Any, why: str, **settings: str) -> None:
         (f"{METADATA}/{SEGMENT}", "is missing or empty"),
     ],
 )
-@pytest.mark.slow
 async def test_something_is_missing_for_one_start(path: str, why: str, is_clean: bool) -> None:
     disk = await filled(is_clean=is_clean)
     disk.rename(path, "/away")
@@ -101,7 +100,6 @@ async def test_something_is_missing_for_one_start(path: str, why: str, is_clean:
         ({"metadata.log.dir": "/metadata"}, {"metadata.log.dir": "/metadata", "log.dirs": "/new"}, "t-0, t-1: not"),
     ],
 )
-@pytest.mark.slow
 async def test_a_setting_differs_for_one_start(usual: Any, once: Any, why: str, voters: Any) -> None:
     disk = await filled(**usual, **voters)
     await refused(disk, why, **once, **voters)

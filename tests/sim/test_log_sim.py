@@ -16,6 +16,8 @@ from tests.sim.bugs.log import INJECTED_BUGS
 from tests.sim.log import LIVES_PER_SEED, Failed, run_rounds, run_seed
 from tests.sim.models.log import World
 
+pytestmark = pytest.mark.slow
+
 SEED = int(os.environ.get("KLAMM_SIM_SEED", "1000"))
 """Where the share begins. Another one by KLAMM_SIM_SEED."""
 SHARES = 5
@@ -58,7 +60,6 @@ def test_seeds_that_found_something() -> None:
         run_seed(seed)
 
 
-@pytest.mark.slow
 def test_everything_happens() -> None:
     counts: Counter[str] = Counter()
     for seed in range(SEED, SEED + 60):

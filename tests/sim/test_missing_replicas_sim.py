@@ -20,6 +20,8 @@ from tests.sim.clients.client import Client
 from tests.sim.faults.restarts import Voters, end, until
 from tests.sim.machines.cluster import CLUSTER_ID, DATA, MORE_DATA, Machine, SimCluster
 
+pytestmark = pytest.mark.slow
+
 PARTITION = f"{DATA}/t-0"
 NO_ELR = {"eligible.leader.replicas.version": 0}
 
@@ -80,7 +82,6 @@ class ThreeNodes:
 
 @pytest.mark.parametrize("lost", [*itertools.combinations(range(3), 1), *itertools.combinations(range(3), 2)], ids=str)
 @pytest.mark.parametrize(("is_clean", "levels"), [(True, None), (False, None), (True, NO_ELR)], ids=str)
-@pytest.mark.slow
 def test_one_replica_keeps_the_records(lost: tuple[int, ...], is_clean: bool, levels: Any) -> None:
     three = ThreeNodes(levels, **{"min.insync.replicas": "1"})
 
@@ -96,7 +97,6 @@ def test_one_replica_keeps_the_records(lost: tuple[int, ...], is_clean: bool, le
 
 @pytest.mark.parametrize("is_restored", [True, False])
 @pytest.mark.parametrize("levels", [None, NO_ELR], ids=str)
-@pytest.mark.slow
 def test_a_partition_that_no_replica_has_waits_for_the_user(is_restored: bool, levels: Any) -> None:
     three = ThreeNodes(levels)
 

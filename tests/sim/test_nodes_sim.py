@@ -25,6 +25,8 @@ from klamm.metadata.image.image import MetadataImage
 from tests.sim import nodes
 from tests.sim.bugs.nodes import INJECTED_BUGS, injected_bug, layout_of
 
+pytestmark = pytest.mark.slow
+
 KEPT = tomllib.loads(Path(__file__).with_name("seeds.toml").read_text())
 PARTS = 5
 SHARE = 20
@@ -57,7 +59,6 @@ def _quiet() -> Iterator[None]:
     logger.propagate = True
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [2, 4])
 def test_disks_that_keep_the_names_of_open_files(seed: int) -> None:
     world = nodes.run(seed, nodes.LAYOUTS["3"], nodes.SNAPSHOTS, is_busy=True)
@@ -100,13 +101,11 @@ def test_a_snapshot_that_forgets_something_is_caught(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.parametrize(("seed", "layout"), KEPT["nodes"])
-@pytest.mark.slow
 def test_kept_seeds(seed: int, layout: str) -> None:
     nodes.run(seed, nodes.LAYOUTS[layout])
 
 
 @pytest.mark.parametrize("seed", KEPT["restarts"])
-@pytest.mark.slow
 def test_kept_seeds_with_restarts(seed: int) -> None:
     nodes.run(seed)
 
@@ -115,7 +114,6 @@ class ShortWorld(nodes.World):
     chaos_ms = 300
 
 
-@pytest.mark.slow
 def test_kept_seeds_with_disruptions() -> None:
     counts: Counter[str] = Counter()
     for seed in KEPT["disruptions"]:
@@ -129,7 +127,6 @@ def test_kept_seeds_with_disruptions() -> None:
 @pytest.mark.parametrize(
     "name", [name if name in QUICK else pytest.param(name, marks=pytest.mark.soak) for name in INJECTED_BUGS]
 )
-@pytest.mark.slow
 def test_every_injected_bug_is_caught(name: str) -> None:
     first, within = CAUGHT[name]
     with injected_bug(name):
@@ -138,7 +135,6 @@ def test_every_injected_bug_is_caught(name: str) -> None:
     assert found is not None
 
 
-@pytest.mark.slow
 def test_a_seed_is_deterministic() -> None:
     """In this process and in another: neither the hashes of strings nor the addresses of objects are part of it."""
     traces = [nodes.run(3, nodes.LAYOUTS["3"]).digest for _ in range(2)]

@@ -24,7 +24,7 @@ from tests.sim import shortcut
 from tests.sim.shortcut import NOW_MS
 
 SEED = int(os.environ.get("KLAMM_SIM_SEED", "0"))
-pytestmark = pytest.mark.skipif(not native.IS_ON, reason="klamm has no native part")
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(not native.IS_ON, reason="klamm has no native part")]
 
 
 class Warm(shortcut.Run):
@@ -400,7 +400,6 @@ def test_both_give_the_same_responses_and_files():
     assert len(totals) == 14 and min(totals.values()) > 2, "each kind of request is served, and declined"
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="it preloads the sanitizer of GCC")
 def test_the_sanitizers_and_the_compiler_find_nothing():
     done = shortcut.run_sanitized(["--seeds", "12", "--from", str(SEED + 100)])

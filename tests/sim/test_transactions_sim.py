@@ -20,6 +20,8 @@ from tests.sim import controls, groups, registrations, resets, shares, transacti
 from tests.sim.bugs.transactions import INJECTED_BUGS, injected_bug
 from tests.sim.checks.history import Violation
 
+pytestmark = pytest.mark.slow
+
 KEPT = tomllib.loads(Path(__file__).with_name("seeds.toml").read_text())
 CAUGHT: dict[str, tuple[str, int, int]] = {
     "forget a prepared commit after a failover": ("groups", 7, 30),
@@ -74,46 +76,38 @@ def failing(program: str, seeds: Iterable[int]) -> str:
 
 @pytest.mark.parametrize("program", WORLDS)
 @pytest.mark.parametrize("number", sampled(range(2), every=2))
-@pytest.mark.slow
 def test_seeds(program: str, number: int) -> None:
     assert failing(program, [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
 
 
 @pytest.mark.parametrize("number", [0, 2, 3])
-@pytest.mark.slow
 def test_seeds_with_controls(number: int) -> None:
     """Three nodes without faults, and one node without and with."""
     assert failing("controls", [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
 
 
 @pytest.mark.parametrize("number", range(4))
-@pytest.mark.slow
 def test_seeds_with_busy_producers(number: int) -> None:
     assert failing("resets", [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
 
 
-@pytest.mark.slow
 def test_a_batch_whose_topic_is_deleted_during_its_verification_can_be_retried() -> None:
     assert failing("resets", [0, 7]) == ""
 
 
-@pytest.mark.slow
 def test_leader_epochs_do_not_go_back_when_a_restore_changes_the_id_of_a_topic() -> None:
     assert failing("resets", [100059]) == ""
 
 
-@pytest.mark.slow
 def test_a_member_survives_a_move_of_its_coordinator_during_an_advance() -> None:
     assert failing("controls", [5236]) == ""
 
 
-@pytest.mark.slow
 def test_all_brokers_have_the_same_age_after_an_advance_that_timed_out() -> None:
     assert failing("controls", [9069, 9377]) == ""
 
 
 @pytest.mark.parametrize(("program", "seed"), [(name, seed) for name in ("groups", "shares") for seed in KEPT[name]])
-@pytest.mark.slow
 def test_kept_seeds(program: str, seed: int) -> None:
     assert failing(program, [seed]) == ""
 
@@ -128,6 +122,5 @@ def test_every_injected_bug_is_caught(name: str) -> None:
     assert found
 
 
-@pytest.mark.slow
 def test_a_seed_is_deterministic() -> None:
     assert transactions.run(1, groups.GroupWorld).digest == transactions.run(1, groups.GroupWorld).digest

@@ -14,7 +14,7 @@ import pytest
 from compat.harness.waiting import wait_until
 from tests.testcontainers.conftest import command, port_of, running
 
-pytestmark = pytest.mark.posix("the endpoint is a Unix socket")
+pytestmark = [pytest.mark.slow, pytest.mark.posix("the endpoint is a Unix socket")]
 
 
 def run(*words, **variables):

@@ -15,6 +15,8 @@ from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.presets.certificates import certificates
 from tests.testcontainers.conftest import copy, port_of
 
+pytestmark = pytest.mark.slow
+
 errors = pytest.importorskip("docker.errors")
 SCRIPT = "/tmp/start.sh"
 WAITS_FOR_SCRIPT = ["sh", "-c", f"while [ ! -f {SCRIPT} ]; do sleep 0.1; done; {SCRIPT}"]

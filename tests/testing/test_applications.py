@@ -19,6 +19,8 @@ from confluent_kafka import Consumer
 from compat.harness.waiting import wait_until
 from klamm.testing import ApplicationError, Cluster
 
+pytestmark = pytest.mark.slow
+
 HOUR = 3600
 WORKER = """
 import os, signal, sys, time
@@ -84,7 +86,6 @@ def test_a_crash_ends_the_wait_with_its_error(cluster, wait):
     assert cluster.report()["causes"][0].startswith("The application parse_numbers has crashed: ValueError: invalid")
 
 
-@pytest.mark.slow
 def test_a_crash_ends_the_wait_of_a_cluster_in_a_child_process(monkeypatch):
     monkeypatch.setattr("klamm.testing.hook.prefers_child", True)
     with Cluster() as cluster:
@@ -238,7 +239,6 @@ def test_no_process_of_a_command_is_left(cluster):
     wait_until(lambda: not is_alive(child))
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
 def test_a_command_ends_when_the_test_is_killed():
     script = "import klamm.testing as k; k.Cluster().start().run('sh -c \"sleep 600 & echo $!; wait\"').wait(600)"

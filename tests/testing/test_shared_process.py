@@ -29,6 +29,8 @@ from klamm.testing import Cluster, ClusterError, cluster_thread
 from klamm.testing.wire import WireClient
 from tests.testing.clients import use
 
+pytestmark = pytest.mark.slow
+
 needs_posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no fork and no limit of descriptors")
 forks = pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")
 SMALL = {"offsets.topic.num.partitions": 1, "group.initial.rebalance.delay.ms": 5}
@@ -281,7 +283,6 @@ def test_a_stopped_node_has_no_holder_where_that_would_drop_connections(monkeypa
 # -- a cluster that runs in a child process by itself --
 
 
-@pytest.mark.slow
 def test_a_cluster_in_a_child_does_all_that_one_in_this_process_does(monkeypatch):
     monkeypatch.setattr(testing.hook, "prefers_child", True)
     threads = threading.enumerate()

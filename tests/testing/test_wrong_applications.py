@@ -16,6 +16,8 @@ import trio
 from compat.harness.waiting import wait_until
 from klamm.testing import ApplicationError, Cluster, KlammWarning
 
+pytestmark = pytest.mark.slow
+
 RECORDING = """
 import json
 outcomes = {}

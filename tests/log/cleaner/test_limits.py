@@ -10,6 +10,8 @@ import pytest
 from klamm.log.cleaner.offset_map import KEY_BYTES_MAX, OffsetMap, map_key
 from klamm.log.cleaner.throttle import Throttle
 
+pytestmark = pytest.mark.slow
+
 
 class Waiting:
     """A clock that waits advance."""

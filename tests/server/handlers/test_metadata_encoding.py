@@ -22,6 +22,8 @@ from klamm.server.broker import Broker
 from klamm.server.handlers import metadata
 from tests.sampling import sampled
 
+pytestmark = pytest.mark.slow
+
 Partition = MetadataResponse.MetadataResponseTopic.MetadataResponsePartition
 
 LISTENER = "PLAINTEXT"

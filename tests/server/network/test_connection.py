@@ -25,6 +25,8 @@ from klamm.server.network.responses import Encoded
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
 from klamm.system.stream import WRITE_BUFFER_BYTES
 
+pytestmark = pytest.mark.slow
+
 PRODUCE, FETCH, METADATA = (key.to_bytes(2, "big") for key in (apis.PRODUCE, apis.FETCH, apis.METADATA))
 """The beginning of a request."""
 
@@ -434,7 +436,6 @@ async def test_two_requests_that_fill_the_memory_together_both_arrive() -> None:
         assert memory.used_bytes == 0
 
 
-@pytest.mark.slow
 async def test_incomplete_requests_do_not_block_others() -> None:
     memory = memory_of(1_000_000, 2_000_000)
     server = FakeServer(lambda data: [frame(b"ok")])

@@ -25,6 +25,8 @@ from klamm.server.network.routes import find_route
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
+pytestmark = pytest.mark.slow
+
 BOTH = {"broker": apis.BROKER, "controller": apis.CONTROLLER}
 """The listener types. Each gets every version of every API that it serves."""
 KEYS = [(kind, api.key) for kind, listener in BOTH.items() for api in served_apis(listener)]
@@ -99,7 +101,6 @@ def test_it_is_answered(
 
 
 @pytest.mark.parametrize(("kind", "key"), KEYS)
-@pytest.mark.slow
 def test_cut_and_garbled_bodies(
     addresses: dict[str, str], kind: str, key: int, caplog: pytest.LogCaptureFixture
 ) -> None:

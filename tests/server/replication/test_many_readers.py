@@ -24,6 +24,8 @@ from klamm.kproto.records import Record, build_batch
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
+pytestmark = pytest.mark.slow
+
 READERS = 100
 FETCHES = 25
 EARLIEST = -2
@@ -144,7 +146,6 @@ def create(client: WireClient) -> None:
     assert answer.topics[0].error_code == 0, answer.topics[0].error_message
 
 
-@pytest.mark.slow
 def test_a_hundred_readers(tmp_path: Path) -> None:
     config = {"log.retention.check.interval.ms": "20"}
     with Cluster(config=config, data_dir=str(tmp_path / "data"), process=True) as cluster:

@@ -11,9 +11,10 @@ from compat.harness.ports import free_port
 from klamm.launch.spec import ClusterSpec
 from tests.served_node import started_node
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("is_alone", [True, False], ids=["alone", "prefixed"])
-@pytest.mark.slow
 def test_clients_are_refused_and_served_as_by_kafka(credentials, is_alone):
     restricted = Restricted(credentials, free_port(), free_port(), is_alone=is_alone)
     environ = {"KAFKA_OPTS": " ".join(restricted.java_options)}

@@ -30,6 +30,8 @@ from tests.server.shares.share_member import (
     topic_id_of,
 )
 
+pytestmark = pytest.mark.slow
+
 _numbers = itertools.count()
 
 
@@ -272,7 +274,6 @@ def test_groups_continue_after_a_crash(tmp_path: Path) -> None:
         b.wire.close()
 
 
-@pytest.mark.slow
 def test_accepted_records_stay_accepted(tmp_path: Path) -> None:
     """A member accepts, releases or keeps what it gets, while its broker is killed several times."""
     chance, count = random.Random(1), 300
