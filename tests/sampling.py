@@ -5,4 +5,7 @@ import pytest
 
 def sampled(cases, every):
     """Parameters of which `make test` runs each `every`-th. The others have the mark `soak`."""
-    return [pytest.param(case, marks=[pytest.mark.soak] if at % every else []) for at, case in enumerate(cases)]
+    return [
+        pytest.param(case, marks=[pytest.mark.soak("CI runs a sample of these cases")] if at % every else [])
+        for at, case in enumerate(cases)
+    ]

@@ -11,7 +11,7 @@ import pytest
 
 from tests.loop_watchdog import LoopHeld, LoopWatchdog
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.soak("measures time, so it needs a quiet machine")
 
 
 def _work(cpu_ms: float, watchdog: LoopWatchdog | None = None) -> None:

@@ -8,7 +8,7 @@ from compat.clients import scenario
 from compat.clients.test_clients import client, library  # noqa: F401
 from compat.harness.targets import KlammTarget
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.soak("repeats the client suite for each older release")
 
 
 @pytest.mark.parametrize("versions", ["2.1", "2.8", "3.9,Fetch=11"])

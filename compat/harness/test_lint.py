@@ -16,7 +16,7 @@ SOURCES = {
 }
 
 
-@pytest.mark.soak
+@pytest.mark.soak("installs all linters")
 @pytest.mark.needs("npm", "go", "java", "mvn")
 @pytest.mark.parametrize("name", SOURCES)
 def test_a_fault_is_found(name: str) -> None:

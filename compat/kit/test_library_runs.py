@@ -55,7 +55,10 @@ def _cells(report: dict[str, Any]) -> dict[tuple[str, str], tuple[str, str]]:
         pytest.param(
             ("java", "kafkajs", "franz-go", "sarama"),
             id="others",
-            marks=[pytest.mark.soak, pytest.mark.needs("java", "javac", "mvn", "node", "npm", "go")],
+            marks=[
+                pytest.mark.soak("repeats the client suite"),
+                pytest.mark.needs("java", "javac", "mvn", "node", "npm", "go"),
+            ],
         ),
     ],
 )

@@ -114,7 +114,7 @@ def test_a_group_continues_after_its_last_record(cluster: Cluster, tool) -> None
     assert (status, "Group workers not found." in out) == (0, True)
 
 
-@pytest.mark.soak
+@pytest.mark.soak("waits for rebalances")
 def test_consumers_of_a_group_share_the_partitions(cluster: Cluster, tool) -> None:
     cluster.create_topic("shared", 4)
     command = [*TOOLS, "kafka-console-consumer", "--bootstrap-server", cluster.bootstrap_servers]

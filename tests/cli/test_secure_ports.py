@@ -64,7 +64,14 @@ def token_url(folder):
 
 @pytest.mark.parametrize(
     ("kinds", "brokers"),
-    [*QUICK, *(pytest.param(kinds, brokers, marks=pytest.mark.soak) for kinds in PRESETS for brokers in (1, 3))],
+    [
+        *QUICK,
+        *(
+            pytest.param(kinds, brokers, marks=pytest.mark.soak("a slower variant of a case that CI runs"))
+            for kinds in PRESETS
+            for brokers in (1, 3)
+        ),
+    ],
 )
 def test_every_port(tmp_path, kinds, brokers):
     folder, more = tmp_path / "klamm-secure", ["--brokers", str(brokers)] * (brokers > 1)

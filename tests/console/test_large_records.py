@@ -13,7 +13,7 @@ from tests.served_node import served_node
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.soak
+@pytest.mark.soak("measures time, so it needs a quiet machine")
 async def test_lists_of_large_records() -> None:
     value = json.dumps([{"name": f"name {i}", "number": i} for i in range(8000)]).encode()
     async with served_node("rest", "console") as served:
@@ -30,7 +30,7 @@ async def test_lists_of_large_records() -> None:
             assert response.body.count(b'"offset":') == 100
 
 
-@pytest.mark.soak
+@pytest.mark.soak("measures time, so it needs a quiet machine")
 async def test_a_large_value_with_a_schema() -> None:
     schema = '{"type": "array", "items": "int"}'
     data = b"".join(map(write_varint, [200_000, *range(200_000), 0]))

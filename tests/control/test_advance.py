@@ -48,7 +48,7 @@ def test_a_deadline_ends_as_on_kafka(shared, name):
         assert run(world) == outcome
 
 
-@pytest.mark.soak
+@pytest.mark.soak("a slower variant of a case that CI runs")
 @pytest.mark.parametrize("options", [{"brokers": 3}, {"brokers": 3, "controllers": 1, "process": True}], ids=str)
 def test_the_same_with_several_brokers(options):
     with Cluster(config=CONFIG, **options) as cluster:
@@ -193,7 +193,7 @@ def test_after_a_move_a_member_gets_time_to_find_its_coordinator(monkeypatch):
         assert cluster.records("t")
 
 
-@pytest.mark.soak
+@pytest.mark.soak("waits long for timeouts")
 def test_after_a_move_a_dead_member_expires():
     with Cluster(brokers=2, config=CONFIG) as cluster, world_of(cluster) as world:
         world.create_topic()
@@ -217,7 +217,9 @@ def test_a_node_that_starts_again_has_the_same_age(cluster, world, end):
     assert world.around(world.has_offset, OFFSETS - 2, OFFSETS + 2) == [True, False]
 
 
-@pytest.mark.parametrize("end", ["stop", pytest.param("kill", marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "end", ["stop", pytest.param("kill", marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
+)
 def test_a_node_that_was_down_has_the_same_age(end):
     with Cluster(brokers=3, config=CONFIG) as cluster, world_of(cluster) as alone, world_of(cluster) as copied:
         for world, replicas in ((alone, 1), (copied, 3)):

@@ -19,7 +19,9 @@ def removed(cluster, world):
     return cluster.compact(world.name)["removed_records"]
 
 
-@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "process", [False, pytest.param(True, marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
+)
 def test_every_replica_is_compacted_whatever_the_dirty_ratio(process):
     with Cluster(brokers=3, process=process, config=CONFIG | LONG_TIMEOUTS) as cluster, world_of(cluster) as world:
         world.create_topic(cleanup_policy="compact", min_cleanable_dirty_ratio=1)

@@ -167,7 +167,7 @@ def test_the_whole_cluster_counts_together(process):
         assert [rule["id"] for rule in cluster.clear()["rules"]] == [1]
 
 
-@pytest.mark.soak
+@pytest.mark.soak("a slower variant of a case that CI runs")
 def test_the_brokers_of_a_command_count_together(tmp_path):
     rule, ready_file = "api=ListGroups,times=1,do=error,error=14", tmp_path / "ready"
     start = [sys.executable, "-m", "klamm", "start", "--memory", "--port", "0", "--stop-on-stdin-close", "--fault"]

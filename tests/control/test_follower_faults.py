@@ -40,7 +40,9 @@ def shared():
         yield running
 
 
-@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "process", [False, pytest.param(True, marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
+)
 def test_acks_1_loses_a_record_that_acks_all_never_acknowledges(process):
     with Cluster(brokers=3, topics=["t:1:3"], config=PATIENT, process=process) as cluster:
         assert append(cluster, "t", -1) == errors.NONE

@@ -121,7 +121,9 @@ def test_a_cluster_without_sessions_or_tokens_says_what_it_has(plain):
             assert raised.value.status == 409
 
 
-@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "process", [False, pytest.param(True, marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
+)
 def test_an_older_token_is_refused_on_all_brokers_until_a_reset(process):
     with Cluster(secure="oauth", brokers=2, controllers=1, registry=True, process=process) as cluster:
         nodes = [cluster.nodes[1], cluster.nodes[2]]

@@ -170,7 +170,7 @@ def test_invalid_rules(shared, keys, cause):
     assert (raised.value.status, shared.clear()["rules"]) == (400, [])
 
 
-@pytest.mark.soak
+@pytest.mark.soak("starts real Kafka")
 def test_with_kafka_as_the_engine():
     with Cluster(engine="kafka", provider="jars", topics=["t:1"]) as cluster:
         check_both_sides(cluster)

@@ -46,7 +46,14 @@ schema = '"string"'
 ORDER = {"total": "12345678901234567.89", "day": "2026-12-24"}
 
 
-@pytest.mark.parametrize("options", [{"brokers": 2}, pytest.param({"process": True}, marks=pytest.mark.soak)], ids=str)
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"brokers": 2},
+        pytest.param({"process": True}, marks=pytest.mark.soak("a slower variant of a case that CI runs")),
+    ],
+    ids=str,
+)
 def test_declared_and_decoded(tmp_path, options):
     (tmp_path / "seed.toml").write_text(SEED)
     with Cluster(seed=tmp_path / "seed.toml", registry=True, control=True, **options) as cluster:

@@ -107,7 +107,9 @@ def refuses(address: str) -> bool:
         return probe.connect_ex((host, int(port))) != 0
 
 
-@pytest.mark.parametrize("with_its_child", [False, pytest.param(True, marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "with_its_child", [False, pytest.param(True, marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
+)
 def test_nothing_stays_behind_a_killed_program(install, tmp_path, monkeypatch, with_its_child):
     (temporary := tmp_path / "tmp").mkdir()
     monkeypatch.setenv("TMPDIR", str(temporary))

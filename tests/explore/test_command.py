@@ -138,7 +138,7 @@ def test_input_follows_the_removal_of_a_broker_even_in_a_small_seed(project):
     assert [each["value"] for each in finding["records"]] == ["b"]
 
 
-@pytest.mark.soak
+@pytest.mark.soak("waits long for timeouts")
 def test_each_group_is_fenced(project):
     services = ["--service", f"billing={shlex.quote(sys.executable)} billing.py fixed"]
     found = verdicts(project, *services, "--replay", "fenced-member", "--", sys.executable, "fragile.py")
@@ -176,7 +176,11 @@ http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["KLAMM_PORT"])), Sh
 
 @pytest.mark.parametrize(
     ("bug", "expected"),
-    [("shares", (1, "lost")), ("", (0, "passed")), pytest.param("hangs", (0, "unfinished"), marks=pytest.mark.soak)],
+    [
+        ("shares", (1, "lost")),
+        ("", (0, "passed")),
+        pytest.param("hangs", (0, "unfinished"), marks=pytest.mark.soak("waits long for timeouts")),
+    ],
 )
 def test_concurrent_items_show_a_shared_variable_and_a_call_that_hangs(project, bug, expected):
     send = "import http.client; (c := http.client.HTTPConnection('127.0.0.1', {port})).request('GET', '/{item}')"
@@ -369,7 +373,7 @@ def test_a_second_broker_does_not_give_the_application_a_list_of_addresses(proje
     assert status == 0 and found["leader-change"] in ("passed", "duplicated")
 
 
-@pytest.mark.soak
+@pytest.mark.soak("waits long for timeouts")
 def test_a_service_that_starts_slowly_beside_a_fast_one_is_not_stuck(project):
     fast = f"{CONNECT}producer.list_topics()\ntime.sleep(600)"
     slow = shlex.join(["sh", "-c", 'sleep 5; exec "$0" billing.py fixed', sys.executable])
@@ -391,7 +395,7 @@ except KeyboardInterrupt:
     assert subprocess.check_output([sys.executable, "-c", script], text=True) == "cleaned up\n"
 
 
-@pytest.mark.soak
+@pytest.mark.soak("waits long for timeouts")
 def test_a_consumer_that_never_commits_and_stops_fetching_is_stuck(project):
     script = """
 from confluent_kafka import Consumer, TopicPartition

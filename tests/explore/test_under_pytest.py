@@ -229,14 +229,14 @@ def test_a_test_may_stop_one_application_and_wait_for_another(tmp_path):
     assert status == 0 and "1 fault: 1 passed" in output, output
 
 
-@pytest.mark.soak
+@pytest.mark.soak("waits long for timeouts")
 def test_a_topic_with_heartbeats_is_ignored(tmp_path):
     status, output = run_pytest(tmp_path, "-k", "test_heartbeats", "--klamm-replay", "refused-write:invoices")
     assert status == 1 and "\nlost refused-write:invoices\n" in output, output
     assert "The application keeps writing to heartbeats, so klamm ignores that topic." in output
 
 
-@pytest.mark.soak
+@pytest.mark.soak("waits long for timeouts")
 def test_an_application_whose_only_output_never_stops_gets_faults(tmp_path):
     status, output = run_pytest(tmp_path, "-k", "test_ticker", "--klamm-explore")
     assert status == 0 and "1 fault has struck, aimed at heartbeats." in output, output

@@ -336,7 +336,9 @@ def test_a_node_that_knocks_during_the_start_is_served_after_it(monkeypatch):
         assert early[0].receive(ApiVersionsResponse, 0, 1).error_code == 0
 
 
-@pytest.mark.parametrize("kinds", ["tls,scram,acl", pytest.param("", marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "kinds", ["tls,scram,acl", pytest.param("", marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
+)
 def test_a_single_node_is_found_again_after_a_kill(tmp_path, kinds):
     start, access = ["--secure", kinds] * bool(kinds), ["--command-config=klamm-secure/client.properties"] * bool(kinds)
     with started(tmp_path, *start) as (process, ready), connect(ready["bootstrap_servers"], *access) as client:

@@ -296,7 +296,7 @@ def decoding_time(cls: type[Message], raw: bytes, version: int) -> float:
     return best
 
 
-@pytest.mark.soak
+@pytest.mark.soak("measures time, so it needs a quiet machine")
 def test_time_grows_with_the_input_and_not_faster() -> None:
     """16 times the input takes about 16 times as long; a quadratic decoder would take 256 times."""
     cls, version = message_class("FetchResponse"), 17

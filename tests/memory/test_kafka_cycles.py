@@ -123,7 +123,9 @@ def test_the_proxy(node, tmp_path):
         proxy.check(partial(_come_and_go, proxy.ready["bootstrap_servers"], Access()))
 
 
-@pytest.mark.parametrize("secure", [None, pytest.param("tls,plain", marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "secure", [None, pytest.param("tls,plain", marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
+)
 def test_three_brokers(secure):
     """Replication, the quorum, remote coordinators and moving leaders. All nodes share this interpreter."""
     code = f"""
@@ -149,7 +151,7 @@ with Cluster(brokers=3, secure={secure!r}, process=False) as cluster:
     assert done.stdout.strip() == "{}", done.stdout + done.stderr
 
 
-@pytest.mark.soak
+@pytest.mark.soak("repeats all differential cases")
 @pytest.mark.timeout(1200)
 def test_the_differential_cases(monkeypatch):
     """These cases take each API through its successes and its errors."""

@@ -243,7 +243,7 @@ async def test_other_requests(served: ServedNode, method: str, path: str, status
     assert (await served.http(method, path)).status == status
 
 
-@pytest.mark.soak
+@pytest.mark.soak("measures time, so it needs a quiet machine")
 async def test_many_partitions_do_not_hold_the_event_loop(loop_watchdog: type[LoopWatchdog]) -> None:
     async with served_node("metrics") as served:
         await served.create("wide", 2100)

@@ -76,7 +76,7 @@ def row(rows: list[dict[str, Any]], name: str) -> dict[str, Any]:
     return next(row for row in rows if row["name"] == name)
 
 
-@pytest.mark.soak
+@pytest.mark.soak("rewrites and checks a copy of the source tree")
 def test_changed_fields_keep_what_was_written_by_hand(written: Any) -> None:
     def change(content: dict[str, Any]) -> None:
         message = row(content["schemas.json.gz"]["messages"], "TxnOffsetCommitRequest")
@@ -101,7 +101,7 @@ def test_changed_fields_keep_what_was_written_by_hand(written: Any) -> None:
     assert text.index("        name: string") < text.index("        reason: string") < text.index("        topic_id")
 
 
-@pytest.mark.soak
+@pytest.mark.soak("rewrites and checks a copy of the source tree")
 def test_renamed_fields_keep_all_their_former_names(written: Any) -> None:
     def change(content: dict[str, Any]) -> None:
         messages = content["schemas.json.gz"]["messages"]
@@ -126,7 +126,7 @@ def test_renamed_fields_keep_all_their_former_names(written: Any) -> None:
     ]
 
 
-@pytest.mark.soak
+@pytest.mark.soak("rewrites and checks a copy of the source tree")
 def test_shared_structs_are_declared_before_their_use(written: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     def change(content: dict[str, Any]) -> None:
         message = row(content["schemas.json.gz"]["messages"], "StreamsGroupHeartbeatRequest")
@@ -148,7 +148,7 @@ def test_shared_structs_are_declared_before_their_use(written: Any, monkeypatch:
     exec(text, vars(module))
 
 
-@pytest.mark.soak
+@pytest.mark.soak("rewrites and checks a copy of the source tree")
 def test_a_new_api_is_known_and_not_served(written: Any) -> None:
     def change(content: dict[str, Any]) -> None:
         api = row(content["apikeys.json.gz"]["apis"], "UnregisterController")
@@ -205,7 +205,7 @@ def test_versions_of_a_served_api_are_left_to_people(written: Any) -> None:
     assert 'Api(HEARTBEAT, "Heartbeat", 0, 4, 4, BROKER, False)' in read("kproto/apis.py")
 
 
-@pytest.mark.soak
+@pytest.mark.soak("rewrites and checks a copy of the source tree")
 def test_records_errors_and_levels(written: Any) -> None:
     def change(content: dict[str, Any]) -> None:
         messages = content["schemas.json.gz"]["messages"]
@@ -235,7 +235,7 @@ def test_records_errors_and_levels(written: Any) -> None:
     assert "METADATA_VERSION_LATEST = 33\n" in features
 
 
-@pytest.mark.soak
+@pytest.mark.soak("rewrites and checks a copy of the source tree")
 def test_settings(written: Any) -> None:
     def change(content: dict[str, Any]) -> None:
         topics = content["configs.json"]["topic"]
@@ -264,7 +264,7 @@ def test_settings(written: Any) -> None:
     assert len(keys) == len(before) + 2
 
 
-@pytest.mark.soak
+@pytest.mark.soak("rewrites and checks a copy of the source tree")
 def test_the_release_is_named_and_its_corpus_kept(written: Any, tree: Path) -> None:
     corpus.store(tree / "tests/data", "vectors/GoneRequest.jsonl.gz", b"{}")
     _, read = written(lambda content: content["schemas.json.gz"].update(kafka_version="4.5.0"))

@@ -273,7 +273,7 @@ class TestVersion3:
         status, result = await call(served, "PUT", path, '{"value": "\\ud800"}')
         assert (status, "not valid Unicode" in result["message"]) == (400, True)
 
-    @pytest.mark.soak
+    @pytest.mark.soak("measures time, so it needs a quiet machine")
     async def test_many_records_do_not_hold_up_others(self, served: ServedNode) -> None:
         root = "/v3/clusters/" + (await call(served, "GET", "/v3/clusters"))[1]["data"][0]["cluster_id"]
         body = b'{"value": {"type": "JSON", "data": 1}}\n' * 20_000

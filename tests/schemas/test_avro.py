@@ -145,7 +145,7 @@ def test_a_default_that_is_too_large_for_a_double_is_kept() -> None:
 
 
 @pytest.mark.parametrize("text", ['"int" ' + "/* " * 100_000, '/"' + '\\"' * 100_001])
-@pytest.mark.soak
+@pytest.mark.soak("measures time, so it needs a quiet machine")
 def test_a_comment_or_string_without_an_end_is_found_quickly(text: str) -> None:
     begun = process_time()
     with pytest.raises(AvroError, match="has no end"):

@@ -151,7 +151,7 @@ def test_normalized_text() -> None:
     ("text", "reason"),
     [("/* " * 100_000, ":1:1: a comment has no end"), (" " * 100_000 + "{", "unexpected label: {")],
 )
-@pytest.mark.soak
+@pytest.mark.soak("measures time, so it needs a quiet machine")
 def test_long_invalid_texts_are_refused_quickly(text: str, reason: str) -> None:
     begun = process_time()
     with pytest.raises(InvalidSchemaError) as caught:

@@ -83,7 +83,7 @@ def test_a_seed_is_deterministic() -> None:
 
 
 @pytest.mark.parametrize("bug", INJECTED_BUGS)
-@pytest.mark.soak
+@pytest.mark.soak("takes long: it tries seeds until it finds the bug")
 def test_injected_bugs_are_found(bug: str) -> None:
     seeds = SEEDS_PER_BUG.get(bug, 50)
     with INJECTED_BUGS[bug](), pytest.raises(Failed) as found:

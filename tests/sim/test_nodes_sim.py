@@ -65,7 +65,7 @@ def test_disks_that_keep_the_names_of_open_files(seed: int) -> None:
     assert world.history.counts["refusals"] > 0
 
 
-@pytest.mark.soak
+@pytest.mark.soak("draws new seeds")
 @pytest.mark.parametrize("part", range(PARTS))
 def test_fresh_seeds(part: int) -> None:
     first = random.SystemRandom().randrange(1_000_000_000)
@@ -73,7 +73,7 @@ def test_fresh_seeds(part: int) -> None:
     assert found is None, f"{found[1]}: python -m tests.sim.nodes --seeds 1 --from {found[0]} --trace"
 
 
-@pytest.mark.soak
+@pytest.mark.soak("draws new seeds")
 def test_fresh_seeds_with_snapshots_of_the_metadata() -> None:
     first = random.SystemRandom().randrange(1_000_000_000)
     found = nodes.failing(range(first, first + SHARE // PARTS), nodes.LAYOUTS["3"], nodes.SNAPSHOTS)
@@ -87,7 +87,7 @@ def test_nodes_that_were_away_fetch_snapshots() -> None:
     assert any(world.watch.snapshots_fetched for world in worlds)
 
 
-@pytest.mark.soak
+@pytest.mark.soak("takes long: it tries seeds until it finds the bug")
 def test_a_snapshot_that_forgets_something_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     usual = snapshot_records.image_records
 
@@ -125,7 +125,13 @@ def test_kept_seeds_with_disruptions() -> None:
 
 
 @pytest.mark.parametrize(
-    "name", [name if name in QUICK else pytest.param(name, marks=pytest.mark.soak) for name in INJECTED_BUGS]
+    "name",
+    [
+        name
+        if name in QUICK
+        else pytest.param(name, marks=pytest.mark.soak("takes long: it tries seeds until it finds the bug"))
+        for name in INJECTED_BUGS
+    ],
 )
 def test_every_injected_bug_is_caught(name: str) -> None:
     first, within = CAUGHT[name]

@@ -113,7 +113,7 @@ def test_kept_seeds(program: str, seed: int) -> None:
 
 
 @pytest.mark.parametrize("name", INJECTED_BUGS)
-@pytest.mark.soak
+@pytest.mark.soak("takes long: it tries seeds until it finds the bug")
 def test_every_injected_bug_is_caught(name: str) -> None:
     program, first, within = CAUGHT[name]
     with injected_bug(name):

@@ -44,7 +44,9 @@ def test_the_quick_rows_have_all_pairs():
 
 
 @pytest.mark.parametrize(
-    "on", [*PAIRS, *(pytest.param(row, marks=pytest.mark.soak) for row in MATRIX)], ids=lambda on: "-".join(sorted(on))
+    "on",
+    [*PAIRS, *(pytest.param(row, marks=pytest.mark.soak("CI runs all pairs")) for row in MATRIX)],
+    ids=lambda on: "-".join(sorted(on)),
 )
 @pytest.mark.slow
 def test_combination(on, tmp_path):

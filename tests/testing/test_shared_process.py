@@ -242,7 +242,9 @@ async def never(*_):
 
 
 @pytest.mark.parametrize("failure", ["setting", "port", "timeout"])
-@pytest.mark.parametrize("brokers", [1, pytest.param(2, marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "brokers", [1, pytest.param(2, marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
+)
 def test_a_failed_start_leaves_nothing(failure, brokers, soft_limit, tmp_path, monkeypatch):
     (temporary := tmp_path / "temporary").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(temporary))
@@ -305,7 +307,7 @@ def test_a_cluster_in_a_child_does_all_that_one_in_this_process_does(monkeypatch
         assert cluster.nodes[1].pid == os.getpid()
 
 
-@pytest.mark.soak
+@pytest.mark.soak("a slower variant of a case that CI runs")
 def test_a_child_that_fails_or_dies_is_reported(monkeypatch):
     monkeypatch.setattr(testing.hook, "prefers_child", True)
     with pytest.raises(ClusterError, match=r"num\.partitions"):

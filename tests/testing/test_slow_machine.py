@@ -157,7 +157,7 @@ def _cpu_s(pid):
     return times
 
 
-@pytest.mark.soak
+@pytest.mark.soak("measures time, so it needs a quiet machine")
 @pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("as_processes", [False, True])

@@ -28,7 +28,11 @@ def project(folder, name):
 
 @pytest.mark.parametrize(
     ("chosen", "count"),
-    [("fake_files_first or next", 2), ("not fake_files_first", 4), pytest.param("", 5, marks=pytest.mark.soak)],
+    [
+        ("fake_files_first or next", 2),
+        ("not fake_files_first", 4),
+        pytest.param("", 5, marks=pytest.mark.soak("a slower variant of a case that CI runs")),
+    ],
 )
 def test_pyfakefs(tmp_path, chosen, count):
     assert f"{count} passed" in run(project(tmp_path, "pyfakefs"), "-p", "pyfakefs.pytest_plugin", "-k", chosen)
@@ -39,14 +43,21 @@ def test_gevent_as_the_launcher(tmp_path):
     assert "3 passed" in run(project(tmp_path, "gevent"), "-k", "not each_node", launcher=launcher)
 
 
-@pytest.mark.soak
+@pytest.mark.soak("a slower variant of a case that CI runs")
 def test_gevent_in_a_conftest(tmp_path):
     (tmp_path / "conftest.py").write_text("from gevent import monkey; monkey.patch_all()")
     assert "4 passed" in run(project(tmp_path, "gevent"))
 
 
 @pytest.mark.parametrize(
-    "conftest", ["", pytest.param("import sys; sys.modules['uvloop'] = None", marks=pytest.mark.soak)]
+    "conftest",
+    [
+        "",
+        pytest.param(
+            "import sys; sys.modules['uvloop'] = None",
+            marks=pytest.mark.soak("a slower variant of a case that CI runs"),
+        ),
+    ],
 )
 def test_time_machine_and_freezegun(tmp_path, conftest):
     (tmp_path / "conftest.py").write_text(conftest)
@@ -58,7 +69,9 @@ def test_few_descriptors_and_a_fork(tmp_path):
     assert "2 passed" in run(project(tmp_path, "few_descriptors"))
 
 
-@pytest.mark.parametrize("way", ["option", pytest.param("ini", marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "way", ["option", pytest.param("ini", marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
+)
 def test_pytest_can_choose_a_child_process(tmp_path, way):
     test = "import os\ndef test_it(klamm_session_cluster): assert klamm_session_cluster.nodes[1].pid != os.getpid()"
     (tmp_path / "test_it.py").write_text(test)
@@ -85,10 +98,14 @@ with Cluster() as cluster:
         pytest.param(
             "from pyfakefs.fake_filesystem_unittest import Patcher; Patcher().setUp()",
             "Patcher().tearDown()",
-            marks=pytest.mark.soak,
+            marks=pytest.mark.soak("a slower variant of a case that CI runs"),
         ),
         ("from gevent import monkey; monkey.patch_all()", ""),
-        pytest.param("import time_machine; time_machine.travel(0, tick=False).start()", "", marks=pytest.mark.soak),
+        pytest.param(
+            "import time_machine; time_machine.travel(0, tick=False).start()",
+            "",
+            marks=pytest.mark.soak("a slower variant of a case that CI runs"),
+        ),
     ],
     ids=["pyfakefs", "gevent", "time-machine"],
 )

@@ -135,7 +135,7 @@ def test_values_by_schema(programs: Path, tmp_path: Path) -> None:
                 assert json.load(response)["value"] == value
 
 
-@pytest.mark.soak
+@pytest.mark.soak("downloads zig, which takes 400 MB")
 def test_a_module_that_does_not_load_is_not_shipped(tmp_path: Path) -> None:
     (here,) = (platform for platform in PLATFORMS if platform[:2] == this_platform())
     (other,) = (platform for platform in PLATFORMS if platform.system == here.system and platform != here)

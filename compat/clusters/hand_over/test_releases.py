@@ -11,7 +11,7 @@ from klamm.client.blocking import Client
 from klamm.handover.releases import first_release
 from klamm.server.config.definitions import BROKER, definitions
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(900)]
 
 
 @pytest.mark.parametrize(("release", "brokers"), [("4.1", 2), ("4.2", 1), ("4.3", 1)])

@@ -9,7 +9,11 @@ import pytest
 from compat.clusters.hand_over.command import STEPS, VICTIMS
 from compat.clusters.hand_over.round_trip import Plan, RoundTrip
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "javac", "mvn"), pytest.mark.timeout(1800)]
+pytestmark = [
+    pytest.mark.soak("starts real Kafka"),
+    pytest.mark.needs("java", "javac", "mvn"),
+    pytest.mark.timeout(1800),
+]
 
 
 def test_nothing_is_lost_or_changed_and_the_registry_serves(tmp_path: Path) -> None:

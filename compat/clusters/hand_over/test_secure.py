@@ -6,7 +6,7 @@ import pytest
 
 from compat.clusters.hand_over.scenario import HandOverScenario, hand_over_scenario
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(900)]
 
 
 def access_of(cluster: HandOverScenario, user: str, password: str = "") -> list[str]:

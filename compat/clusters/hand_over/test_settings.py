@@ -8,7 +8,7 @@ import pytest
 from compat.clusters.hand_over.scenario import PATIENCE_S, HandOverScenario, hand_over_scenario
 from compat.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(900)]
 
 OLD_RECORD = json.dumps({"value": "old", "timestamp": 1_000_000_000_000})
 SETTINGS = {

@@ -10,7 +10,7 @@ from compat.features.commands.transcript import SETTINGS, SETTLE_S, replay
 from compat.harness.targets import KafkaTarget
 
 
-@pytest.mark.soak
+@pytest.mark.soak("starts real Kafka")
 @pytest.mark.needs("java", "mvn")
 def test_the_commands_print_the_transcript_for_kafka() -> None:
     with KafkaTarget(SETTINGS) as kafka:

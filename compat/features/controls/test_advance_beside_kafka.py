@@ -8,7 +8,7 @@ from compat.harness.targets import KafkaTarget
 from klamm.testing import Cluster
 from tests.control.timer_scenarios import SCENARIOS, World, join, settings
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.soak("starts real Kafka")
 
 SECOND_MS, MINUTE_MS = 1000, 60_000
 CHECKS = (

@@ -175,7 +175,7 @@ def test_a_few_rounds(control):
     run_rounds(control, 1, 3, [("librdkafka", "idempotent"), ("aiokafka", "idempotent"), ("aiokafka", "transactional")])
 
 
-@pytest.mark.soak
+@pytest.mark.soak("a slower variant of a case that CI runs")
 @pytest.mark.needs("java", "javac", "mvn")
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("brokers", [1, 3])

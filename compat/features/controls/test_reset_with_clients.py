@@ -19,7 +19,7 @@ from compat.harness.waiting import wait_until
 from klamm.testing import Cluster
 
 pytestmark = [
-    pytest.mark.soak,
+    pytest.mark.soak("many rounds with every client library"),
     pytest.mark.needs("java", "javac", "mvn", "go", "node", "npm"),
     pytest.mark.timeout(3600),
 ]

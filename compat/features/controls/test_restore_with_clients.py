@@ -10,7 +10,7 @@ from compat.features.controls.test_reset_with_clients import MISS_NEW_LEADERS, N
 from klamm.testing import Cluster
 
 pytestmark = [
-    pytest.mark.soak,
+    pytest.mark.soak("many rounds with every client library"),
     pytest.mark.needs("java", "javac", "mvn", "go", "node", "npm"),
     pytest.mark.timeout(3600),
 ]

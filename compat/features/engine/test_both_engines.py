@@ -21,7 +21,7 @@ from klamm.system import real_time
 from klamm.testing import Cluster, ClusterError, ControlError
 from tests.observations.clients import kinds, make_all_mistakes
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(300)]
 SEED = '[[topics]]\nname = "prices"\nrecords = [{ key = "tea", value = "2" }]\n'
 
 

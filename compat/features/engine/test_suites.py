@@ -12,7 +12,7 @@ from compat.features.programs.pages import blocks
 from compat.harness.kafka_jars import ROOT
 from klamm.kproto.release import KAFKA_VERSION
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(1500)]
 
 
 def outcomes(engine, folder, *arguments, **variables):

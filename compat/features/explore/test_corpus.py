@@ -33,7 +33,7 @@ def test_a_sink_loses_rows_while_postgresql_is_down():
     assert findings == [("lost", "dependency-down:postgres")], result["output"]
 
 
-@pytest.mark.soak
+@pytest.mark.soak("explores all twenty applications")
 @pytest.mark.needs(*{program for application in APPLICATIONS for program in application.needs})
 @pytest.mark.timeout(TIMEOUT_S * len(APPLICATIONS))
 @pytest.mark.parametrize("subcommand", ["bugs", "corrected"])
@@ -41,7 +41,7 @@ def test_the_goal_is_met(subcommand):
     assert main([subcommand]) == 0, "see the captured output"
 
 
-@pytest.mark.soak
+@pytest.mark.soak("starts real Kafka")
 @pytest.mark.needs("java")
 @pytest.mark.timeout(TIMEOUT_S)
 def test_a_transaction_really_times_out_on_kafka():

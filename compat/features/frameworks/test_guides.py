@@ -71,7 +71,7 @@ def test_the_page_names_the_pinned_version(framework: str) -> None:
     assert pins(framework)[0].partition("==")[2] in PAGE.read_text("utf-8")
 
 
-@pytest.mark.soak
+@pytest.mark.soak("repeats the guides' tests with each bug")
 @pytest.mark.parametrize(("framework", "test", "code", "symptom"), BUGS)
 def test_a_test_fails_with_its_bug(
     framework: str, test: str, code: str, symptom: str, tmp_path: Path, capfd: pytest.CaptureFixture[str]

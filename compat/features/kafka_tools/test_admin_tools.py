@@ -140,7 +140,7 @@ _OF_RUNNER = re.compile(r"^.*(exit [01]|ToolRunner\$Ended.*)\n", re.MULTILINE)
 """The JVM that runs many tools throws instead of ending, and some tools print that."""
 
 
-@pytest.fixture(params=["klamm", pytest.param("kafka", marks=pytest.mark.soak)])
+@pytest.fixture(params=["klamm", pytest.param("kafka", marks=pytest.mark.soak("starts real Kafka"))])
 def server(request: pytest.FixtureRequest) -> Iterator[tuple[str, float]]:
     """The address, and how long the broker may take to apply a change that it has acknowledged."""
     if request.param == "klamm":

@@ -20,7 +20,7 @@ from compat.features.programs.pages import blocks
 from compat.harness import kafka_jars
 from klamm.testing import Cluster
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.soak("downloads and builds six clients with the AWS SDKs"), pytest.mark.timeout(900)]
 
 HERE = Path(__file__).resolve().parent
 JARS = "msk-iam-auth-2.4.0"

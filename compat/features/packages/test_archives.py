@@ -17,7 +17,11 @@ from tools.release import archives, installed_broker
 from tools.release.programs import run
 from tools.release.pythons import python
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("micromamba", "unzip"), pytest.mark.timeout(3600)]
+pytestmark = [
+    pytest.mark.soak("builds the release archives"),
+    pytest.mark.needs("micromamba", "unzip"),
+    pytest.mark.timeout(3600),
+]
 
 IMPORT_ALL = """
 import importlib, pkgutil, sys, klamm

@@ -100,9 +100,24 @@ def test_the_first_test_is_green(home, guide, green):
     ("manager", "lock", "frozen"),
     [
         ("npm", "", "npm ci"),
-        pytest.param("pnpm@10.18.0", "pnpm-lock.yaml", "pnpm install --frozen-lockfile", marks=pytest.mark.soak),
-        pytest.param("yarn@1.22.22", "yarn.lock", "yarn install --frozen-lockfile", marks=pytest.mark.soak),
-        pytest.param("@yarnpkg/cli-dist@4.10.3", "yarn.lock", "yarn install --immutable", marks=pytest.mark.soak),
+        pytest.param(
+            "pnpm@10.18.0",
+            "pnpm-lock.yaml",
+            "pnpm install --frozen-lockfile",
+            marks=pytest.mark.soak("another package manager"),
+        ),
+        pytest.param(
+            "yarn@1.22.22",
+            "yarn.lock",
+            "yarn install --frozen-lockfile",
+            marks=pytest.mark.soak("another package manager"),
+        ),
+        pytest.param(
+            "@yarnpkg/cli-dist@4.10.3",
+            "yarn.lock",
+            "yarn install --immutable",
+            marks=pytest.mark.soak("another package manager"),
+        ),
     ],
 )
 def test_a_lock_file_fits_another_build(home, manager, lock, frozen):
@@ -119,7 +134,7 @@ def test_a_lock_file_fits_another_build(home, manager, lock, frozen):
     assert "stopped" in shell(home, folder, script)
 
 
-@pytest.mark.soak
+@pytest.mark.soak("installs older test runners")
 def test_beside_older_test_runners(home):
     test = 'test("a", async () => { await (await start()).stop(); }, 60000);'
     script = f"""npm init -y; npm install --save-dev jest@28.1.3 vitest@1.6.1

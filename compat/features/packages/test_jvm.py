@@ -19,7 +19,7 @@ NOBODY = 65534
 
 
 def with_archive(test):
-    return pytest.mark.soak(pytest.mark.needs("mvn")(pytest.mark.timeout(1800)(test)))
+    return pytest.mark.soak("builds the release archives")(pytest.mark.needs("mvn")(pytest.mark.timeout(1800)(test)))
 
 
 def test_the_version_is_that_of_klamm():

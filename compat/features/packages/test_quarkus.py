@@ -5,7 +5,11 @@ import pytest
 from compat.features.packages.jvm_builds import PROJECTS, copy_project, install, maven
 from klamm.testing import Cluster
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("mvn"), pytest.mark.timeout(1800)]
+pytestmark = [
+    pytest.mark.soak("downloads Quarkus, and builds applications"),
+    pytest.mark.needs("mvn"),
+    pytest.mark.timeout(1800),
+]
 
 ON_DEMAND = "-Dklamm.start=dev-services"
 

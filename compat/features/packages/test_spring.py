@@ -12,7 +12,11 @@ from compat.features.packages.jvm_builds import PROJECTS, REPOSITORY, install, m
 from compat.harness.kafka_jars import ROOT
 from klamm import __version__
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("mvn"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.soak("downloads Spring, and builds applications"),
+    pytest.mark.needs("mvn"),
+    pytest.mark.timeout(600),
+]
 
 GRADLE_VERSION = "9.3.1"
 BOOTS = ["3.2.12", "3.5.7", "4.0.6", "4.1.0"]

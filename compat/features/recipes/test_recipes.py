@@ -14,7 +14,7 @@ from compat.features.programs.pages import blocks
 from compat.harness import kafka_jars
 from klamm.testing import Cluster, ControlError
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.soak("runs each recipe with three clients, with and without its bug")
 
 HERE = Path(__file__).parent
 SOURCES = {

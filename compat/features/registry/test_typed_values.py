@@ -45,7 +45,7 @@ def ask(url: str, body: Any = None) -> list[Any]:
         return [read_exact(line.decode()) for line in response]
 
 
-@pytest.mark.soak
+@pytest.mark.soak("builds further serializers in three languages")
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     "command",

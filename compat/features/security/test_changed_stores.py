@@ -19,7 +19,8 @@ from klamm.kproto.errors import INVALID_REQUEST
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
-    "name", ["klamm", pytest.param("kafka", marks=[pytest.mark.soak, pytest.mark.needs("java", "mvn")])]
+    "name",
+    ["klamm", pytest.param("kafka", marks=[pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn")])],
 )
 def test_changed_stores(name: str, tmp_path: Path) -> None:
     credentials, port, outer, inner = Credentials(tmp_path), free_port(), free_port(), free_port()

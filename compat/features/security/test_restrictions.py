@@ -16,7 +16,8 @@ from klamm.server.config.sources.properties import escape_for_java
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("is_alone", [True, False], ids=["alone", "prefixed"])
 @pytest.mark.parametrize(
-    "name", ["klamm", pytest.param("kafka", marks=[pytest.mark.soak, pytest.mark.needs("java", "mvn")])]
+    "name",
+    ["klamm", pytest.param("kafka", marks=[pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn")])],
 )
 def test_restrictions(name: str, is_alone: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     port = free_port()

@@ -8,7 +8,7 @@ import pytest
 
 from compat.harness.kafka_jars import ROOT
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.soak("installs and mounts exFAT"), pytest.mark.timeout(1800)]
 
 
 def run(*command):

@@ -22,7 +22,7 @@ from compat.harness.background import repeating
 from compat.harness.waiting import wait_until
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.soak("is meant for Wine and exFAT; tests/ covers these paths on Linux")
 
 KLAMM = shutil.which("klamm", path=sysconfig.get_path("scripts")) or "klamm"
 IS_WINDOWS = sys.platform == "win32"

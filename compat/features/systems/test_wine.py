@@ -13,7 +13,11 @@ from compat.features.systems.test_main_paths import produce, read
 from compat.harness.kafka_jars import ROOT
 from compat.harness.targets import KlammTarget
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("micromamba"), pytest.mark.timeout(3600)]
+pytestmark = [
+    pytest.mark.soak("installs Wine, which is very slow"),
+    pytest.mark.needs("micromamba"),
+    pytest.mark.timeout(3600),
+]
 
 PYTEST = ("-m", "pytest", "-p", "no:cacheprovider")
 

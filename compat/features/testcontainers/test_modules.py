@@ -44,7 +44,7 @@ _TIMEOUT_S = 90
 
 
 def soak(*values: str) -> list[object]:
-    return [pytest.param(value, marks=pytest.mark.soak) for value in values]
+    return [pytest.param(value, marks=pytest.mark.soak("another version or scenario")) for value in values]
 
 
 @pytest.fixture(scope="module")
@@ -88,7 +88,7 @@ def test_python(scenario: str, folder: Path) -> None:
     check([sys.executable, HERE / "program.py"], scenario, folder)
 
 
-@pytest.mark.soak
+@pytest.mark.soak("installs an older Testcontainers")
 @pytest.mark.parametrize("scenario", ["zookeeper", "redpanda"])
 def test_older_python(scenario: str, folder: Path) -> None:
     check([python_of("testcontainers-4.4", HERE), HERE / "program.py"], scenario, folder)
@@ -104,7 +104,7 @@ def test_node(version: str, scenario: str, folder: Path) -> None:
     check([node, HERE / "node" / "main.js"], scenario, folder, NODE_PATH=str(packages))
 
 
-@pytest.mark.soak
+@pytest.mark.soak("builds a project with Testcontainers")
 @pytest.mark.needs("java", "mvn")
 @pytest.mark.parametrize(
     "scenario", ["zookeeper", "kraft", "apache", "confluent", "generic", "registry", "redpanda", "redpanda-sasl"]
@@ -116,7 +116,7 @@ def test_java(jars: str, scenario: str, folder: Path) -> None:
     check([kafka_jars.program("java"), *options, "-cp", classpath, "Modules"], scenario, folder)
 
 
-@pytest.mark.soak
+@pytest.mark.soak("builds a project with Testcontainers")
 @pytest.mark.needs("go")
 @pytest.mark.parametrize("scenario", ["kraft", "redpanda", "redpanda-sasl"])
 @pytest.mark.parametrize(("version", "pins"), [("0.44", "go"), ("0.33", "go/0.33")], ids=["0.44", "0.33"])
@@ -127,7 +127,7 @@ def test_go(version: str, pins: str, scenario: str, folder: Path, tmp_path: Path
     check([go_program(source)], scenario, folder)
 
 
-@pytest.mark.soak
+@pytest.mark.soak("builds a project with Testcontainers")
 @pytest.mark.needs("cargo")
 @pytest.mark.parametrize("scenario", ["apache", "confluent"])
 @pytest.mark.parametrize("version", ["0.16", "0.11"])

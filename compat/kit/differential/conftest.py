@@ -32,7 +32,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     if item.path.name == "test_cases.py" and item.config.getoption("--soak", False):
-        item.add_marker(pytest.mark.soak)
+        item.add_marker(pytest.mark.soak("starts real Kafka"))
 
 
 @pytest.fixture(scope="session")

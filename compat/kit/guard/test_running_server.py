@@ -185,7 +185,7 @@ def test_no_run_where_topics_cannot_be_deleted() -> None:
     assert "TOPIC_DELETION_DISABLED" in done.stderr
 
 
-@pytest.mark.soak
+@pytest.mark.soak("starts real Kafka")
 @pytest.mark.needs("java", "mvn")
 @pytest.mark.timeout(3600)
 def test_the_whole_kit_with_three_brokers_of_kafka(kafka: str, tmp_path: Path) -> None:

@@ -151,7 +151,7 @@ def warm_up(route: Route) -> None:
 
 
 @pytest.mark.parametrize(("kind", "key", "path"), CASES)
-@pytest.mark.soak
+@pytest.mark.soak("measures time, so it needs a quiet machine")
 def test_it_holds_nobody_up(addresses: dict[int, str], kind: int, key: int, path: tuple[str, ...]) -> None:
     route = find_route(key, kind)
     assert route is not None
@@ -187,7 +187,7 @@ def test_others_are_served_meanwhile() -> None:
             assert served > 20
 
 
-@pytest.mark.soak
+@pytest.mark.soak("measures time, so it needs a quiet machine")
 def test_thousands_of_topics_are_created_and_deleted(addresses: dict[int, str]) -> None:
     """The topics are really created: their records form one transaction, and their files are created in steps."""
     row = CreateTopicsRequest.CreatableTopic

@@ -228,7 +228,7 @@ def test_damaged_and_large() -> None:
 
 
 @pytest.mark.asyncio(loop_factories=["asyncio"])
-@pytest.mark.soak
+@pytest.mark.soak("measures time, so it needs a quiet machine")
 async def test_a_small_batch_with_large_content_does_not_block_the_loop(loop_watchdog: type[LoopWatchdog]) -> None:
     served = Served()
     served.runtime = Runtime(served.clock)

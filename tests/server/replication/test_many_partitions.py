@@ -26,7 +26,7 @@ async def harness() -> AsyncIterator[ReplicationHarness]:
     await harness.stop()
 
 
-@pytest.mark.soak
+@pytest.mark.soak("measures time, so it needs a quiet machine")
 async def test_partitions_are_created_and_deleted_in_steps(
     harness: ReplicationHarness, loop_watchdog: type[LoopWatchdog]
 ) -> None:
