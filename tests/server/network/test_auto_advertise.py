@@ -23,7 +23,20 @@ from klamm.server.node import Node
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
-HOSTS = ["127.0.0.1", "127.0.0.2", "::1"]
+
+def is_local(host: str) -> bool:
+    with socket.socket() as probe:
+        try:
+            probe.bind((host, 0))
+        except OSError:
+            return False
+    return True
+
+
+HOSTS = ["127.0.0.1", "127.0.0.2", "::1"] if is_local("127.0.0.2") else ["127.0.0.1", "::1"]
+"""Linux has all of 127.0.0.0/8 on loopback, but macOS has only 127.0.0.1."""
+SECOND_HOST = HOSTS[1]
+"""An address that no node registers, so a response can only have it from the connection."""
 
 
 @pytest.fixture(scope="module")
@@ -78,7 +91,7 @@ async def test_the_leader_in_a_fetch_response() -> None:
     config = BrokerConfig.load(profile="test", overrides={"listeners": f"PLAINTEXT://:{port}"})
 
     def fetch() -> FetchResponse:
-        with WireClient(f"127.0.0.2:{port}") as client:
+        with WireClient(f"{SECOND_HOST}:{port}") as client:
             named = MetadataRequest.MetadataRequestTopic(name="t")
             (topic,) = client.ask(MetadataRequest(topics=[named]), 12, MetadataResponse).topics
             old = FetchRequest.FetchTopic.FetchPartition(partition=0, current_leader_epoch=0, fetch_offset=0)
@@ -93,7 +106,7 @@ async def test_the_leader_in_a_fetch_response() -> None:
         finally:
             await node.stop()
         assert response.responses[0].partitions[0].error_code == code
-    assert [(node.host, node.port) for node in response.node_endpoints] == [("127.0.0.2", port)]
+    assert [(node.host, node.port) for node in response.node_endpoints] == [(SECOND_HOST, port)]
 
 
 def test_a_controller_listener() -> None:
@@ -102,10 +115,10 @@ def test_a_controller_listener() -> None:
     request = DescribeClusterRequest(include_cluster_authorized_operations=False, endpoint_type=2)
     with (
         Cluster(config={"listeners": f"PLAINTEXT://127.0.0.1:0,CONTROLLER://:{port}"}),
-        WireClient(f"127.0.0.2:{port}") as client,
+        WireClient(f"{SECOND_HOST}:{port}") as client,
     ):
         (node,) = client.ask(request, 1, DescribeClusterResponse).brokers
-    assert (node.host, node.port) == ("127.0.0.2", port)
+    assert (node.host, node.port) == (SECOND_HOST, port)
 
 
 def test_other_listeners_have_their_address_for_all_clients() -> None:
@@ -118,8 +131,8 @@ def test_other_listeners_have_their_address_for_all_clients() -> None:
         "inter.broker.listener.name": "FIXED",
     }
     with Cluster(config=config):
-        for port, expected in ((fixed, ("broker.example", 29092)), (open_to_all, ("127.0.0.2", open_to_all))):
-            with WireClient(f"127.0.0.2:{port}") as client:
+        for port, expected in ((fixed, ("broker.example", 29092)), (open_to_all, (SECOND_HOST, open_to_all))):
+            with WireClient(f"{SECOND_HOST}:{port}") as client:
                 assert learned(client) == {expected}
 
 
