@@ -21,6 +21,8 @@ from compat.clients.scenario import free_name
 from compat.features.image.engine import Engine
 from compat.harness.ports import free_port
 from compat.harness.waiting import wait_until
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from klamm.testing.wire import WireClient
 
 HERE = Path(__file__).resolve().parent
 _TIMEOUT_S = 60
@@ -97,6 +99,26 @@ def running(name: str, engine: Engine, service: dict[str, str], directory: Path,
         run("down", "--volumes", "--timeout", "3")
 
 
+def wait_for_brokers(servers: list[str]) -> None:
+    """Wait until each broker responds, and knows all others.
+
+    kafka-python cannot do the waiting: it doubles its backoff after each failed connection, so its last attempt can be
+    halfway through its 30 s for bootstrapping. An open port is not enough, because the engine's proxy opens it early.
+    """
+
+    def broker_count(server: str) -> int:
+        try:
+            with WireClient(server, timeout_s=5) as client:
+                return len(client.ask(MetadataRequest(topics=[]), 12, MetadataResponse).brokers)
+        except OSError:
+            return 0
+
+    def are_ready() -> bool:
+        return all(broker_count(server) == len(servers) for server in servers)
+
+    wait_until(are_ready, f"the brokers at {servers} know each other", timeout_s=_TIMEOUT_S, pause_s=0.1)
+
+
 def send_and_read(servers: list[str], topic: str, **access: Any) -> None:
     with KafkaProducer(bootstrap_servers=servers, **access) as producer:
         producer.send(topic, b"a record").get(30)
@@ -110,6 +132,7 @@ def send_and_read(servers: list[str], topic: str, **access: Any) -> None:
 @pytest.mark.parametrize("name", ["two-listeners.yaml", "zookeeper.yaml", "bitnami.yaml"])
 def test_one_node(engine: Engine, service: dict[str, str], tmp_path: Path, name: str) -> None:
     with running(name, engine, service, tmp_path) as servers:
+        wait_for_brokers(servers)
         admin = KafkaAdminClient(bootstrap_servers=servers)
         wait_until(lambda: "orders" in admin.list_topics(), "the init container has created the topic")
         (topic,) = admin.describe_topics(["orders"])
@@ -142,8 +165,9 @@ def check_console(address: str) -> None:
 
 def test_three_controllers_and_three_brokers(engine: Engine, service: dict[str, str], tmp_path: Path) -> None:
     with running("cluster.yaml", engine, service, tmp_path) as servers:
+        wait_for_brokers(servers)
         admin = KafkaAdminClient(bootstrap_servers=servers)
-        wait_until(lambda: len(admin.describe_cluster()["brokers"]) == 3, "three brokers are registered")
+        assert len(admin.describe_cluster()["brokers"]) == 3
         admin.create_topics([NewTopic("orders", num_partitions=3, replication_factor=3)])
 
         def replica_counts() -> set[int]:  # the broker that responds may not know the topic yet
