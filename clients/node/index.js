@@ -1,4 +1,5 @@
 // A Kafka-compatible cluster for a test. index.d.ts describes the interface.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const { inspect, types } = require("node:util");

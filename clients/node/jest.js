@@ -1,4 +1,5 @@
 // For Jest: `testEnvironment: "klamm/jest"`.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const { TestEnvironment } = require("jest-environment-node");

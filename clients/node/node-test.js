@@ -1,4 +1,5 @@
 // For node:test: `import "klamm/node-test"` before the tests of a file.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const { afterEach, beforeEach } = require("node:test");

@@ -1,4 +1,5 @@
 // For Vitest: `setupFiles: ["klamm/vitest"]`, or `import "klamm/vitest"` in a file of tests.
+// @ts-nocheck: this file is older than the type check.
 import { afterAll, beforeEach } from "vitest";
 import { prepare } from "./lib/command.js";
 import { watcherOf } from "./lib/watcher.js";

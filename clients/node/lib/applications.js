@@ -1,4 +1,5 @@
 // `cluster.run`: runs the application under test, and turns its crash into the error of the test's current wait.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const path = require("node:path");

@@ -2,6 +2,7 @@
 //
 // `archives/DIGEST/` has an archive's files, and `archives/DIGEST.files` lists them. Each use touches that list.
 // Archive.java has the same logic.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const { execFileSync } = require("node:child_process");

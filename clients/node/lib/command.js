@@ -1,4 +1,5 @@
 // Finds klamm: the program of KLAMM_EXECUTABLE, this platform's archive, or the program on PATH.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const fs = require("node:fs");

@@ -1,4 +1,5 @@
 // Requests to a cluster's control port. Tests replace fetch and node:http, so these requests use node:net.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const net = require("node:net");

@@ -1,4 +1,5 @@
 // Starts a cluster with `klamm embed`: in the shared process if possible, and otherwise in its own.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const { spawn } = require("node:child_process");

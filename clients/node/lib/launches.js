@@ -1,6 +1,7 @@
 // One run of an application: an async function, or a command with the processes that it starts.
 // A launch has `interrupt()`, which asks it to stop, and `outcome`, which resolves to { result } or { error }.
 // Its `isEnding` is true as soon as the function has returned or the command has exited.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const { spawn, spawnSync } = require("node:child_process");

@@ -1,4 +1,5 @@
 // Waits for the records that a test's predicate accepts. The predicate runs in the test, so this polls the cluster.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const { inspect } = require("node:util");

@@ -1,6 +1,7 @@
 // The process of `klamm embed --shared`, which serves many clusters.
 // Jest loads this package again for each test file. The objects here outlive those copies, so they use no timers and
 // hand out only strings.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const vm = require("node:vm");

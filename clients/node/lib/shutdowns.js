@@ -1,4 +1,5 @@
 // Tells whether a command that was asked to stop has shut down cleanly, or has failed while doing so.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 /** Success, and death by SIGTERM or SIGINT as the system, a JVM or `exit(signal)` reports it. */

@@ -1,4 +1,5 @@
 // Real time for tests that use fake timers. The timers are captured when the package loads, before a test fakes them.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const { performance } = require("node:perf_hooks");

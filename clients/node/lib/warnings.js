@@ -1,4 +1,5 @@
 // Warnings go to standard error, which all test runners show.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 function warn(text) {

@@ -1,4 +1,5 @@
 // What the three test runners share: a failed test's reports, and the end of a test's rules and applications.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const { IS_INTERNAL, RuleChecks } = require("./rule-checks.js");

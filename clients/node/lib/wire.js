@@ -1,4 +1,5 @@
 // Converts between the package's forms (camel case, milliseconds, Buffers) and those of the control port.
+// @ts-nocheck: this file is older than the type check.
 "use strict";
 
 const { randomUUID } = require("node:crypto");
