@@ -112,18 +112,20 @@ def _now() -> datetime.datetime:
 def _create(files: CertificateFiles, hosts: list[str], user: str, others: list[Path]) -> None:
     from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
+    from klamm.presets.trust_store import java_trust_store
+
     authority_key, authority = _certificate(_AUTHORITY, None, [])
     server_key, server = _certificate("localhost", (authority_key, authority), hosts)
     client_key, client = _certificate(user, (authority_key, authority), [])
     encryption = _store_encryption()
-    trusted = pkcs12.PKCS12Certificate(authority, b"klamm-test-ca")
+    trust_store = java_trust_store(authority.public_bytes(Encoding.DER), "klamm-test-ca", STORE_PASSWORD, _STORE_ROUNDS)
     client_store = pkcs12.serialize_key_and_certificates(b"client", client_key, client, [authority], encryption)
     contents = {
         files.authority: authority.public_bytes(Encoding.PEM),
         files.server: _pem(server_key) + server.public_bytes(Encoding.PEM),
         files.client: client.public_bytes(Encoding.PEM),
         files.client_key: _pem(client_key),
-        files.trust_store: pkcs12.serialize_java_truststore([trusted], encryption),
+        files.trust_store: trust_store,
         files.client_store: client_store,
     }
     for path in others:

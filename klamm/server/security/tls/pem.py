@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import binascii
 import re
-from base64 import b64decode, encodebytes
+from base64 import b64decode, b64encode
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -48,7 +48,9 @@ def private_key_in(text: str, password: str | None) -> Any:
     if is_encrypted and not password:
         raise ValueError("the private key is encrypted, and ssl.key.password is not set")
     headers = f"Proc-Type: 4,ENCRYPTED\nDEK-Info: {cipher}\n\n" if cipher else ""
-    clean = f"-----BEGIN {label}-----\n{headers}{encodebytes(der).decode()}-----END {label}-----\n"
+    # Before version 45, cryptography parses with OpenSSL, which needs lines of 64 characters after such headers.
+    lines = "\n".join(re.findall(".{1,64}", b64encode(der).decode()))
+    clean = f"-----BEGIN {label}-----\n{headers}{lines}\n-----END {label}-----\n"
     try:
         return load_pem_private_key(clean.encode(), password.encode() if is_encrypted and password else None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
