@@ -57,7 +57,7 @@ class Library:
         if self.package:
             wanted = f"{self.package}>={'.'.join(map(str, self.oldest))}"
             installed = tuple(map(int, re.findall("[0-9]+", self.installed_version())))
-            return "" if installed >= self.oldest else f"not installed: {wanted} (pip install '{wanted}')"
+            return "" if installed >= self.oldest else f"not installed: {wanted} (add it to klamm's Python environment)"
         if missing := [program for program in self.needs if shutil.which(program) is None]:
             return f"not installed: {', '.join(missing)}"
         is_built = importlib.import_module(f"compat.clients.{self.folder}.client").is_built(**self.options)

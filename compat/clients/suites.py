@@ -63,7 +63,8 @@ class Suite:
     def missing(self) -> list[str]:
         """Return the required programs and packages that are not installed."""
         programs = [program for program in self.needs if shutil.which(program) is None]
-        return programs + [f"{name} (pip install {name})" for name in self.packages if not version_of(name)]
+        packages = [name for name in self.packages if not version_of(name)]
+        return programs + [f"{name} (add it to klamm's Python environment)" for name in packages]
 
 
 def version_of(package: str) -> str:

@@ -43,7 +43,7 @@ def engine_is_missing() -> str:
     try:
         from testcontainers.core.docker_client import DockerClient
     except ImportError:
-        return "the Python package testcontainers is not installed (pip install testcontainers)"
+        return "the Python package testcontainers is not installed (add it to klamm's Python environment)"
     try:
         with _engine_errors(), contextlib.closing(DockerClient().client) as client:
             client.ping()

@@ -26,7 +26,7 @@ class Keytab:
         try:
             gssapi: Any = import_module("gssapi")
         except (ImportError, OSError) as error:
-            what = "the Python package gssapi (pip install klamm[kerberos]) and MIT Kerberos"
+            what = "the Python package gssapi (add it to klamm's Python environment) and MIT Kerberos"
             raise ConfigError(setting, "GSSAPI", f"{what}: {error}") from None
         self._gssapi = gssapi
         if "principal" not in options or "keyTab" not in options:

@@ -61,7 +61,7 @@ final class Executable {
                 ? "add the test dependency dev.klamm:klamm-archive:" + version() + ":" + platform()
                         + ", which tools/install.py builds in a checkout of klamm, or "
                 : "there is no archive for " + platform() + ", so ")
-                + "install klamm with pip, and put it on PATH or name it in KLAMM_EXECUTABLE");
+                + "install klamm with pipx, and put it on PATH or name it in KLAMM_EXECUTABLE");
     }
 
     /** HOME comes first, as in the package for Node, which shares the cache. */
