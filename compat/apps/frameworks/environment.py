@@ -19,7 +19,10 @@ _STAMP = ".installed"
 def python_of(framework: str, folder: Path = HERE) -> Path:
     """Return the interpreter of the virtual environment for `requirements-<framework>.txt`, creating it if needed."""
     requirements = folder / f"requirements-{framework}.txt"
-    digest = hashlib.sha256(requirements.read_bytes() + sys.version.encode()).hexdigest()[:16]
+    constraints = folder / f"constraints-{framework}.txt"
+    digest = hashlib.sha256(requirements.read_bytes() + constraints.read_bytes() + sys.version.encode()).hexdigest()[
+        :16
+    ]
     place = cache_dir() / f"venv-{framework}-{digest}"
     with cache_lock(f"venv-{framework}"):
         if not (place / _STAMP).exists():
@@ -27,7 +30,7 @@ def python_of(framework: str, folder: Path = HERE) -> Path:
             shutil.rmtree(place, ignore_errors=True)
             _run([sys.executable, "-m", "venv", str(place)])
             install = [str(place / "bin" / "python"), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-            _run([*install, "-r", str(requirements)])
+            _run([*install, "-r", str(requirements), "-c", str(constraints)])
             (place / _STAMP).touch()
     return place / "bin" / "python"
 

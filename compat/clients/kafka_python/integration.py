@@ -36,7 +36,10 @@ def sdist() -> Path:
         if not place.exists():
             with tempfile.TemporaryDirectory(dir=cache_dir()) as beside:
                 pip = [sys.executable, "-m", "pip", "download", "-q", "--no-deps", "--no-binary", "kafka-python"]
-                subprocess.run([*pip, "-d", beside, f"kafka-python=={VERSION}"], check=True)
+                # Before version 25.3, pip has only the first variable. Both split a path at spaces, but a URL has none.
+                names = "PIP_CONSTRAINT", "PIP_BUILD_CONSTRAINT"
+                env = os.environ | dict.fromkeys(names, (HERE / "constraints-build.txt").as_uri())
+                subprocess.run([*pip, "-d", beside, f"kafka-python=={VERSION}"], env=env, check=True)
                 with tarfile.open(Path(beside) / f"{name}.tar.gz") as archive:
                     archive.extractall(beside, filter="data")
                 (Path(beside) / name).rename(place)

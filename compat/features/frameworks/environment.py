@@ -23,12 +23,23 @@ def environment(guide: str) -> Path:
     """
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     requirements = "\n".join([*pins(guide), *project["dependencies"]])
-    digest = hashlib.sha256((requirements + sys.version).encode()).hexdigest()[:16]
+    constraints = Path(__file__).with_name(f"constraints-{guide}.txt")
+    digest = hashlib.sha256((requirements + constraints.read_text("utf-8") + sys.version).encode()).hexdigest()[:16]
     place = cache_dir() / f"venv-guide-{guide}-{digest}"
     with cache_lock(f"venv-guide-{guide}"):
         if not (place / ".installed").exists():
             shutil.rmtree(place, ignore_errors=True)
             uv("venv", place)
-            uv("pip", "install", "--python", place / "bin/python", "--requirements", "-", text=requirements)
+            uv(
+                "pip",
+                "install",
+                "--python",
+                place / "bin/python",
+                "-r",
+                "-",
+                "-c",
+                constraints.as_uri(),
+                text=requirements,
+            )
             (place / ".installed").touch()
     return place
