@@ -1,35 +1,73 @@
-"""The wheel, built from the sdist, works with the lowest version of each dependency that it allows."""
+"""The wheel, built from the sdist, works with the lowest version of each dependency that it allows.
+
+It can also be installed into a project with older libraries, without changing them.
+"""
 
 import email
 import json
 import os
 import pty
+import re
 import shutil
 import ssl
 import subprocess
+import sys
 import sysconfig
 import zipfile
 from pathlib import Path
 from urllib.request import Request, urlopen
 
 import pytest
+from cryptography.hazmat.primitives import serialization
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
 from compat.harness.kafka_jars import ROOT
+from klamm.presets.certificates import certificates
 from tools.release import installed_broker, wheels
 from tools.release.platforms import PLATFORMS, this_platform
-from tools.release.programs import Failed, run, uv
+from tools.release.programs import PINNED, Failed, run, uv
 from tools.release.pythons import VERSIONS, python
 
 HAS_COMPILER = shutil.which(os.environ.get("CC", "cc")) is not None
+OLDER_LIBRARIES = (
+    "pyopenssl==24.3.0", "cryptography==44.0.0", "opentelemetry-proto==1.30.0", "protobuf==5.29.2",
+    "ruamel.yaml==0.18.6", "ruamel.yaml.clib==0.2.12", "pytest==8.3.4", "pluggy==1.5.0",
+)  # fmt: skip
+OLDER_PROJECTS_TEST = """
+import pytest
+from OpenSSL import SSL
+from opentelemetry.proto.trace.v1.trace_pb2 import Span
+from ruamel.yaml import YAML
+
+@pytest.mark.klamm(topics=["spans"], secure="tls")
+def test_a_span(klamm_cluster):
+    SSL.Context(SSL.TLS_METHOD).load_verify_locations(klamm_cluster.client_config["ssl.ca.location"])
+    klamm_cluster.produce("spans", values=[Span(**YAML().load("name: tea")).SerializeToString()])
+    assert [Span.FromString(record.value).name for record in klamm_cluster.records("spans")] == ["tea"]
+"""
+REDPANDA_TEST = """
+import docker
+
+engine = docker.from_env()
+container = engine.containers.create("redpandadata/redpanda:v24.2.7", ["redpanda", "start", "--set=node_id=7"])
+container.start()
+assert any(b"Successfully started" in line for line in container.logs(stream=True))
+"""
+
+
+def upper_bounds(folder: Path) -> str:
+    """Write constraints that exclude every release after the locked one, and return their URL."""
+    path = folder / "upper-bounds.txt"
+    path.write_text(re.sub(r"(?m)^([\w.-]+)==", r"\1<=", (PINNED / "development.txt").read_text()))
+    return path.as_uri()
 
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("dist")
-    uv("build", "--resolution", "lowest-direct", "--out-dir", folder, ROOT)
+    uv("build", "--resolution", "lowest-direct", "--build-constraints", upper_bounds(folder), "--out-dir", folder, ROOT)
     (built,) = folder.glob("*.whl")
     return built
 
@@ -45,8 +83,8 @@ def requirements(wheel: Path) -> list[Requirement]:
 def install_lowest(wheel: Path, folder: Path, without: tuple[str, ...] = ()) -> Path:
     """The folder with the programs of a new environment."""
     wanted = "\n".join(str(each) for each in requirements(wheel) if each.name not in without)
-    options = ("pip", "install", "--python", folder / "bin/python")
     uv("venv", folder)
+    options = ("pip", "install", "--python", folder / "bin/python", "--constraints", upper_bounds(folder))
     uv(*options, "--resolution", "lowest-direct", "--only-binary", ":all:", "-r", "-", text=wanted)
     uv(*options, "--no-deps", wheel)
     return folder / "bin"
@@ -55,6 +93,11 @@ def install_lowest(wheel: Path, folder: Path, without: tuple[str, ...] = ()) -> 
 @pytest.fixture(scope="module")
 def programs(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return install_lowest(wheel, tmp_path_factory.mktemp("lowest"))
+
+
+def versions(programs: Path) -> dict[str, Version]:
+    listed = json.loads(uv("pip", "list", "--python", programs / "python", "--format", "json"))
+    return {canonicalize_name(package["name"]): Version(package["version"]) for package in listed}
 
 
 def test_the_content(wheel: Path, programs: Path) -> None:
@@ -67,8 +110,7 @@ def test_the_content(wheel: Path, programs: Path) -> None:
 
 @pytest.mark.skipif(sysconfig.get_python_version() != VERSIONS[0], reason="the lowest versions are older than Python")
 def test_the_lower_bounds_are_installed(wheel: Path, programs: Path) -> None:
-    listed = json.loads(uv("pip", "list", "--python", programs / "python", "--format", "json"))
-    installed = {canonicalize_name(package["name"]): Version(package["version"]) for package in listed}
+    installed = versions(programs)
     bounds = {
         canonicalize_name(requirement.name): Version(clause.version)
         for requirement in requirements(wheel)
@@ -116,7 +158,23 @@ def test_tokens_key_stores_and_principal_rules(programs: Path, tmp_path: Path) -
                     assert json.load(response) == []
 
 
-def test_values_by_schema(programs: Path, tmp_path: Path) -> None:
+def test_a_key_in_openssls_legacy_encryption(programs: Path, tmp_path: Path) -> None:
+    key = serialization.load_pem_private_key(certificates(tmp_path, "localhost", "admin").client_key.read_bytes(), None)
+    form, encryption = serialization.PrivateFormat.TraditionalOpenSSL, serialization.BestAvailableEncryption(b"word")
+    pem = key.private_bytes(serialization.Encoding.PEM, form, encryption).decode()
+    code = f"from klamm.server.security.tls.pem import private_key_in; print(private_key_in({pem!r}, 'word').key_size)"
+    assert run(programs / "python", "-Ic", code) == "256\n"
+
+
+def check_redpandas_yaml(programs: Path) -> None:
+    run(programs / "klamm", "testcontainers", "--docker-host", "none", "--", sys.executable, "-c", REDPANDA_TEST)
+
+
+def test_redpandas_yaml(programs: Path) -> None:
+    check_redpandas_yaml(programs)
+
+
+def check_values_by_schema(programs: Path, tmp_path: Path) -> None:
     schemas = {
         "avro": '{"type":"map", "values":{"type":"record", "name":"R", "fields":[{"name":"units", "type":"int"}]}}',
         "protobuf": 'syntax = "proto3"; import "google/type/money.proto"; message M { google.type.Money price = 1; }',
@@ -133,6 +191,33 @@ def test_values_by_schema(programs: Path, tmp_path: Path) -> None:
             urlopen(Request(address, body, headers), timeout=30).close()
             with urlopen(f"{address}/records", timeout=30) as response:
                 assert json.load(response)["value"] == value
+
+
+def test_values_by_schema(programs: Path, tmp_path: Path) -> None:
+    check_values_by_schema(programs, tmp_path)
+
+
+@pytest.mark.timeout(300)
+def test_the_manuals_commands_keep_a_projects_older_libraries(wheel: Path, tmp_path: Path) -> None:
+    programs, bounds = tmp_path / ".venv/bin", upper_bounds(tmp_path)
+    uv("venv", programs.parent)
+    uv("pip", "install", "--python", programs / "python", "--constraints", bounds, "pip", *OLDER_LIBRARIES)
+    before = versions(programs)
+
+    plain = run(programs / "pip", "install", "--quiet", "--dry-run", "--report", "-", "--constraint", bounds, wheel)
+    upgraded = before.keys() & {canonicalize_name(each["metadata"]["name"]) for each in json.loads(plain)["install"]}
+    assert upgraded == {"protobuf"}, "the manual names the libraries that a plain installation upgrades"
+
+    section = (ROOT / "docs/reference/platforms.md").read_text("utf-8").split("## Keeping your project's versions")[1]
+    commands = section.split("```")[1].removeprefix("bash").replace("../klamm", f"--no-compile {wheel.as_uri()}")
+    run("sh", "-ec", commands, cwd=tmp_path, env={"PIP_CONSTRAINT": bounds})
+    assert before.items() < versions(programs).items()
+    run(programs / "pip", "check")
+
+    (tmp_path / "test_spans.py").write_text(OLDER_PROJECTS_TEST)
+    assert "1 passed" in run(programs / "pytest", "-W", "error", cwd=tmp_path)
+    check_values_by_schema(programs, tmp_path)
+    check_redpandas_yaml(programs)
 
 
 @pytest.mark.soak("downloads zig, which takes 400 MB")
