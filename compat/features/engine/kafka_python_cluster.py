@@ -19,7 +19,7 @@ UNFIT = {
 class ClusterBroker(ExternalBroker):
     """Its user is that of `secure`, too."""
 
-    def __init__(self, transport, sasl_mechanism, partitions):
+    def __init__(self, transport: str, sasl_mechanism: str | None, partitions: int) -> None:
         self.transport, self.sasl_mechanism, self.partitions = transport, sasl_mechanism, partitions
         self.replicas, self.zookeeper, self.child = 1, None, self
         config = {name: value for name, value in SETTINGS.items() if name != "node.id"} | {"num.partitions": partitions}
@@ -33,18 +33,18 @@ class ClusterBroker(ExternalBroker):
             self.ssl_dir = str(Path(authority).parent)
             shutil.copy(authority, Path(self.ssl_dir, "ca-cert"))
 
-    def dump_logs(self):
+    def dump_logs(self) -> None:
         """klamm's plugin prints the report."""
 
-    def close(self):
+    def close(self) -> None:
         self._cluster.stop()
 
 
-def pytest_runtest_setup(item):
+def pytest_runtest_setup(item: pytest.Item) -> None:
     if item.name in UNFIT:
         pytest.skip(UNFIT[item.name])
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_load_initial_conftests():
+def pytest_load_initial_conftests() -> None:
     external_broker.install(sdist(), ClusterBroker)
