@@ -4,17 +4,15 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.dev-installed
-PIP := $(BIN)/python -m pip --disable-pip-version-check
-# uv installs much faster than pip, but ignores pip's settings. It is not used if they name an index or constraints.
+# `make test LOCK=` ignores the locked versions, and `make test UV=` installs with pip.
+LOCK := tools/release/pinned/development.txt
+UV := auto
 unexport UV
-UV = $(shell $(PIP) config list | grep -qE 'index|constraint' || command -v uv)
-WITH_UV = "$(UV)" pip install --quiet --python $(BIN)/python --reinstall-package klamm --editable
-# Compiling all modules of all packages would take most of the time.
-WITH_PIP := $(PIP) install --quiet --no-compile --editable
 IS_NATIVE := "import sys, klamm.native; sys.exit(not klamm.native.IS_ON)"
 # Both installers hide the output of a build that succeeds.
 define install
-$(if $(UV),$(WITH_UV) '$(1)' || )$(WITH_PIP) '$(1)'
+@echo "installing klamm and its dependencies into $(VENV)"
+@$(BIN)/python -m tools.environment '$(1)' --lock '$(LOCK)' --uv '$(UV)'
 @[ -n "$$KLAMM_PURE_PYTHON" ] || $(BIN)/python -c $(IS_NATIVE) || \
 	echo "klamm's optional C extension cannot be loaded, and klamm is slower without it." \
 		"To see why its build has failed, run: KLAMM_REQUIRE_NATIVE=1 make -W pyproject.toml $@"
@@ -22,44 +20,56 @@ endef
 IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 
 TYPES := types-linux types-darwin types-win32
-SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soak-packages soak-systems
+SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soak-packages soak-systems soak-newest
 
-.PHONY: run test check lint types contracts docs wheel wheels archive archives image compat bench clean soak $(TYPES) $(SOAK)
+.PHONY: run test test-all check lint types contracts docs wheel wheels archive archives image compat bench clean soak $(TYPES) $(SOAK)
 
 # The tests start hundreds of processes. Without stored bytecode, each compiles klamm again.
 unexport PYTHONDONTWRITEBYTECODE
 
-NATIVE := hatch_build.py $(wildcard klamm/native/*.[ch])
+INSTALLED_FROM := pyproject.toml $(LOCK) hatch_build.py $(wildcard klamm/native/*.[ch])
 
-# An environment of an older or missing Python is created again, if make has set it up.
+# make replaces an environment that it has left unfinished, or whose Python is gone. It never deletes one of the user's.
+$(shell [ ! -e $(VENV)/.unfinished ] || rm -rf $(VENV))
 ifneq ($(shell $(BIN)/python -c $(IS_NEW_ENOUGH) 2>/dev/null && echo yes),yes)
-$(shell [ ! -e $(VENV)/.installed ] || rm -rf $(VENV))
-$(if $(wildcard $(VENV)),$(error $(VENV) has no Python 3.11 or newer, and make has not set it up: remove or rename it))
+$(shell [ ! -e $(VENV)/.created-by-make ] || rm -rf $(VENV))
+$(if $(wildcard $(VENV)),$(error $(VENV) has no Python 3.11 or newer, and may be your own: remove or rename it))
 endif
 
+# Debian's Python lacks ensurepip unless python3-venv is installed. tools/environment.py then downloads pip.
 $(VENV)/bin/python:
 	@$(PYTHON) -c $(IS_NEW_ENOUGH) || { echo "klamm needs Python 3.11 or newer, as in: make run PYTHON=python3.12"; exit 1; }
-	$(PYTHON) -m venv $(VENV)
+	@mkdir -p $(VENV) && touch $(VENV)/.unfinished
+	$(PYTHON) -m venv $(shell $(PYTHON) -c 'import ensurepip' 2>/dev/null || echo --without-pip) $(VENV)
+	@mv $(VENV)/.unfinished $(VENV)/.created-by-make
 
-$(VENV)/.installed: pyproject.toml $(NATIVE) | $(VENV)/bin/python
+$(VENV)/.installed: $(INSTALLED_FROM) | $(VENV)/bin/python
 	$(call install,.)
-	touch $@
+	@touch $@
 
-$(VENV)/.test-installed: pyproject.toml $(NATIVE) | $(VENV)/bin/python
+$(VENV)/.test-installed: $(INSTALLED_FROM) | $(VENV)/bin/python
 	$(call install,.[test])
-	touch $@ $(VENV)/.installed
+	@touch $@ $(VENV)/.installed
 
-$(STAMP): pyproject.toml $(NATIVE) | $(VENV)/bin/python
+$(STAMP): $(INSTALLED_FROM) | $(VENV)/bin/python
 	$(call install,.[dev])
-	touch $@ $(VENV)/.installed $(VENV)/.test-installed
+	@touch $@ $(VENV)/.installed $(VENV)/.test-installed
+
+# On Linux, gssapi is compiled, and needs the headers of MIT Kerberos.
+$(VENV)/.kerberos-installed: $(STAMP)
+	$(call install,.[kerberos])
+	@touch $@
 
 run: $(VENV)/.installed ## a broker on 127.0.0.1:9092 with its data in ./data
 	$(BIN)/klamm start --data-dir data --port 9092
 
-test: $(VENV)/.test-installed ## the tests that need only Python
-	$(BIN)/python -m tests --many-descriptors
+test: $(VENV)/.test-installed ## the quick tests
+	$(BIN)/python -m tests --tier quick --many-descriptors $(PYTEST_OPTIONS)
 
-check: lint types contracts test ## all checks that need only Python
+test-all: $(VENV)/.test-installed ## the quick and the slow tests of tests/
+	$(BIN)/python -m tests --many-descriptors $(PYTEST_OPTIONS)
+
+check: lint types contracts test-all ## all checks that need only Python
 
 lint: $(STAMP)
 	$(BIN)/ruff format --check .
@@ -146,6 +156,10 @@ soak-packages: $(STAMP)
 soak-systems: $(STAMP)
 	$(BIN)/python -m tools.release
 	$(BIN)/python -m pytest compat/features/systems tools/release --soak --as-root
+
+soak-newest:
+	rm -rf .cache/newest
+	$(MAKE) --keep-going check docs VENV=.cache/newest LOCK=
 
 bench: $(STAMP) ## a short comparison with Kafka and kfake, with a plot in .cache/bench.svg; needs Java 17, Maven, Go and a C compiler
 	mkdir -p .cache

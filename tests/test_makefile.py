@@ -1,4 +1,4 @@
-"""Tests the installation by `make`, with an installer that does nothing."""
+"""Tests how `make` sets up its environment. The installer is replaced, so that nothing is downloaded."""
 
 import os
 import shutil
@@ -7,25 +7,111 @@ import sys
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
 
-pytestmark = pytest.mark.slow
+from tools import environment
+from tools.release import pins
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix("it needs make")]
 
 ROOT = Path(__file__).parents[1]
+LOCK = "tools/release/pinned/development.txt"
 
 
-@pytest.mark.posix("it needs make")
+@pytest.fixture
+def checkout(tmp_path):
+    """A checkout whose Python lacks ensurepip, like Debian's without python3-venv."""
+    folder = tmp_path / "a checkout"
+    (folder / LOCK).parent.mkdir(parents=True)
+    for name in ("Makefile", "pyproject.toml", "hatch_build.py", LOCK):
+        shutil.copy(ROOT / name, folder / name)
+    (folder / "ensurepip.py").write_text("raise ImportError")
+    (folder / "tools/environment.py").write_text("print('the installer runs')")
+    (folder / "klamm").mkdir()
+    (folder / "klamm/native.py").write_text("IS_ON = True")
+    return folder
+
+
+def make(checkout, python=sys.executable, **variables):
+    variables["PATH"] = os.environ["PATH"]
+    command = ["make", ".venv/.installed", f"PYTHON='{python}'"]
+    return subprocess.run(command, cwd=checkout, env=variables, capture_output=True, text=True, check=False)
+
+
+def installs(checkout):
+    done = make(checkout)
+    assert done.returncode == 0, done.stderr
+    return "the installer runs" in done.stdout
+
+
 @pytest.mark.parametrize(
     ("is_built", "pure", "is_reported"), [(True, "", False), (False, "", True), (False, "1", False)]
 )
-def test_a_missing_c_extension_is_reported(tmp_path, is_built, pure, is_reported):
-    for name in ("Makefile", "pyproject.toml", "hatch_build.py"):
-        shutil.copy(ROOT / name, tmp_path)
-    (tmp_path / ".venv/bin").mkdir(parents=True)
-    (tmp_path / ".venv/bin/python").symlink_to(sys.executable)
-    (tmp_path / "klamm").mkdir()
-    (tmp_path / "klamm/__init__.py").touch()
-    (tmp_path / "klamm/native.py").write_text(f"IS_ON = {is_built}")
-    environment = {"PATH": os.environ["PATH"], "KLAMM_PURE_PYTHON": pure}
-    command = ["make", ".venv/.installed", "UV=", "WITH_PIP=true"]
-    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=True)
+def test_a_missing_c_extension_is_reported(checkout, is_built, pure, is_reported):
+    (checkout / "klamm/native.py").write_text(f"IS_ON = {is_built}")
+    done = make(checkout, KLAMM_PURE_PYTHON=pure)
     assert ("C extension cannot be loaded" in done.stdout, done.stderr) == (is_reported, "")
+
+
+def test_a_half_made_environment_is_made_again(checkout):
+    failing = checkout / "failing-python"
+    failing.write_text(f'#!/bin/sh\n"{sys.executable}" "$@" || exit\n[ "$2" != venv ] || ! touch .venv/half')
+    failing.chmod(0o755)
+    assert make(checkout, failing).returncode != 0
+    assert (checkout / ".venv/half").exists()
+    assert installs(checkout)
+    assert not (checkout / ".venv/half").exists()
+
+
+def test_only_a_failed_installation_is_repeated(checkout):
+    (checkout / "tools/__init__.py").write_text("raise SystemExit('no network')")
+    assert make(checkout).returncode != 0
+    (checkout / "tools/__init__.py").unlink()
+    assert installs(checkout)
+    assert not installs(checkout)
+
+
+def test_an_environment_whose_python_is_gone_is_made_again(checkout):
+    assert installs(checkout)
+    (checkout / ".venv/bin/python").unlink()
+    assert installs(checkout)
+
+
+def test_the_users_own_environment_is_never_deleted(checkout):
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", checkout / ".venv"], check=True)
+    assert installs(checkout)
+    (checkout / ".venv/bin/python").unlink()
+    assert "remove or rename it" in make(checkout).stderr
+    assert (checkout / ".venv/pyvenv.cfg").exists()
+
+
+@pytest.mark.parametrize(
+    ("settings", "needs_pip"),
+    [
+        ("global.index-url='https://mirror.example/simple'", True),
+        (":env:.constraint='allowed.txt'", True),
+        ("install.no-index='true'", True),
+        ("global.cert='/etc/index/constraint.pem'", False),
+    ],
+)
+def test_uv_does_not_bypass_the_settings_of_pip(settings, needs_pip):
+    assert environment.needs_pip(settings) == needs_pip
+
+
+def test_pip_installs_the_locked_versions_if_uv_fails(monkeypatch):
+    commands = []
+    monkeypatch.setattr(environment, "_run_visibly", lambda *command: commands.append(" ".join(map(str, command))))
+    environment.install(".[test]", "lock.txt", uv="false")
+    assert commands[-1].endswith("--constraint lock.txt --build-constraint lock.txt --editable .[test]")
+
+
+def test_every_development_dependency_is_locked():
+    def applying(lines):
+        return [each for each in map(Requirement, lines) if each.marker is None or each.marker.evaluate()]
+
+    lines = (ROOT / LOCK).read_text().splitlines()[1:]
+    locked = {each.name: str(each.specifier).removeprefix("==") for each in applying(lines)}
+    wanted = applying(pins.development_requirements())
+    unmet = [each for each in wanted if locked.get(canonicalize_name(each.name), "0") not in each.specifier]
+    assert unmet == [], "run `python -m tools.release.pins development`"

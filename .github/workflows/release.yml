@@ -46,7 +46,7 @@ jobs:
       - name: Check that the tag is the version
         if: github.event_name == 'push'
         run: test "$GITHUB_REF_NAME" = "v$(python -c 'import klamm; print(klamm.__version__)')"
-      - run: python -m pip install --only-binary ":all:" --editable ".[test]"
+      - run: python -m pip install --only-binary ":all:" -c tools/release/pinned/development.txt --editable ".[test]"
       - run: python -m tools.release.wheels
       - uses: actions/upload-artifact@v7
         with:

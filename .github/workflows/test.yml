@@ -1,4 +1,5 @@
-# `make test` on the systems that `.ci/run` cannot reach, and the Java package with the oldest and the newest JDK.
+# The tests on the systems that `.ci/run` cannot reach, the checks of the Python code, and the Java package with the
+# oldest and the newest JDK.
 name: test
 
 on:
@@ -23,8 +24,18 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
-      - run: python -m pip install --only-binary ":all:" --editable ".[test]"
+      - run: python -m pip install --only-binary ":all:" -c tools/release/pinned/development.txt --editable ".[test]"
       - run: python -m tests
+
+  lint:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: make --keep-going lint types contracts
 
   java:
     strategy:
