@@ -1,7 +1,7 @@
 """Shared pytest configuration for tests/ and compat/: test tiers, and a process environment like that of users.
 
-Tests marked `soak` run only with `--soak`. File permissions apply even to root, unless `--as-root` is given. A run in
-which every test was skipped fails.
+Tests marked `soak` run only with `--soak`, and `--ci` also leaves out those marked `not_in_ci`. Both marks need a
+reason. File permissions apply even to root, unless `--as-root` is given. A run in which every test was skipped fails.
 """
 
 import ctypes
@@ -15,11 +15,14 @@ _CAP_DAC_OVERRIDE, _CAP_DAC_READ_SEARCH = 1, 2
 _PR_CAPBSET_DROP = 24
 _CAPABILITY_VERSION_3 = 0x20080522
 _FD_SETSIZE = 1024
+_NOT_APPLICABLE = "not applicable: "
+"""CI only accepts a skip whose reason begins with this. Any other skip may hide a missing package."""
 
 
 def pytest_addoption(parser):
     add = parser.addoption
     add("--soak", action="store_true", help="also run the long tests; add `-m soak` for these alone")
+    add("--ci", action="store_true", help="leave out the tests marked not_in_ci, and fail a test that is skipped")
     add("--as-root", action="store_true", help="let root ignore file modes, for tests that install packages")
     add("--many-descriptors", action="store_true", help="keep 1,024 descriptors open, so that select() fails")
 
@@ -78,10 +81,50 @@ def pytest_runtest_setup(item: pytest.Item):
         pytest.skip(f"not on Windows: {mark.args[0]}")
 
 
+@pytest.hookimpl(tryfirst=True)  # -m must not hide a mark without a reason
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
-    if not config.getoption("--soak"):
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("soak")])
-        items[:] = [item for item in items if not item.get_closest_marker("soak")]
+    is_excluded = {"soak": not config.getoption("--soak"), "not_in_ci": config.getoption("--ci")}
+    selected = []
+    deselected = []
+    for item in items:
+        marks = [mark for mark in item.iter_markers() if mark.name in is_excluded]
+        for mark in marks:
+            if not any(mark.args):
+                raise pytest.UsageError(f'{item.nodeid} must say why CI leaves it out: mark.{mark.name}("reason")')
+        if any(is_excluded[mark.name] for mark in marks):
+            deselected.append(item)
+        else:
+            selected.append(item)
+    config.hook.pytest_deselected(items=deselected)
+    items[:] = selected
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector):
+    report = yield
+    _fail_a_skip_in_ci(report, collector.config)
+    return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item):
+    report = yield
+    _fail_a_skip_in_ci(report, item.config)
+    return report
+
+
+def _fail_a_skip_in_ci(report: pytest.CollectReport | pytest.TestReport, config: pytest.Config):
+    is_skipped = report.skipped and not hasattr(report, "wasxfail")
+    if not is_skipped or not config.getoption("--ci"):
+        return
+    _, _, message = report.longrepr
+    reason = message.removeprefix("Skipped: ")
+    if not reason.startswith(_NOT_APPLICABLE):
+        report.outcome = "failed"
+        report.longrepr = (
+            f"CI must not skip this test: {reason}\n"
+            f"Install what it needs. If no installation can help, begin the reason with {_NOT_APPLICABLE!r}."
+        )
 
 
 def pytest_sessionfinish(session: pytest.Session):

@@ -1,75 +1,111 @@
-"""`python -m tests [OPTIONS OF PYTEST]` runs the tests that are not marked `slow`, in a few parallel processes.
+"""`python -m tests [--tier quick|slow|all] [OPTIONS OF PYTEST]` runs the tests in a few parallel processes.
 
 pytest-xdist would take an extra minute of CPU time, because each of its workers collects all tests and reports each
 result to a controller.
 """
 
+import argparse
 import os
 import re
 import subprocess
 import sys
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
-LONGEST = "tests/kit/test_kafka_responses.py"
-"""It has a process of its own, or the others would wait for its share."""
+from tests.tiers import MARKS, files_of
+
+LONGEST = ("tests/test_readme.py", "tests/explore/test_command.py", "tests/explore/test_under_pytest.py")
+"""These files mostly wait. Each has a process of its own, or the other processes would wait for its share."""
 NO_TESTS = 5
 """The status of pytest if its options select none of these files' tests."""
+OUTCOMES = ("passed", "failed", "error", "skipped", "xfailed", "xpassed", "warning")
+SILENT_OPTIONS = {"--many-descriptors", "--ci"}
+"""Any other option of pytest may ask for output, as `-rs` and `--durations` do."""
 
 
-def run(files, percentages):
+def shares_of(files):
+    """Divide the files among the processes."""
+    others = [file for file in files if file not in LONGEST]
+    count = min((os.cpu_count() or 1) + 1, 8, len(others))  # more than there are cores, as some tests wait
+    return [(file,) for file in files if file in LONGEST] + [tuple(others[first::count]) for first in range(count)]
+
+
+def run(files, marks, options, percentages):
     """Run one pytest process, and keep `percentages[files]` at the progress that it has printed."""
-    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-m", "not slow", *sys.argv[1:], *files]
+    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-m", marks, *options, *files]
     lines = []
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         for line in process.stdout:
             lines.append(line)
             if progress := re.search(r"\[ *(\d+)%\]\S*$", line):
                 percentages[files] = int(progress[1])
-    percentages[files], output = 100, "".join(lines)
-    print(f"\n{output}", flush=True)
-    return subprocess.CompletedProcess(command, process.returncode, output)
+    percentages[files] = 100
+    output = "".join(lines)
+    without_colors = re.sub(r"\x1b\[[0-9;]*m", "", output)
+    done = subprocess.CompletedProcess(command, process.returncode, without_colors)
+    if failures(done) or outcomes(done)["warning"] or set(options) - SILENT_OPTIONS:
+        print(f"\n{output}", flush=True)
+    return done
 
 
-def run_all(shares):
+def run_all(shares, marks, options):
     """Run the shares side by side, and print their progress until all are done."""
-    began, percentages = time.monotonic(), dict.fromkeys(shares, 0)
+    began = time.monotonic()
+    percentages = dict.fromkeys(shares, 0)
     is_terminal = sys.stdout.isatty()
     with ThreadPoolExecutor(len(shares)) as pool:
-        running = [pool.submit(run, files, percentages) for files in shares]
-        while wait(running, 1 if is_terminal else 10).not_done:
+        running = [pool.submit(run, files, marks, options, percentages) for files in shares]
+        while wait(running, 1 if is_terminal else 15).not_done:
             percent = sum(len(files) * part for files, part in percentages.items()) // sum(map(len, shares))
             state = f"about {percent} % of the tests are done" if any(percentages.values()) else "collecting the tests"
             print(f"{time.monotonic() - began:3.0f} s: {state:35}", end="\r" if is_terminal else "\n", flush=True)
+    if is_terminal:
+        print(" " * 45, end="\r")
     return [each.result() for each in running]
+
+
+def outcomes(done):
+    """Return the counts in one process's summary, such as "3 passed, 1 skipped in 0.12s"."""
+    summaries = re.findall(r"^[= ]*(\d+ \w.*) in \d+\.\d+s", done.stdout, re.MULTILINE)
+    if not summaries:
+        return Counter()
+    return Counter({name: int(count) for count, name in re.findall(rf"(\d+) ({'|'.join(OUTCOMES)})", summaries[-1])})
 
 
 def failures(done):
     """Return the lines that name what has failed in one process."""
     if done.returncode in (0, NO_TESTS):
         return []
-    without_colors = re.sub(r"\x1b\[[0-9;]*m", "", done.stdout)
-    summary = without_colors.rpartition(" short test summary info ")[2].splitlines()
+    summary = done.stdout.rpartition(" short test summary info ")[2].splitlines()
     named = [line for line in summary if line.startswith(("FAILED tests", "ERROR tests"))]
     return named or [f"a pytest process exited with status {done.returncode}"]
 
 
 def main():
+    parser = argparse.ArgumentParser(prog="python -m tests", description=__doc__, allow_abbrev=False)
+    parser.add_argument("--tier", choices=MARKS, default="all", help="default: all")
+    arguments, options = parser.parse_known_args()
     os.chdir(Path(__file__).parents[1])
-    files = sorted({path.as_posix() for path in Path("tests").rglob("test_*.py")} - {LONGEST})
-    count = min((os.cpu_count() or 1) + 2, 8, len(files))  # more than there are cores, as some tests wait
-    shares = [(LONGEST,), *(tuple(files[first::count]) for first in range(count))]
-    print(f"running the tests in {len(shares)} processes", flush=True)
+    shares = shares_of(files_of(arguments.tier))
+    print(f"running {arguments.tier} tests in {len(shares)} processes", flush=True)
     began = time.monotonic()
-    results = run_all(shares)
+    results = run_all(shares, MARKS[arguments.tier], options)
     for done in results:  # the output of later processes has scrolled these away
         for line in failures(done):
             print(line)
     has_passed = {done.returncode for done in results} - {NO_TESTS} == {0}
-    print(f"{'all tests passed' if has_passed else 'FAILED: see above'} in {time.monotonic() - began:.0f} s")
+    totals = sum(map(outcomes, results), Counter())
+    counts = ", ".join(f"{totals[name]} {name}" for name in OUTCOMES if totals[name] or name == "passed")
+    print(f"{'OK' if has_passed else 'FAILED'}: {counts} in {time.monotonic() - began:.0f} s")
+    if arguments.tier == "quick":
+        print("These were the quick tests. `make test-all` runs the rest too.")
     return 0 if has_passed else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit("the tests were interrupted")

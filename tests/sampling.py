@@ -1,10 +1,10 @@
-"""Splits the cases of a long test between `make test` and `make soak`."""
+"""Splits the cases of a long test between CI and `make soak`."""
 
 import pytest
 
 
 def sampled(cases, every):
-    """Parameters of which `make test` runs each `every`-th. The others have the mark `soak`."""
+    """Parameters of which CI runs each `every`-th. The others have the mark `soak`."""
     return [
         pytest.param(case, marks=[pytest.mark.soak("CI runs a sample of these cases")] if at % every else [])
         for at, case in enumerate(cases)

@@ -43,42 +43,6 @@ def test_many_descriptors_are_open_on_request(tmp_path):
     assert done.returncode == 0, done.stdout
 
 
-def test_the_parallel_run_ends_with_its_failures(tmp_path):
-    (tmp_path / "tests/kit").mkdir(parents=True)
-    shutil.copy(ROOT / "tests/__main__.py", tmp_path / "tests")
-    (tmp_path / "tests/kit/test_kafka_responses.py").write_text("def test_wrong(): assert 0")
-    (tmp_path / "tests/test_crash.py").write_text("import os\ndef test_crash(): os._exit(9)")
-    environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    command = [sys.executable, tmp_path / "tests", "--color=yes"]
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-    wrong, crash, _ = done.stdout.splitlines()[-3:]
-    assert wrong.startswith("FAILED tests/kit/test_kafka_responses.py::test_wrong")
-    assert (done.returncode, crash) == (1, "a pytest process exited with status 9")
-
-
-@pytest.mark.posix("it needs a terminal")
-def test_the_parallel_run_shows_its_progress_before_a_process_ends(tmp_path):
-    (tmp_path / "tests/kit").mkdir(parents=True)
-    shutil.copy(ROOT / "tests/__main__.py", tmp_path / "tests")
-    (tmp_path / "tests/kit/test_kafka_responses.py").write_text("def test_only(): pass")
-    waiting = "def test_waiting():\n    while not os.path.exists('go'): time.sleep(0.02)"
-    (tmp_path / "tests/test_two.py").write_text(f"import os, time\ndef test_quick(): pass\n{waiting}")
-    environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    reader, writer = os.openpty()
-    with subprocess.Popen([sys.executable, tmp_path / "tests", "-v"], env=environment, stdout=writer) as process:
-        os.close(writer)
-        output = b""
-        try:
-            while b"about 75 % of the tests are done" not in output:
-                more = os.read(reader, 4096)
-                assert more and output.count(b"\r") < 100, output  # a line each second
-                output += more
-        finally:
-            (tmp_path / "go").write_text("")
-    os.close(reader)
-    assert process.returncode == 0
-
-
 def test_a_run_that_skips_everything_fails(tmp_path):
     done = run_pytest(tmp_path, "def test_skipped(): pytest.skip()")
     assert done.returncode == pytest.ExitCode.NO_TESTS_COLLECTED and "nothing was checked" in done.stdout

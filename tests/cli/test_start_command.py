@@ -92,7 +92,7 @@ def started(directory: Path, *arguments: str, **environment: str) -> Iterator[tu
 def test_it_has_its_directory_and_port_alone_and_stops_cleanly(tmp_path: Path, name: str) -> None:
     number = getattr(signal, name)
     if signal.getsignal(number) == signal.SIG_IGN and name == "SIGHUP":
-        pytest.skip("klamm ignores SIGHUP under nohup")
+        pytest.skip("not applicable: klamm ignores SIGHUP under nohup")
     with started(tmp_path, "--data-dir", "d") as (process, ready):
         row = {"id": 1, "pid": process.pid, "address": ready["bootstrap_servers"], "roles": ["broker", "controller"]}
         assert ready["nodes"] == [row]

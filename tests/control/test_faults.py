@@ -18,7 +18,7 @@ from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsRespo
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from klamm.kproto.messages.produce import ProduceResponse
 from klamm.launch.node import NodeInProcess
-from klamm.testing import Cluster, ControlError
+from klamm.testing import Cluster, ControlError, KlammWarning
 from klamm.testing.wire import WireClient
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.proxy.test_item_errors import produce
@@ -167,7 +167,6 @@ def test_the_whole_cluster_counts_together(process):
         assert [rule["id"] for rule in cluster.clear()["rules"]] == [1]
 
 
-@pytest.mark.soak("a slower variant of a case that CI runs")
 def test_the_brokers_of_a_command_count_together(tmp_path):
     rule, ready_file = "api=ListGroups,times=1,do=error,error=14", tmp_path / "ready"
     start = [sys.executable, "-m", "klamm", "start", "--memory", "--port", "0", "--stop-on-stdin-close", "--fault"]
@@ -285,9 +284,9 @@ def test_a_rule_that_can_never_match_is_refused_unless_optional(cluster, keys, r
     ],
     ids=str,
 )
-def test_a_rule_that_some_request_matches_is_accepted(cluster, keys):
-    rule = cluster.control("fault", do="hold", **keys)  # without a handle, which would fail the test for no hits
-    cluster.clear(rule["id"])
+def test_a_rule_that_some_request_matches_is_accepted(keys):
+    with pytest.warns(KlammWarning, match="never applied"), Cluster(topics=["t:2"]) as cluster:
+        cluster.control("fault", do="hold", **keys)  # without a handle, which would fail the test for no hits
 
 
 @pytest.mark.parametrize(("whole", "stored"), [(False, 1), (True, 0)])

@@ -148,7 +148,7 @@ def test_native_code_outlines_produce_as_python_does(version, monkeypatch):
     assert served > 300
 
 
-@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the bounds are counted with Python 3.11")
+@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="not applicable: the bounds are counted with Python 3.11")
 def test_the_log_adds_few_bytecodes(monkeypatch):
     """Native Produce and Fetch stay native: the Python path would add a thousand."""
 

@@ -141,6 +141,7 @@ def test_a_share_consumer_goes_on_after_an_expulsion_and_a_reset():
         assert values == [b"0", b"1", b"2"]
 
 
+@pytest.mark.filterwarnings("ignore:wait. group g has no members only because it does not exist")
 def test_a_member_id_that_was_never_used_does_not_keep_its_group():
     with Cluster(topics=["t"], config=FEW) as cluster, WireClient(cluster.bootstrap_servers) as wire:
         with member(cluster):

@@ -125,6 +125,7 @@ def test_a_startup_rule_runs_again_after_a_reset(process):
             cluster.reset()
 
 
+@pytest.mark.filterwarnings("ignore:fault 1 .* never applied")
 def test_the_failure_of_a_startup_rule_is_kept_over_a_reset():
     with Cluster(faults=["api=ListGroups,do=run,control=expel nobody"]) as cluster:
         listed(cluster)

@@ -127,7 +127,6 @@ def test_producers_keep_their_ids_and_epochs_and_continue_their_sequences(cluste
     assert len(set(ids)) == 3
 
 
-@pytest.mark.soak("a slower variant of a case that CI runs")
 def test_leaders_are_those_of_the_snapshot_and_their_epochs_never_go_back():
     with Cluster(brokers=3, config=CONFIG) as cluster, world_of(cluster) as world:
 
@@ -226,7 +225,6 @@ def test_data_on_disk_is_refused(tmp_path):
             assert status == 409 and "node 1 has its data on disk" in message
 
 
-@pytest.mark.soak("a slower variant of a case that CI runs")
 def test_nodes_in_other_processes_are_refused():
     with Cluster(process=True) as cluster:
         assert "node 1 runs in a process of its own" in refused(cluster.snapshot)[1]

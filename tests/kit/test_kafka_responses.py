@@ -23,15 +23,17 @@ WAITING = (
 )  # fmt: skip
 """Cases that wait for timers or take long, besides those with special brokers."""
 QUICK = [name for name in all_cases() if name not in SPECIAL and not any(fnmatchcase(name, w) for w in WAITING)]
+SAMPLE = QUICK[::12]
+REST = [name for name in QUICK if name not in SAMPLE]
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("part", [0, pytest.param(1, marks=pytest.mark.slow)])
-def test_responses_are_those_of_kafka(part):
+@pytest.mark.parametrize("names", [SAMPLE, pytest.param(REST, marks=pytest.mark.slow)], ids=["sample", "rest"])
+def test_responses_are_those_of_kafka(names):
     """A test is many cases, so that they share a broker and run in the same order with any number of workers."""
     failures = []
     with recording.brokers("klamm") as klamm:
-        for name in QUICK[part::2]:
+        for name in names:
             ran = recording.replay(klamm, name)
             assert (ran.cut, bool(ran.left)) == ("", True), name
             card = Card()
@@ -40,6 +42,7 @@ def test_responses_are_those_of_kafka(part):
     assert not failures, "\n".join(failures)
 
 
+@pytest.mark.slow
 def test_every_case_is_recorded():
     assert recording.outdated() == [], f"run `{recording.COMMAND}`"
 

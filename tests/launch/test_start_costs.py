@@ -32,7 +32,7 @@ def first_cluster(mode: str) -> list[int]:
     return [int(word) for word in subprocess.check_output([sys.executable, "-c", FIRST_CLUSTER, mode]).split()]
 
 
-@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="later versions have other generations")
+@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="not applicable: later versions have other generations")
 def test_the_collector_skips_the_modules_of_the_first_cluster() -> None:
     largest, frozen = first_cluster("plain")
     assert largest < 12_000 and frozen == 0

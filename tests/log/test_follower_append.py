@@ -94,7 +94,7 @@ def test_a_failed_append_leaves_nothing(
     harness: Any, monkeypatch: pytest.MonkeyPatch, target: Any, name: str, passes: int
 ) -> None:
     if name == "_write" and passes:
-        pytest.skip("there is one write")
+        pytest.skip("not applicable: there is one write")
     log = harness.open()
     log.append_as_follower(fetched(harness, (0, 1), (1, 1), idempotent=True))
     harness.clock.advance(5)

@@ -94,6 +94,7 @@ def test_a_console_without_controls_shows_keys_only_to_readers(tmp_path):
         wait_until(lambda: in_console(console) == [], "it is hidden")
 
 
+@pytest.mark.filterwarnings("ignore:requests. the list is incomplete")
 def test_an_evicted_fetch_is_not_taken_for_a_skipped_record(monkeypatch):
     """The log still has the consumer's OffsetFetch, but not its first fetch."""
     monkeypatch.setattr(request_log, "RING_BYTES", 32_000)

@@ -56,7 +56,7 @@ async def costs(data_dir: Path | None, rounds: int, scenarios: Any, **settings: 
     return counts
 
 
-@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the bounds are counted with Python 3.11")
+@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="not applicable: the bounds are counted with Python 3.11")
 def test_hot_requests_stay_cheap(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.WARNING, "klamm")
     counts = asyncio.run(costs(tmp_path / "data", 3, BOUNDS))

@@ -33,7 +33,7 @@ BOUNDS = {
 """Bounds with and without native code, by (scenario, number of partitions, whether offsets are committed)."""
 
 
-@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the bounds are counted with Python 3.11")
+@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="not applicable: the bounds are counted with Python 3.11")
 async def test_transactions_stay_cheap(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.WARNING, "klamm")
     counts = {}

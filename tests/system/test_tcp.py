@@ -26,7 +26,7 @@ def has_ipv6() -> bool:
     return True
 
 
-needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="this machine has no ::1")
+needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="not applicable: this machine has no ::1")
 
 
 class Greeter(asyncio.Protocol):

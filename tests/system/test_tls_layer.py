@@ -235,7 +235,7 @@ async def test_closing_the_listener_ends_handshakes(contexts):
         assert await read_to_end(client) == b""
 
 
-@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the bound is counted with Python 3.11")
+@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="not applicable: the bound is counted with Python 3.11")
 @pytest.mark.posix("other systems do not write directly")
 async def test_a_small_request_stays_cheap(contexts):
     """The count includes Python's `ssl` module. A read that finds no data would add its exception to the count."""

@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tarfile
 
+import docker
 import pytest
 
 WAITING = "import os, sys; print(os.environ['DOCKER_HOST'], flush=True); sys.exit(int(sys.stdin.readline() or 0))"
@@ -19,7 +20,6 @@ def command(*words, docker_host="none"):
 
 class Endpoint:
     def __init__(self, *options, docker_host="none"):
-        docker = pytest.importorskip("docker")
         words = command(*options, "--", sys.executable, "-c", WAITING, docker_host=docker_host)
         pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         self.process = subprocess.Popen(words, text=True, **pipes)

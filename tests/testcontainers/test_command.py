@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from docker.errors import APIError
 
 from compat.harness.waiting import wait_until
 from tests.testcontainers.conftest import command, port_of, running
@@ -113,7 +114,7 @@ def test_options_apply_to_every_broker():
 
 def test_a_failed_command_ends_with_the_refusals_of_its_containers():
     with running() as endpoint:
-        with contextlib.suppress(pytest.importorskip("docker.errors").APIError):
+        with contextlib.suppress(APIError):
             endpoint.run(command="keytool").wait(timeout=60)
         *_, last = endpoint.end(1).splitlines()
     assert "a container of apache/kafka:4.1.0 has failed: klamm's containers cannot run `keytool`" in last

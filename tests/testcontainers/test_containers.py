@@ -8,6 +8,7 @@ import urllib.request
 import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, ConfigResource
+from docker import errors
 
 from compat.harness.waiting import wait_until
 from klamm.client.wire_client import WireClient
@@ -17,7 +18,6 @@ from tests.testcontainers.conftest import copy, port_of
 
 pytestmark = pytest.mark.slow
 
-errors = pytest.importorskip("docker.errors")
 SCRIPT = "/tmp/start.sh"
 WAITS_FOR_SCRIPT = ["sh", "-c", f"while [ ! -f {SCRIPT} ]; do sleep 0.1; done; {SCRIPT}"]
 TOOL = "--bootstrap-server localhost:9093"

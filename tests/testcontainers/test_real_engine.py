@@ -9,11 +9,11 @@ import threading
 from http.server import BaseHTTPRequestHandler
 
 import pytest
+from docker import errors
 
 from klamm.testcontainers.real_engine import find_address
 from tests.testcontainers.conftest import port_of, running
 
-errors = pytest.importorskip("docker.errors")
 pytestmark = [pytest.mark.slow, pytest.mark.posix("the endpoint is a Unix socket")]
 
 

@@ -307,7 +307,6 @@ def test_a_cluster_in_a_child_does_all_that_one_in_this_process_does(monkeypatch
         assert cluster.nodes[1].pid == os.getpid()
 
 
-@pytest.mark.soak("a slower variant of a case that CI runs")
 def test_a_child_that_fails_or_dies_is_reported(monkeypatch):
     monkeypatch.setattr(testing.hook, "prefers_child", True)
     with pytest.raises(ClusterError, match=r"num\.partitions"):

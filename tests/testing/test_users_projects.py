@@ -43,7 +43,6 @@ def test_gevent_as_the_launcher(tmp_path):
     assert "3 passed" in run(project(tmp_path, "gevent"), "-k", "not each_node", launcher=launcher)
 
 
-@pytest.mark.soak("a slower variant of a case that CI runs")
 def test_gevent_in_a_conftest(tmp_path):
     (tmp_path / "conftest.py").write_text("from gevent import monkey; monkey.patch_all()")
     assert "4 passed" in run(project(tmp_path, "gevent"))

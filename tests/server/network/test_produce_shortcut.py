@@ -28,7 +28,9 @@ from tests.server.security.test_sasl_listener import Client, broker
 pytestmark = pytest.mark.slow
 
 _producer_ids = count(1)
-counted_here = pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the bounds are counted with Python 3.11")
+counted_here = pytest.mark.skipif(
+    sys.version_info[:2] != (3, 11), reason="not applicable: the bounds are counted with Python 3.11"
+)
 ACLS = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
 
 

@@ -29,7 +29,7 @@ def frame(index: int) -> bytes:
     return len(data).to_bytes(4) + data
 
 
-@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the bounds are counted with Python 3.11")
+@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="not applicable: the bounds are counted with Python 3.11")
 async def test_requests_that_arrive_together_are_replicated_together_and_cheaply() -> None:
     harness, meter = ReplicationHarness(), Meter()
     await harness.start(3, replica_fetch_wait_max_ms="60000", replica_socket_timeout_ms="120000")
