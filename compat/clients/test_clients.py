@@ -36,7 +36,9 @@ def test_round_trip(target: scenario.Broker, client: scenario.Client, compressio
 @pytest.mark.parametrize("protocol", ["eager", "cooperative", "consumer"])
 def test_group_of_two(target: scenario.Broker, library: Library, client: scenario.Client, protocol: str) -> None:
     if protocol not in library.protocols:
-        pytest.skip(f"{library.name} does not support the protocol {protocol}, or has its own tests for it")
+        pytest.skip(
+            f"not applicable: {library.name} does not support the protocol {protocol}, or has its own tests for it"
+        )
     scenario.group_of_two(client, target, protocol=protocol)
 
 

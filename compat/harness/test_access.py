@@ -21,7 +21,7 @@ from compat.kit.differential.cases import all_cases
 from compat.kit.pairs import SETTINGS, pair_of
 from klamm.cli.main import main
 
-pytestmark = pytest.mark.needs("java", "mvn", "openssl")
+pytestmark = [pytest.mark.not_in_ci("starts real Kafka"), pytest.mark.needs("java", "mvn", "openssl")]
 
 USER, PASSWORD = "al=ice", "pass word=1"
 """With a character that SCRAM escapes in names."""

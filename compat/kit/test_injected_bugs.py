@@ -16,7 +16,7 @@ from compat.kit.injected_bugs import BuggyKlamm
 from compat.kit.pairs import SETTINGS, pair_of
 
 CASES = all_cases()
-pytestmark = pytest.mark.needs("java", "mvn")
+pytestmark = [pytest.mark.not_in_ci("starts real Kafka"), pytest.mark.needs("java", "mvn")]
 
 
 _RUNS = count()

@@ -20,6 +20,7 @@ pytestmark = pytest.mark.needs("java", "mvn")
 CASES = ("offsets.commit_and_fetch", "sasl.handshake")
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 @pytest.mark.parametrize("name", ["kafka-4.3", "kafka-3.9", "kafka-3.7"])
 def test_older_release(name: str, kafka: OwnedTarget) -> None:
     older = make(name, SETTINGS)

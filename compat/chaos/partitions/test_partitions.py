@@ -14,7 +14,7 @@ from compat.chaos.partitions.linearizable import CREATE, DELETE, LOOK, Operation
 from compat.chaos.partitions.network import BrokenLink, Network, between, missing
 from compat.harness.cluster import ClusterTarget
 
-needs_network = pytest.mark.skipif(bool(missing()), reason=f"no partitions here: {'; '.join(missing())}")
+needs_network = pytest.mark.skipif(bool(missing()), reason=f"not applicable: {'; '.join(missing())}")
 
 
 def history(*rows: tuple[str, float, float, bool | None]) -> list[Operation]:
@@ -91,6 +91,7 @@ def can_reach(network: Network, sender: int, receiver: int, to_controller: bool 
 
 
 @needs_network
+@pytest.mark.needs("ip")
 def test_packets_get_lost_one_way_and_arrive_again(network: Network) -> None:
     assert can_reach(network, 1, 2)
     network.lose(between([1], [2]))
@@ -106,6 +107,7 @@ def test_packets_get_lost_one_way_and_arrive_again(network: Network) -> None:
 
 
 @needs_network
+@pytest.mark.needs("ip")
 def test_network_can_be_created_again_at_once() -> None:
     for _ in range(10):
         with Network(NODES) as network:
@@ -113,6 +115,7 @@ def test_network_can_be_created_again_at_once() -> None:
 
 
 @needs_network
+@pytest.mark.needs("ip")
 def test_clients_reach_every_node(network: Network) -> None:
     network.lose(between(NODES, NODES))
     host = network.place(2).host
@@ -134,6 +137,7 @@ def cluster(request: pytest.FixtureRequest, network: Network) -> Iterator[Cluste
 
 
 @needs_network
+@pytest.mark.needs("ip")
 def test_three_cuts(network: Network, cluster: ClusterTarget) -> None:
     totals = run(cluster, network, 3, seed=2, rate=1000, cuts=["leader alone", "without controllers", "deaf"])
     assert totals["violations"] == []

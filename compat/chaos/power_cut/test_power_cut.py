@@ -23,6 +23,7 @@ def test_values_tell_whether_they_are_whole() -> None:
 
 
 @needs_volume
+@pytest.mark.not_in_ci("needs a kernel with XFS and loop devices")
 def test_a_cut_takes_what_is_not_synced(tmp_path: Path) -> None:
     volume = Volume(tmp_path / "volume")
     try:
@@ -43,6 +44,7 @@ def test_a_cut_takes_what_is_not_synced(tmp_path: Path) -> None:
 
 
 @needs_volume
+@pytest.mark.not_in_ci("needs a kernel with XFS and loop devices")
 def test_what_was_answered_behind_a_sync_outlives_cuts(tmp_path: Path) -> None:
     print(f"seed {SEED}")
     totals = run_synced("klamm", tmp_path / "run", 3, seed=SEED, rate=1500)
@@ -51,6 +53,7 @@ def test_what_was_answered_behind_a_sync_outlives_cuts(tmp_path: Path) -> None:
 
 
 @needs_volume
+@pytest.mark.not_in_ci("needs a kernel with XFS and loop devices")
 def test_what_the_recovery_point_vouches_for_outlives_cuts(tmp_path: Path) -> None:
     totals = run_recovery_point("klamm", tmp_path / "run", 3, seed=SEED)
     assert totals["violations"] == []
@@ -58,6 +61,7 @@ def test_what_the_recovery_point_vouches_for_outlives_cuts(tmp_path: Path) -> No
 
 
 @needs_volume
+@pytest.mark.not_in_ci("needs a kernel with XFS and loop devices")
 def test_a_broker_that_does_not_sync_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its recovery point vouches for what no sync has written, as under `libeatmydata`."""
     (tmp_path / "sitecustomize.py").write_text("import os\nos.fsync = lambda fd: None\n")

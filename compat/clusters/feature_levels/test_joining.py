@@ -33,7 +33,7 @@ from compat.harness.waiting import wait_until
 from compat.storage.directory import SharedDirectory
 from klamm.metadata.features import default_levels, metadata_version_of
 
-pytestmark = pytest.mark.needs("java", "mvn")
+pytestmark = [pytest.mark.not_in_ci("starts real Kafka"), pytest.mark.needs("java", "mvn")]
 
 _RELEASES = ("4.0", "4.1", "4.2", "4.3", "4.4")
 _AT_ONCE = 3

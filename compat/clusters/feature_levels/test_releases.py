@@ -30,7 +30,7 @@ from compat.kit.differential.run import Run as Scenario
 from klamm.metadata.features import METADATA_VERSION_LATEST, level_name, reason_not_readable
 from klamm.metadata.image.image import EMPTY, TOPIC_RESOURCE, MetadataDelta
 
-pytestmark = pytest.mark.needs("java", "mvn")
+pytestmark = [pytest.mark.not_in_ci("starts real Kafka"), pytest.mark.needs("java", "mvn")]
 
 _TOOL = "kafka-features"
 

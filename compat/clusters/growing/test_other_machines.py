@@ -37,7 +37,9 @@ def settings_of(node_id: int, folder: Path) -> str:
     return "".join(f"{name}={value}\n" for name, value in settings.items())
 
 
-@pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="network namespaces need root on Linux")
+@pytest.mark.skipif(
+    sys.platform != "linux" or os.geteuid() != 0, reason="not applicable: network namespaces need root on Linux"
+)
 @pytest.mark.needs("ip", "unshare", "mount", "hostname")
 def test_nodes_find_each_other_by_the_names_of_their_machines(tmp_path: Path) -> None:
     with Network(list(ROLES)) as network, ExitStack() as nodes:

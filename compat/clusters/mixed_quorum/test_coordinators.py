@@ -13,7 +13,11 @@ from compat.storage.directory import EXPIRES
 from compat.storage.shared_directory.clients import SETTINGS, TOPICS, advance_all, all_clients, begin_all
 from compat.storage.shared_directory.streams_group import INTERNAL_TOPICS
 
-pytestmark = [pytest.mark.needs("java", "javac", "mvn"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.not_in_ci("starts real Kafka"),
+    pytest.mark.needs("java", "javac", "mvn"),
+    pytest.mark.timeout(600),
+]
 
 
 def test_all_clients_continue(tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from compat.harness.cluster import ClusterTarget, NodeTarget
 from compat.harness.data_dir import directory_id, log_begins, snapshots, write_own_settings
 from compat.harness.waiting import wait_until
 
-pytestmark = pytest.mark.needs("java", "javac", "mvn")
+pytestmark = [pytest.mark.not_in_ci("starts real Kafka"), pytest.mark.needs("java", "javac", "mvn")]
 
 FIRST, JOINER = 101, 102
 _SETTINGS = {

@@ -10,7 +10,7 @@ from compat.features.image.engine import Engine, NoEngine, find_engine
 from compat.features.image.postgres_image import make_postgres_image
 from compat.harness.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.not_in_ci("needs a container engine"), pytest.mark.timeout(1800)]
 PROGRAM = """
 import json, sys
 from kafka import KafkaProducer

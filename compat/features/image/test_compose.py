@@ -24,6 +24,8 @@ from compat.harness.waiting import wait_until
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.testing.wire import WireClient
 
+pytestmark = pytest.mark.not_in_ci("needs a container engine")
+
 HERE = Path(__file__).resolve().parent
 _TIMEOUT_S = 60
 

@@ -16,6 +16,8 @@ from compat.clients.scenario import free_name
 from compat.features.image.engine import IMAGE, Engine
 from compat.harness.waiting import wait_until
 
+pytestmark = pytest.mark.not_in_ci("needs a container engine")
+
 _TOPICS = "kafka-topics --bootstrap-server localhost:9092"
 _BROKER = "kafka-configs --bootstrap-server localhost:9092 --describe --all --entity-type brokers --entity-name"
 

@@ -49,6 +49,7 @@ def test_snippets_are_lines_of_tested_files() -> None:
     assert missing == []
 
 
+@pytest.mark.not_in_ci("needs a container engine")
 @pytest.mark.parametrize("command", COMMANDS)
 def test_command(engine: Engine, command: str, tmp_path: Path) -> None:
     name = free_name("kafka")  # the user may have a container with the name of the page
@@ -73,6 +74,7 @@ def test_command(engine: Engine, command: str, tmp_path: Path) -> None:
         round_trip(port, **access)
 
 
+@pytest.mark.not_in_ci("needs a container engine")
 def test_service_of_a_github_job(engine: Engine) -> None:
     """As the runner starts it, for steps on the runner."""
     ports = re.findall(r"- (\d+:\d+)", (HERE / "ci" / "github.yaml").read_text())
@@ -82,6 +84,7 @@ def test_service_of_a_github_job(engine: Engine) -> None:
         round_trip(9092)
 
 
+@pytest.mark.not_in_ci("needs a container engine")
 def test_service_of_a_gitlab_job(engine: Engine) -> None:
     """The job runs in a container beside the service, which has an alias."""
     (alias,) = re.findall(r"alias: (\w+)", (HERE / "ci" / "gitlab.yaml").read_text())

@@ -18,7 +18,7 @@ from compat.harness import kafka_jars
 from compat.harness.waiting import wait_until
 from klamm.presets.certificates import CertificateFiles, certificates
 
-pytestmark = pytest.mark.needs("java")
+pytestmark = [pytest.mark.not_in_ci("needs a container engine"), pytest.mark.needs("java")]
 
 
 def write_stores(files: CertificateFiles, key_store: Path, trust_store: Path, passwords: dict[str, str]) -> None:

@@ -17,6 +17,8 @@ from compat.clients.drive.build import go_program, node_package
 from compat.clients.java.jvm import compiled
 from compat.harness import kafka_jars
 
+pytestmark = pytest.mark.not_in_ci("needs a container engine")
+
 HERE = Path(__file__).resolve().parent
 _JARS = "testcontainers-kafka"
 _TIMEOUT_S = 120

@@ -111,7 +111,6 @@ def test_only_the_published_package_depends_on_the_platforms(tmp_path, monkeypat
     assert pack("--registry")["repository"]["url"] == "git+https://example.com/klamm.git"
 
 
-@pytest.mark.soak("builds the release archives")
 @pytest.mark.needs("gpg", "gpgconf")
 def test_the_bundle_for_central_is_complete_and_signed(tmp_path, tmp_path_factory, monkeypatch, request):
     home = tmp_path_factory.mktemp("gpg")

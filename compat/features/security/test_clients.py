@@ -28,6 +28,7 @@ HERE = Path(__file__).resolve().parent
 JARS = "kafka-4.4.0"
 TIMEOUT_S = 90
 KINDS = ("plain", "oauth", "mtls", "tls,scram")
+SERVERS = ("klamm", pytest.param("kafka", marks=pytest.mark.not_in_ci("starts real Kafka")))
 
 
 def java(login: Path, topic: str, token_url: str) -> list[str]:
@@ -96,15 +97,17 @@ def outcomes(broker: Secured) -> dict[tuple[str, bool], str]:
 @pytest.mark.needs("java", "mvn", "node", "npm", "go")
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("kinds", KINDS)
-def test_clients_get_in_with_the_right_credentials_alone(kinds: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("server", SERVERS)
+def test_clients_get_in_with_the_right_credentials_alone(server: str, kinds: str, tmp_path: Path) -> None:
     expected = {(name, is_right): "ok" if is_right else "refused" for name in CLIENTS for is_right in (True, False)}
-    with issuer(tmp_path / "secure") as url:
-        for target in ("klamm", "kafka"):
-            with secured(target, kinds, tmp_path, url if "oauth" in kinds else "") as broker:
-                assert outcomes(broker) == expected, target
+    with (
+        issuer(tmp_path / "secure") as url,
+        secured(server, kinds, tmp_path, url if "oauth" in kinds else "") as broker,
+    ):
+        assert outcomes(broker) == expected
 
 
-@pytest.mark.parametrize("server", ["klamm", "kafka"])
+@pytest.mark.parametrize("server", SERVERS)
 @pytest.mark.needs("java", "mvn")
 def test_clients_renew_their_sessions(server: str, tmp_path: Path) -> None:
     """They authenticate again on the same connection (KIP-368), and a producer sees no error."""

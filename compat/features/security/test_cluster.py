@@ -111,7 +111,7 @@ def read_all(client: dict[str, Any]) -> list[int]:
 
 @pytest.mark.needs("java", "mvn")
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("is_mixed", [False, True])
+@pytest.mark.parametrize("is_mixed", [False, pytest.param(True, marks=pytest.mark.not_in_ci("starts real Kafka"))])
 def test_acknowledged_records_survive_kills(is_mixed: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     files = certificates(tmp_path / "certificates", "127.0.0.1", "admin")
     monkeypatch.setattr("compat.harness.cluster.answers_api_versions", answers(files))

@@ -29,6 +29,8 @@ from compat.harness.waiting import wait_until
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
 from klamm.presets.certificates import CertificateFiles, certificates
 
+pytestmark = pytest.mark.not_in_ci("starts real Kafka")
+
 TEMPLATE = Path(__file__).with_name("server.properties")
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qk"
 CREDENTIALS = [

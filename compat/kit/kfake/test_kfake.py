@@ -10,7 +10,7 @@ import pytest
 from compat.kit.kfake.target import Kfake
 from klamm.cli.main import main
 
-pytestmark = pytest.mark.needs("java", "mvn", "go")
+pytestmark = [pytest.mark.not_in_ci("starts real Kafka"), pytest.mark.needs("java", "mvn", "go")]
 CASES = ("api_versions.advertised", "offsets.commit_and_fetch", "topics.create_partitions", "upkeep.retention_bytes",
          "quorum.votes")  # fmt: skip
 

@@ -57,7 +57,7 @@ def problems(cluster, command):
     return found
 
 
-@pytest.mark.soak("starts real Kafka")
+@pytest.mark.soak("many runs on klamm and on real Kafka")
 @pytest.mark.timeout(200 * RUNS)
 @pytest.mark.parametrize("has_restart", [False, True], ids=["steady", "restart"])
 @pytest.mark.parametrize("brokers", [1, 3], ids=["one", "three"])

@@ -55,6 +55,7 @@ def _in_one_order(step: Json) -> Json:
     return step
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 @pytest.mark.needs("java", "mvn")
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_real_kafka_decides_as_recorded(scenario: str) -> None:
@@ -69,6 +70,7 @@ def test_real_kafka_places_as_recorded() -> None:
     assert placements() == json.loads((DATA / f"{PLACEMENTS}.json").read_text(encoding="utf-8"))
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 @pytest.mark.needs("java", "mvn")
 @pytest.mark.parametrize("seed", [11, 12])
 def test_our_controller_decides_the_same_in_random_scenarios(seed: int) -> None:

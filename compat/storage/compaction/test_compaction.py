@@ -56,6 +56,7 @@ def test_a_damaged_batch_and_a_forgotten_file_are_found(tmp_path: Path) -> None:
     assert "wrong CRC" in differences(wrong, right)[0]
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 @pytest.mark.needs("java", "mvn")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(("is_klamms", "records"), [(False, 40_000), (True, 25_000)], ids=["Kafka's", "klamm's"])

@@ -1,6 +1,6 @@
 """`python -m compat.damage.corpus` writes tests/data/damage/corpus.jsonl.xz: damaged logs with Kafka's results.
 
-It has one copy for each kind of damage, so that `make test` can check these results without a JVM.
+It has one copy for each kind of damage, so that `make test-all` can check these results without a JVM.
 """
 
 from __future__ import annotations

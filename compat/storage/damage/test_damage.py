@@ -32,6 +32,7 @@ NODE_CASES = 3
 pytestmark = [pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_copies_opened_and_served(tmp_path: Path) -> None:
     verdicts = judge_copies(tmp_path, range(COPIES), SEED, is_served=True)
     assert not unexplained_of(verdicts), "\n".join(unexplained_of(verdicts))
@@ -39,6 +40,7 @@ def test_copies_opened_and_served(tmp_path: Path) -> None:
     print(f"{COPIES} copies, seed {SEED}")
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_files_of_a_node(tmp_path: Path) -> None:
     outcomes = node_files.run_cases(node_files.choose(SEED, NODE_CASES), tmp_path)
     for name, (kafka, klamm) in outcomes.items():
@@ -101,10 +103,12 @@ def _shifted(place: Place) -> list[str]:
     return _judged(place, _template("rich-clean"), DAMAGES[Kind("index", "positions shifted")], 1 << 40)
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_without_a_fault_all_is_explained(place: Place) -> None:
     assert [_torn(place), _flipped(place), _shifted(place)] == [[], [], []]
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_a_kept_torn_batch_is_found(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     take = LogSegment.take
 
@@ -115,6 +119,7 @@ def test_a_kept_torn_batch_is_found(place: Place, monkeypatch: pytest.MonkeyPatc
     assert any("log:" in line for line in _torn(place))
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_an_unchecked_crc_is_found(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(segment_recovery, "_crc32c", _Agreeing)
     assert _flipped(place)
@@ -135,11 +140,13 @@ class _Agreeing:
     __hash__ = None  # type: ignore[assignment]
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_producers_that_are_not_rebuilt_are_found(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(segment_recovery, "take_batch", lambda producers, header, batch: None)
     assert any("snapshots" in line for line in _torn(place))
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_a_trusted_index_is_found(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(LogSegment, "_checked", lambda segment, offset, position: position)
     monkeypatch.setattr(LogSegment, "_check_end", lambda segment, time_index: None)
@@ -152,6 +159,7 @@ def test_a_trusted_index_is_found(place: Place, monkeypatch: pytest.MonkeyPatch)
     assert _judged(place, _template("rich-clean"), last_index, 1 << 40)
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_unread_epochs_are_found(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     read_valid_part = segment_recovery.read_valid_part
 

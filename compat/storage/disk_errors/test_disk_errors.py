@@ -20,7 +20,7 @@ pytestmark = pytest.mark.needs("gcc")
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.name)
 def test_scenario(scenario: Scenario, request: pytest.FixtureRequest) -> None:
     if scenario.second_size_mib and os.geteuid() != 0:
-        pytest.skip("mounting a file system takes root")
+        pytest.skip("not applicable: mounting a file system takes root")
     seen = scenarios.run(scenario, request.config.getoption("--target")).as_json()
     assert differences(scenario.name, seen, expected(scenario.name)) == []
 

@@ -1,4 +1,4 @@
-"""A short dump-log comparison for CI: a directory from each broker, some damaged and repaired copies, and remote log
+"""A short dump-log comparison: a directory from each broker, some damaged and repaired copies, and remote log
 metadata.
 """
 
@@ -30,6 +30,7 @@ def directories(tools: Tools, tmp_path_factory: pytest.TempPathFactory) -> dict[
     return make_directories(tools, tmp_path_factory.mktemp("data"), SEED, is_short=True)
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_the_same_facts(tools: Tools, directories: dict[str, Path]) -> None:
     for name, directory in directories.items():
         report = Report()
@@ -40,6 +41,7 @@ def test_the_same_facts(tools: Tools, directories: dict[str, Path]) -> None:
         assert report.facts > 3000, "the directory is not what it should be"
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_damaged_copies(tools: Tools, directories: dict[str, Path]) -> None:
     report = Report()
     differing = compare_damaged(tools, directories["kafka, stopped"], range(SEED * 100, SEED * 100 + DAMAGED), report)
@@ -47,11 +49,13 @@ def test_damaged_copies(tools: Tools, directories: dict[str, Path]) -> None:
     assert not differing, report
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 @pytest.mark.parametrize("name", ["kafka, stopped", "klamm, stopped"])
 def test_mended_directories_serve(directories: dict[str, Path], name: str) -> None:
     assert play(directories[name], SEED).startswith(f"seed {SEED}: ")
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_a_difference_is_found(tools: Tools, directories: dict[str, Path], capsys: pytest.CaptureFixture[str]) -> None:
     """The comparison can fail: every field of a batch matters to it."""
     path = next(p for p in sorted((directories["kafka, stopped"] / "plain-0").glob("*.log")))

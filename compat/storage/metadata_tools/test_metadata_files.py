@@ -70,6 +70,7 @@ def _snapshots(directory: Path) -> list[Path]:
     return [file for file in sorted(directory.glob("*.checkpoint")) if not file.name.startswith("0" * 20)]
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_the_shell_shows_the_same_cluster(ours: Path, kafkas: Path) -> None:
     trees = [image_tree(next(directory.glob("*.log"))) for directory in (ours, kafkas)]
     mine, real = map(normal_tree, trees)

@@ -19,6 +19,7 @@ def _good(scenario: Scenario) -> None:
     assert all(row.facts > 1000 for row in scenario.rows[1:]) and all(row.batches > 100 for row in scenario.rows)
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_what_kafka_has_made(tools: Tools, tmp_path: Path) -> None:
     scenario = Scenario(tmp_path / "place", tools, seed=2)
     scenario.make("kafka", kill=True, lives=1)
@@ -27,6 +28,7 @@ def test_what_kafka_has_made(tools: Tools, tmp_path: Path) -> None:
     _good(scenario)
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_what_klamm_has_made(tools: Tools, tmp_path: Path) -> None:
     scenario = Scenario(tmp_path / "place", tools, seed=3)
     scenario.make("klamm", kill=False, lives=1)

@@ -136,6 +136,7 @@ _EXPECTED_ERRORS = "|".join(
 )
 
 
+@pytest.mark.not_in_ci("starts real Kafka")
 def test_in_turns(tmp_path: Path) -> None:
     kafka = KafkaOnOurs(tmp_path)
     known: set[str] = set()

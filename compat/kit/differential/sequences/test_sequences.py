@@ -9,6 +9,8 @@ import pytest
 from compat.kit.differential.sequences.running import play_all
 from compat.kit.differential.sequences.sides import Side, started
 
+pytestmark = pytest.mark.not_in_ci("starts real Kafka")
+
 SEEDS = {
     "classic": [2, 3, 6],  # requests behind a waiting one
     "consumer": [0, 1, 15, 24],  # refused joins; classic members that sync while an assignment waits

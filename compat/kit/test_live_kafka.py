@@ -1,0 +1,25 @@
+"""A short comparison with a running Kafka. CI compares all other cases with Kafka's recorded responses."""
+
+import pytest
+
+from compat.kit.case_comparison import run_case
+from compat.kit.differential.card import Card
+from compat.kit.differential.cases import all_cases
+from compat.kit.differential.recording import failure
+from compat.kit.pairs import PairSpec, running
+
+pytestmark = pytest.mark.needs("java", "mvn")
+
+
+@pytest.fixture(scope="module")
+def pair():
+    with running(PairSpec("klamm", "kafka")) as started:
+        yield started
+
+
+@pytest.mark.parametrize("name", [name for name in all_cases() if name.startswith("everyday.")])
+def test_both_respond_alike(pair, name):
+    ran = run_case(pair, name, all_cases()[name], pair.plan())
+    assert ran.left and not ran.broken and not ran.cut
+    unexplained = Card().add(name, ran.left, ran.differences)
+    assert not unexplained, failure(name, unexplained)
