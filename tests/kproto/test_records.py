@@ -46,6 +46,8 @@ def test_a_built_batch_reads_back(codec: int) -> None:
 
 @pytest.mark.parametrize("codec", range(5))
 def test_other_clients_read_a_built_batch(codec: int) -> None:
+    if codec == 3:
+        pytest.importorskip("lz4")  # kafka-python needs it, and Python 3.15 has no wheel
     data = records.build_batch(ROWS, compression=codec)
     for peer in (KafkaPythonRecords(data), AiokafkaRecords(data)):
         batch = peer.next_batch()
