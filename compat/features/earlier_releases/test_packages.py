@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.features.earlier_releases.packages import PACKAGES, RELEASES, combine, files_to_run
+from compat.features.earlier_releases.packages import PACKAGES, combine, files_to_run
 
 GO, NODE, _ = PACKAGES
 
@@ -19,7 +19,7 @@ def test_only_changed_files_run_unless_a_helper_has_changed() -> None:
 
 @pytest.mark.needs("go")
 def test_a_renamed_method_fails_the_released_tests(tmp_path: Path) -> None:
-    combine(RELEASES[0], GO, tmp_path)
+    combine("d0963003", GO, tmp_path)
     assert not (tmp_path / "clients/go/checks_test.go").exists()  # the release does not have it
     controls = tmp_path / "clients/go/controls.go"
     controls.write_text(controls.read_text("utf-8").replace(") Compact(", ") Renamed("), "utf-8")
