@@ -1,7 +1,7 @@
 """Run the user-facing tests and the documented examples of each release on the current code.
 
     python -m compat.earlier_releases          # for CI
-    python -m compat.earlier_releases --all    # also the slow tests, and those that a later tree has unchanged
+    python -m compat.earlier_releases --all    # also the slow and the excepted tests, and those that a later tree has
 
 The tests run in a network namespace that has only loopback. The exit status is 1 if a test fails without an exception,
 if an exception is stale or if nothing ran, and 2 if the check cannot run.
@@ -22,24 +22,27 @@ from pathlib import Path
 
 from compat.features.earlier_releases import examples, trees
 from compat.features.earlier_releases.fingerprints import Tree
-from compat.features.earlier_releases.verdict import NOT_RUN, SLOW, UNCHANGED, AllowedFailure, judge, read_exceptions
+from compat.features.earlier_releases.selection import select
+from compat.features.earlier_releases.verdict import NOT_RUN, AllowedFailure, judge, read_exceptions
 from compat.harness.kafka_jars import ROOT
 
-RELEASES = ("d0963003", "74bb4128", "c932d5b", "aa29901")
+RELEASES = ("2579f704", "d0963003", "74bb4128", "c932d5b", "aa29901")
 """The released commits, newest first."""
 _LIST = Path(__file__).with_name("exceptions.toml")
 _PROGRAMS = ("git", "tar", "unshare", "ip", "curl", "jq")
 
 
 def _fingerprints(root: Path, generated: dict[str, str]) -> tuple[dict[str, str], set[str]]:
-    """Return the fingerprints of a tree's tests by node id, and the node ids of the tests with the mark `soak`."""
+    """Return the fingerprints of a tree's tests by node id, and the node ids of the tests that CI does not run."""
     tree = Tree(root, generated)
     paths = [*(path.relative_to(root).as_posix() for path in trees.test_files(root)), *generated]
     fingerprints = {node_id: each for path in paths for node_id, each in tree.fingerprints(path).items()}
-    return fingerprints, {node_id for path in paths for node_id in tree.marked(path, "soak")}
+    return fingerprints, {node_id for path in paths for node_id in tree.outside_ci(path)}
 
 
-def _run_pytest(folder: Path, files: list[str], skipped: dict[str, str], jobs: int) -> dict[str, list[str]]:
+def _run_pytest(
+    folder: Path, files: list[str], skipped: dict[str, str], jobs: int, runs_all: bool
+) -> dict[str, list[str]]:
     """Run the tests of an extracted release, and return their outcomes by node id."""
     (folder / "skipped.json").write_text(json.dumps(skipped), "utf-8")
     isolated = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "-"]
@@ -53,6 +56,8 @@ def _run_pytest(folder: Path, files: list[str], skipped: dict[str, str], jobs: i
     ]
     options += ["-n", str(jobs), f"--basetemp={folder}.tmp", "--durations=40"]
     options.append("--timeout-method=thread")  # an event loop would swallow the exception that a signal raises
+    if not runs_all:
+        options.append("--skip-soak-cases")
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     environment |= {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "no_proxy": "*"}
     command = [*isolated, sys.executable, "-m", "pytest", *options, *files]
@@ -70,6 +75,7 @@ def check(releases: Sequence[str], folder: Path, *, runs_all: bool, jobs: int) -
     text = _LIST.read_text("utf-8")
     exceptions = read_exceptions(text, RELEASES)
     slow = [AllowedFailure("", test) for test in tomllib.loads(text).get("slow", ())]
+    extended = tomllib.loads(text).get("extended", {})
     for release in releases:
         trees.extract(release, folder / release)
     current, soak = _fingerprints(ROOT, examples.test_modules(ROOT, is_current=True))
@@ -83,19 +89,14 @@ def check(releases: Sequence[str], folder: Path, *, runs_all: bool, jobs: int) -
             (root / path).write_text(source, "utf-8")
         fingerprints, soak = _fingerprints(root, generated)
         own = [each for each in exceptions if each.release == release]
-        skipped = {each.test: NOT_RUN for each in own if not each.is_run}
-        for node_id, fingerprint in () if runs_all else fingerprints.items():
-            is_excepted = any(each.covers(node_id) or each.test.startswith(f"{node_id}[") for each in own)
-            if node_id in skipped:
-                continue
-            if fingerprint in covered and not is_excepted:
-                skipped[node_id] = UNCHANGED
-            elif node_id in soak or any(each.covers(node_id) for each in slow):
-                skipped[node_id] = SLOW
-            elif not is_excepted:
-                covered.add(fingerprint)
+        skipped: dict[str, str] = {}
+        if not runs_all:
+            listed_as_slow = {node_id for node_id in fingerprints if any(each.covers(node_id) for each in slow)}
+            listed_as_slow.update(extended.get(release, ()))
+            skipped, covered = select(fingerprints, covered, soak | listed_as_slow, own)
+        skipped |= {each.test: NOT_RUN for each in own if not each.is_run}
         files = list(dict.fromkeys(node_id.partition("::")[0] for node_id in fingerprints if node_id not in skipped))
-        outcomes = _run_pytest(root, files, skipped, jobs) if files else {}
+        outcomes = _run_pytest(root, files, skipped, jobs, runs_all) if files else {}
         for path in [path for path in outcomes if "::" not in path]:  # pytest could not import the file
             outcomes |= {node_id: outcomes[path] for node_id in fingerprints if node_id.startswith(f"{path}::")}
             del outcomes[path]
@@ -111,7 +112,7 @@ def check(releases: Sequence[str], folder: Path, *, runs_all: bool, jobs: int) -
 def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("releases", nargs="*", metavar="COMMIT", help=f"default: {' '.join(RELEASES)}")
-    parser.add_argument("--all", action="store_true", help="also run the slow and the unchanged tests")
+    parser.add_argument("--all", action="store_true", help="also run the slow, the excepted and the unchanged tests")
     parser.add_argument("--jobs", type=int, default=3, help="the number of pytest workers (default: 3)")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the trees and logs in this new folder")
     args = parser.parse_args(arguments)

@@ -60,10 +60,11 @@ def test_python(tmp_path):
     run_isolated(PRELUDE + "{runner} test_page.py", tmp_path)
 """
 _OPTIONS = """
-@pytest.mark.parametrize("words", {commands!r}, ids=" ".join)
-def test_options(words):
+@pytest.mark.parametrize("words", [{words!r}], ids=" ".join)
+def test_options_{number}(words):
     parser(words[0]).parse_args(words)
 """
+"""Each command line has its own function and so its own fingerprint, because most lines are in several releases."""
 
 
 def test_modules(root: Path, *, is_current: bool = False) -> dict[str, str]:
@@ -80,8 +81,8 @@ def test_modules(root: Path, *, is_current: bool = False) -> dict[str, str]:
             if "run_my_service(" in source:
                 source = _READERS_CODE + source
             tests += _PYTHON.format(source=source, runner="pytest" if "def test_" in source else "python")
-        if commands := _command_lines(text):
-            tests += _OPTIONS.format(commands=commands)
+        for number, words in enumerate(_command_lines(text)):
+            tests += _OPTIONS.format(number=number, words=words)
         if tests:
             name = re.sub(r"\W", "_", str(page.relative_to(root).with_suffix("")))
             modules[f"examples/test_{name}.py"] = _MODULE + tests

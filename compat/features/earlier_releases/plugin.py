@@ -9,6 +9,8 @@ from typing import Any, NoReturn
 
 import pytest
 
+from compat.features.earlier_releases.verdict import SOAK_CASE
+
 _outcomes: dict[str, tuple[str, str]] = {}
 """Node id -> the outcome, and the failure or the reason for the skip."""
 
@@ -26,11 +28,17 @@ class Removed:
         self()
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--skip-soak-cases", action="store_true", help="skip the cases that the release's CI left out")
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     skipped = json.loads((config.rootpath / "skipped.json").read_text("utf-8"))
     for item in items:
         if reason := skipped.get(item.nodeid) or skipped.get(item.nodeid.partition("[")[0]):
             item.add_marker(pytest.mark.skip(reason))
+        elif config.getoption("--skip-soak-cases") and item.get_closest_marker("soak"):
+            item.add_marker(pytest.mark.skip(SOAK_CASE))
 
 
 def pytest_collectreport(report: pytest.CollectReport) -> None:

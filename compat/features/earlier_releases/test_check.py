@@ -9,7 +9,8 @@ import pytest
 from compat.features.earlier_releases import examples, trees
 from compat.features.earlier_releases.__main__ import main
 from compat.features.earlier_releases.fingerprints import Tree
-from compat.features.earlier_releases.verdict import UNCHANGED, AllowedFailure, judge, read_exceptions
+from compat.features.earlier_releases.selection import select
+from compat.features.earlier_releases.verdict import SLOW, UNCHANGED, AllowedFailure, judge, read_exceptions
 
 PASSED, FAILED = ("passed", ""), ("failed", "assert 1 == 2")
 
@@ -64,6 +65,11 @@ FILES = {
         ("assert LIMIT", "assert LIMIT\ndef test_b(): pass", True),
         ("Text.", "Another text.", True),
         ("OTHER = 3", "OTHER = 4", True),
+        ("def test_a", "import pytest\npytestmark = pytest.mark.slow\ndef test_a", True),
+        ("def test_a", "pytestmark = [pytest.mark.slow, pytest.mark.posix('signals')]\ndef test_a", True),
+        ("def test_a", "import pytest\n@pytest.mark.slow\ndef test_a", True),
+        ("def test_a", "pytestmark = [pytest.mark.slow, pytest.mark.skip]\ndef test_a", False),
+        ("def test_a", "@pytest.mark.xfail\ndef test_a", False),
         ("assert LIMIT", "assert not LIMIT", False),
         ("LIMIT = 2", "LIMIT = 4", False),
         ("return 1", "return 4", False),
@@ -74,6 +80,65 @@ def test_a_test_is_unchanged_only_with_all_that_it_uses(tmp_path: Path, old: str
     trees_of = [Tree(tmp_path, files) for files in (FILES, {k: text.replace(old, new) for k, text in FILES.items()})]
     before, after = (tree.fingerprints("tests/cli/test_it.py")["tests/cli/test_it.py::test_a"] for tree in trees_of)
     assert (before == after) is is_same
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_same"),
+    [
+        ("1", "pytest.param(1, marks=pytest.mark.slow)", True),
+        ("pytest.param(1, 2, marks=[pytest.mark.slow])", "(1, 2)", True),
+        ("pytest.param(1, marks=pytest.mark.soak)", "pytest.param(1, marks=pytest.mark.soak('long'))", True),
+        ("f([pytest.mark.soak] if at else [])", "f([pytest.mark.soak('long')] if at else [])", True),
+        ("1", "pytest.param(1, marks=pytest.mark.soak('long'))", False),
+        ("1", "pytest.param(2, marks=pytest.mark.slow)", False),
+    ],
+)
+def test_a_case_is_unchanged_unless_it_has_left_ci(tmp_path, old, new, is_same):
+    source = "@pytest.mark.parametrize('a', [0, {}])\ndef test_a(a): pass"
+    before, after = (Tree(tmp_path, {"f": source.format(case)}) for case in (old, new))
+    assert (before.fingerprints("f") == after.fingerprints("f")) is is_same
+    assert after.outside_ci("f") == []
+
+
+@pytest.mark.parametrize("mark", ["soak", "soak('long')", "not_in_ci('needs Kafka')", "slow"])
+@pytest.mark.parametrize(
+    "source",
+    [
+        "@{}\ndef test_a(): pass",
+        "@{}\nclass TestA:\n    def test_a(self): pass",
+        "pytestmark = {}\ndef test_a(): pass",
+        "pytestmark = [pytest.mark.slow, {}]\ndef test_a(): pass",
+    ],
+)
+def test_the_tests_outside_ci_are_found(tmp_path, source, mark):
+    tree = Tree(tmp_path, {"f": source.format(f"pytest.mark.{mark}")})
+    (node_id,) = tree.fingerprints("f")
+    assert tree.outside_ci("f") == ([] if mark == "slow" else [node_id])
+
+
+@pytest.mark.parametrize(
+    ("source", "is_same"),
+    [
+        ("def test_a(): cluster = 1", True),
+        ("@pytest.fixture\ndef cluster(): pass\ndef test_a(cluster): pass", True),
+        ("@pytest.fixture\ndef cluster(cluster): pass\ndef test_a(cluster): pass", False),
+        ("def cluster(): pass\ndef test_a(cluster): pass", False),
+        ("@pytest.mark.usefixtures('cluster')\ndef test_a(): pass", False),
+        ("def test_a(request): request.getfixturevalue('cluster')", False),
+    ],
+)
+def test_a_shared_fixture_counts_only_if_the_test_gets_it(tmp_path, source, is_same):
+    conftests = ("def cluster(): return 1", "def cluster(): return 2")
+    before, after = (Tree(tmp_path, {"tests/f": source, "tests/conftest.py": each}) for each in conftests)
+    assert (before.fingerprints("tests/f") == after.fingerprints("tests/f")) is is_same
+
+
+def test_only_a_test_that_must_pass_covers_an_earlier_one():
+    fingerprints = {f"f::{name}": name for name in ("same", "changed", "slow", "excepted", "partly")}
+    exceptions = [AllowedFailure("old", "f::excepted"), AllowedFailure("old", "f::partly[1]")]
+    skipped, covered = select(fingerprints, {"same"}, {"f::slow"}, exceptions)
+    assert skipped == {"f::same": UNCHANGED, "f::slow": SLOW, "f::excepted": SLOW}
+    assert covered == {"same", "changed"}
 
 
 def test_only_internal_imports_are_adapted() -> None:

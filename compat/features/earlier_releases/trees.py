@@ -14,9 +14,15 @@ from pathlib import Path
 from compat.harness.kafka_jars import ROOT
 
 USER_FACING = (
-    "cli", "console", "control", "faults", "launch", "metrics", "proxy", "registry", "rest", "testing",
+    "cli", "console", "control", "engine", "explore", "faults", "handover", "launch", "metrics", "observations",
+    "proxy", "registry", "rest", "testcontainers", "testing",
 )  # fmt: skip
 """The folders of tests/ whose tests use commands, HTTP routes, fault rules or `klamm.testing`."""
+_USER_FACING_FILES = (
+    "client/test_wire_client.py", "http/test_common_port.py", "http/test_cors.py", "http/test_other_sites.py",
+    "kit/test_command_options.py", "kit/test_short_run.py",
+)  # fmt: skip
+"""The user-facing files in folders that otherwise test internals."""
 _EXTRACTED = ("README.md", "docs", "tests", "container", "pyproject.toml")
 _PUBLIC = re.compile(r"klamm\.(testing(\.wire)?|kproto\.(errors|catalog|messages\..*))")
 """The modules that the manual names. An import from one of these is never adapted."""
@@ -41,14 +47,10 @@ def extract(commit: str, folder: Path) -> None:
     folder.mkdir()
     archive = _git("archive", commit, *(name for name in _EXTRACTED if name in listed))
     subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
-    for name in ("klamm", "compat"):  # `klamm compat` runs the kit in compat/, which also has some helpers of tests
+    # `klamm compat` runs the kit in compat/. Tests also import helpers from there and from tools/.
+    for name in ("klamm", "compat", "tools"):
         (folder / name).symlink_to(ROOT / name)
-    for change in tomllib.loads((_HERE / "helpers.toml").read_text("utf-8"))["change"]:
-        if change["release"] == commit:
-            source = (folder / change["file"]).read_text("utf-8")
-            if change["old"] not in source:
-                raise ValueError(f"helpers.toml: {change['file']} of {commit} does not have {change['old']!r}")
-            (folder / change["file"]).write_text(source.replace(change["old"], change["new"]), "utf-8")
+    _adapt_helpers(commit, folder)
     pending, adapted = [*test_files(folder), *folder.glob("tests/**/conftest.py")], set()
     while pending:
         if (path := pending.pop()) not in adapted and path.is_file():
@@ -61,14 +63,31 @@ def extract(commit: str, folder: Path) -> None:
             pending += [folder / f"{name.replace('.', '/')}.py" for name in helpers]
 
 
+def _adapt_helpers(commit: str, folder: Path) -> None:
+    """Apply helpers.toml to an extracted release."""
+    helpers = tomllib.loads((_HERE / "helpers.toml").read_text("utf-8"))
+    for later in helpers["later_file"]:
+        if commit in later["releases"]:
+            later_path = later.get("renamed_to", later["file"])
+            (folder / later["file"]).write_bytes(_git("show", f"{later['source']}:{later_path}"))
+    for change in helpers["change"]:
+        if change["release"] == commit:
+            source = (folder / change["file"]).read_text("utf-8")
+            if change["old"] not in source:
+                raise ValueError(f"helpers.toml: {change['file']} of {commit} does not have {change['old']!r}")
+            (folder / change["file"]).write_text(source.replace(change["old"], change["new"]), "utf-8")
+
+
 def test_files(root: Path) -> list[Path]:
-    return sorted(path for name in USER_FACING for path in (root / "tests" / name).glob("test_*.py"))
+    patterns = [*(f"{name}/test_*.py" for name in USER_FACING), *_USER_FACING_FILES]
+    return sorted(path for pattern in patterns for path in (root / "tests").glob(pattern))
 
 
 def _git(*arguments: str) -> bytes:
     return subprocess.run(["git", "-C", ROOT, *arguments], capture_output=True, check=True).stdout
 
 
+@cache
 def with_current_imports(source: str) -> str:
     """Rewrite each import of an internal name that has moved, and keep all line numbers.
 

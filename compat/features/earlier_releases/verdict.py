@@ -8,7 +8,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 KINDS = ("internals", "wrong result")
-UNCHANGED, SLOW, NOT_RUN = "functions unchanged in a later tree", "functions left to --all", "excepted cases"
+UNCHANGED = "functions unchanged in a later tree"
+SLOW = "functions left to --all"
+SOAK_CASE = "cases left to --all"
+NOT_RUN = "excepted cases"
+_SKIP_REASONS = (UNCHANGED, SLOW, SOAK_CASE, NOT_RUN)
 """The reasons for which this check skips a test."""
 
 
@@ -58,7 +62,7 @@ class Verdict:
         text = (
             f"{self.release}: {passed + excepted + failed} ran, {passed} passed, {excepted} excepted, {failed} failed"
         )
-        others = [f"{self.counts[name]} {name}" for name in (UNCHANGED, SLOW, NOT_RUN, "skipped") if self.counts[name]]
+        others = [f"{self.counts[name]} {name}" for name in (*_SKIP_REASONS, "skipped") if self.counts[name]]
         return f"{text}; not run: {', '.join(others)}" if others else text
 
 
@@ -68,7 +72,7 @@ def judge(release: str, outcomes: Mapping[str, Sequence[str]], exceptions: Seque
     for node_id, (outcome, details) in sorted(outcomes.items()):
         is_excepted = any(each.covers(node_id) for each in own)
         if outcome == "skipped":
-            verdict.counts[details if details in (UNCHANGED, SLOW, NOT_RUN) else outcome] += 1
+            verdict.counts[details if details in _SKIP_REASONS else outcome] += 1
             continue
         verdict.counts["excepted" if is_excepted and outcome == "failed" else outcome] += 1
         if outcome == "failed" and not is_excepted:
