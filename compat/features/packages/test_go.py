@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from compat.harness.kafka_jars import ROOT
+from compat.harness.waiting import wait_until
 from klamm import __version__
 from tools.release.programs import run
 
@@ -19,6 +20,14 @@ MODULE = ROOT / "clients/go"
 
 def test_the_version_is_that_of_klamm():
     assert f'const Version = "{__version__}"' in (MODULE / "cluster.go").read_text()
+
+
+def is_running(pid):
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    return True
 
 
 @pytest.fixture(scope="module")
@@ -40,11 +49,14 @@ class TestProject:
     def test_a_first_record_and_three_recipes(self, project):
         subprocess.run(["./shop.test", "-test.v", "-test.skip=Timed"], check=True, **project)
 
-    def test_the_time_to_the_first_record(self, project):
+    def test_each_test_has_its_own_cluster_and_stops_it(self, project):
         output = subprocess.check_output(["./shop.test", "-test.run=Timed", "-test.count=5"], text=True, **project)
-        times = sorted(json.loads(line)["ms"] for line in output.splitlines()[:-1])
+        runs = [json.loads(line) for line in output.splitlines()[:-1]]
+        pids = {each["pid"] for each in runs}
+        assert len(pids) == 5
+        wait_until(lambda: not any(map(is_running, pids)), "the clusters' processes have exited")
+        times = sorted(each["ms"] for each in runs)
         print(f"first record after {times} ms, load {os.getloadavg()[0]:.0f}")
-        assert len(times) == 5
 
     def test_ten_at_once_are_killed_and_leave_nothing(self, project):
         place = project | {"env": project["env"] | {"STAY": "1"}, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}

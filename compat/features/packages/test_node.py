@@ -52,6 +52,10 @@ def sizes(cache):
     return {"/".join(path.relative_to(cache).parts[2:]): path.stat().st_size for path in files}
 
 
+def change_times(cache):
+    return {path: path.stat().st_ctime_ns for path in cache.glob("archives/*/**/*") if path.is_file()}
+
+
 def listed(archive):
     rows = [line.split(" ", 2) for line in Path(f"{archive}.files").read_text().splitlines()]
     return {name: int(size) for size, _, name in rows}
@@ -66,9 +70,15 @@ class TestProject:
         subprocess.run(["node_modules/.bin/jest"], check=True, **project)
         subprocess.run(["node_modules/.bin/vitest", "run"], check=True, **project)
 
-    def test_the_time_to_the_first_record(self, project):
-        first, *later = (first_record_ms(project) for _ in range(6))
-        print(f"first record after {first} ms with unpacking, then {sorted(later)} ms, load {os.getloadavg()[0]:.0f}")
+    def test_only_the_first_start_unpacks_the_archive(self, project, archive, tmp_path):
+        cache = tmp_path / "cache"
+        first_ms = first_record_ms(project)
+        assert sizes(cache) == listed(archive)
+        unpacked = change_times(cache)
+        second_ms = first_record_ms(project)
+        assert change_times(cache) == unpacked
+        assert not list(tmp_path.glob("klamm-*/archives"))
+        print(f"first record after {first_ms} ms with unpacking, then after {second_ms} ms")
 
     def test_ten_at_once_on_an_empty_cache_are_killed_and_leave_nothing(self, project, archive, tmp_path):
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
