@@ -97,7 +97,8 @@ def _status_of(pid: str) -> tuple[str, int]:
 def start_watchdog(pid: int) -> subprocess.Popen[bytes]:
     """Start a shell that kills a process, or with a negative `pid` a process group, once this process has exited.
 
-    The shell notices that its standard input has closed, which also happens if this process is killed.
+    The shell notices that its standard input has closed, which also happens if this process is killed. A SIGKILL in
+    the moment between the start of `pid` and this call leaves `pid` running.
     """
     return subprocess.Popen(
         ["/bin/sh", "-c", f"read -r line; kill -s KILL -- {pid}"],
