@@ -35,7 +35,7 @@ function command() {
   if (program) return [program];
   const install = platform
     ? `install the package klamm-${platform}@${version} if you have it, or run tools/install.py of a checkout of klamm`
-    : `there is no archive for ${process.platform}-${process.arch}${hasMusl() ? " with musl" : ""}, so install klamm with pip`;
+    : `there is no archive for ${process.platform}-${process.arch}${hasMusl() ? " with musl" : ""}, so install klamm with pipx`;
   throw new Error(`found no klamm to start: ${install}, or put the program klamm on PATH or into KLAMM_EXECUTABLE`);
 }
 

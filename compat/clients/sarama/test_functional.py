@@ -42,6 +42,7 @@ def test_every_verdict_is_read() -> None:
     )
 
 
+@pytest.mark.not_in_ci("takes minutes on five brokers; CI runs sarama in the common scenario")
 @pytest.mark.needs("go")
 def test_the_quick_ones(request: pytest.FixtureRequest, tmp_path: Path) -> None:
     target = request.config.getoption("--target")

@@ -42,7 +42,7 @@ def project(archive, without_python, tmp_path_factory):
     return place
 
 
-@pytest.mark.soak
+@pytest.mark.soak("builds the release archives")
 @pytest.mark.needs("go", "unzip")
 @pytest.mark.timeout(1200)
 class TestProject:

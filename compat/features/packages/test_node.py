@@ -61,7 +61,7 @@ def listed(archive):
     return {name: int(size) for size, _, name in rows}
 
 
-@pytest.mark.soak
+@pytest.mark.soak("builds the release archives")
 @pytest.mark.needs("node", "npm", "unshare")
 @pytest.mark.timeout(1200)
 class TestProject:
