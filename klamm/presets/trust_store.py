@@ -14,6 +14,8 @@ from typing import Any, Final
 from asn1crypto import pkcs12, x509
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
+from klamm.server.security.tls.encryption import derive_pkcs12_key
+
 _MAC_KEY: Final = 3
 """The PKCS #12 key derivation id for a MAC key."""
 
@@ -40,7 +42,8 @@ def java_trust_store(certificate: bytes, alias: str, password: str, rounds: int)
 
 def _encrypt(data: bytes, password: str, rounds: int) -> dict[str, Any]:
     """Encrypt `data` with PBES2, and return the fields of an EncryptedContentInfo."""
-    salt, iv = secrets.token_bytes(16), secrets.token_bytes(16)
+    salt = secrets.token_bytes(16)
+    iv = secrets.token_bytes(16)
     key = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, rounds)
     encryptor = Cipher(algorithms.AES(key), modes.CBC(iv)).encryptor()
     padding = 16 - len(data) % 16
@@ -57,11 +60,8 @@ def _encrypt(data: bytes, password: str, rounds: int) -> dict[str, Any]:
 
 
 def _mac(data: bytes, password: str, rounds: int) -> dict[str, Any]:
-    """Return the fields of a MacData. Its key is the first block of the derivation in RFC 7292, appendix B.2."""
+    """Return the fields of a MacData."""
     salt = secrets.token_bytes(16)
-    parts = bytes([_MAC_KEY]), salt, f"{password}\0".encode("utf-16-be")
-    key = b"".join((part * 64)[: -(-len(part) // 64) * 64] for part in parts)  # each fills whole blocks of 64 bytes
-    for _ in range(rounds):
-        key = hashlib.sha256(key).digest()
+    key = derive_pkcs12_key("sha256", password, salt, rounds, _MAC_KEY, size=32)
     mac = {"digest_algorithm": {"algorithm": "sha256"}, "digest": hmac.digest(key, data, "sha256")}
     return {"mac": mac, "mac_salt": salt, "iterations": rounds}

@@ -69,12 +69,16 @@ def _decrypt_blocks(cipher: str, key: bytes, iv: bytes, data: bytes) -> bytes:
 
 
 def _derive(scheme: Any, password: str, purpose: int, size: int) -> bytes:
-    """Derive key material from a password as in RFC 7292, appendix B.2, with SHA-1."""
-    parts = scheme.kdf_salt, f"{password}\0".encode("utf-16-be")
+    return derive_pkcs12_key("sha1", password, scheme.kdf_salt, scheme.kdf_iterations, purpose, size)
+
+
+def derive_pkcs12_key(algorithm: str, password: str, salt: bytes, rounds: int, purpose: int, size: int) -> bytes:
+    """Derive key material from a password as in RFC 7292, appendix B.2. `algorithm` is "sha1" or "sha256"."""
+    parts = salt, f"{password}\0".encode("utf-16-be")
     source = b"".join((part * 64)[: -(-len(part) // 64) * 64] for part in parts)
     derived = b""
     while len(derived) < size:
-        digest = _repeated("sha1", bytes([purpose]) * 64 + source, b"", scheme.kdf_iterations)
+        digest = _repeated(algorithm, bytes([purpose]) * 64 + source, b"", rounds)
         derived += digest
         step = int.from_bytes((digest * 4)[:64]) + 1
         blocks = (int.from_bytes(source[start : start + 64]) for start in range(0, len(source), 64))
