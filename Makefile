@@ -8,6 +8,8 @@ STAMP := $(VENV)/.dev-installed
 LOCK := tools/release/pinned/development.txt
 UV := auto
 unexport UV
+# An installation without the lock counts as outdated, so that the next one returns to the locked versions.
+TOUCH := touch $(if $(LOCK),,-t 200001010000)
 IS_NATIVE := "import sys, klamm.native; sys.exit(not klamm.native.IS_ON)"
 # Both installers hide the output of a build that succeeds.
 define install
@@ -29,36 +31,38 @@ unexport PYTHONDONTWRITEBYTECODE
 
 INSTALLED_FROM := pyproject.toml $(LOCK) hatch_build.py $(wildcard klamm/native/*.[ch])
 
-# make replaces an environment that it has left unfinished, or whose Python is gone. It never deletes one of the user's.
-$(shell [ ! -e $(VENV)/.unfinished ] || rm -rf $(VENV))
+# An environment whose Python is gone or too old is created again, but only if make has created it.
 ifneq ($(shell $(BIN)/python -c $(IS_NEW_ENOUGH) 2>/dev/null && echo yes),yes)
 $(shell [ ! -e $(VENV)/.created-by-make ] || rm -rf $(VENV))
 $(if $(wildcard $(VENV)),$(error $(VENV) has no Python 3.11 or newer, and may be your own: remove or rename it))
 endif
 
+# The traps remove a half-made environment. `make -B` also runs this rule for one that exists.
 # Debian's Python lacks ensurepip unless python3-venv is installed. tools/environment.py then downloads pip.
 $(VENV)/bin/python:
 	@$(PYTHON) -c $(IS_NEW_ENOUGH) || { echo "klamm needs Python 3.11 or newer, as in: make run PYTHON=python3.12"; exit 1; }
-	@mkdir -p $(VENV) && touch $(VENV)/.unfinished
-	$(PYTHON) -m venv $(shell $(PYTHON) -c 'import ensurepip' 2>/dev/null || echo --without-pip) $(VENV)
-	@mv $(VENV)/.unfinished $(VENV)/.created-by-make
+	@[ ! -e $(VENV) ] || exit 0; trap 'rm -rf $(VENV)' EXIT; trap 'exit 1' HUP INT TERM; \
+		mkdir -p $(VENV) && touch $(VENV)/.created-by-make && \
+		$(PYTHON) -m venv $(shell $(PYTHON) -c 'import ensurepip' 2>/dev/null || echo --without-pip) $(VENV) && \
+		trap - EXIT
 
 $(VENV)/.installed: $(INSTALLED_FROM) | $(VENV)/bin/python
 	$(call install,.)
-	@touch $@
+	@$(TOUCH) $@
 
 $(VENV)/.test-installed: $(INSTALLED_FROM) | $(VENV)/bin/python
 	$(call install,.[test])
-	@touch $@ $(VENV)/.installed
+	@$(TOUCH) $@ $(VENV)/.installed
 
 $(STAMP): $(INSTALLED_FROM) | $(VENV)/bin/python
 	$(call install,.[dev])
-	@touch $@ $(VENV)/.installed $(VENV)/.test-installed
+	@$(TOUCH) $@ $(VENV)/.installed $(VENV)/.test-installed
 
-# On Linux, gssapi is compiled, and needs the headers of MIT Kerberos.
-$(VENV)/.kerberos-installed: $(STAMP)
+# gssapi is compiled against MIT Kerberos, and the tests start its KDC.
+$(VENV)/.kerberos-installed: $(VENV)/.test-installed
+	.ci/need gcc krb5-config:libkrb5-dev /usr/sbin/krb5kdc:krb5-kdc /usr/sbin/kadmind:krb5-admin-server
 	$(call install,.[kerberos])
-	@touch $@
+	@$(TOUCH) $@
 
 run: $(VENV)/.installed ## a broker on 127.0.0.1:9092 with its data in ./data
 	$(BIN)/klamm start --data-dir data --port 9092
@@ -132,8 +136,8 @@ soak-seeds: $(STAMP)
 soak-mutants: $(STAMP)
 	for subject in transactions shares acls log; do $(BIN)/python -m tests.mutants $$subject || exit; done
 
-soak-compat: $(STAMP)
-	$(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider \
+soak-compat: $(STAMP) $(VENV)/.kerberos-installed
+	PATH="$$PATH:/usr/sbin" $(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider \
 		--ignore compat/features/image --ignore compat/features/systems --ignore compat/features/packages \
 		--ignore compat/features/console
 	$(BIN)/python -m pytest compat/features/console --soak -p no:cacheprovider # Chromium fails if networks change

@@ -33,9 +33,9 @@ def checkout(tmp_path):
     return folder
 
 
-def make(checkout, python=sys.executable, **variables):
+def make(checkout, *options, python=sys.executable, **variables):
     variables["PATH"] = os.environ["PATH"]
-    command = ["make", ".venv/.installed", f"PYTHON='{python}'"]
+    command = ["make", ".venv/.installed", f"PYTHON='{python}'", *options]
     return subprocess.run(command, cwd=checkout, env=variables, capture_output=True, text=True, check=False)
 
 
@@ -56,12 +56,11 @@ def test_a_missing_c_extension_is_reported(checkout, is_built, pure, is_reported
 
 def test_a_half_made_environment_is_made_again(checkout):
     failing = checkout / "failing-python"
-    failing.write_text(f'#!/bin/sh\n"{sys.executable}" "$@" || exit\n[ "$2" != venv ] || ! touch .venv/half')
+    failing.write_text(f'#!/bin/sh\n"{sys.executable}" "$@" || exit\n[ "$2" != venv ]')
     failing.chmod(0o755)
-    assert make(checkout, failing).returncode != 0
-    assert (checkout / ".venv/half").exists()
+    assert make(checkout, python=failing).returncode != 0
+    assert not (checkout / ".venv").exists()
     assert installs(checkout)
-    assert not (checkout / ".venv/half").exists()
 
 
 def test_only_a_failed_installation_is_repeated(checkout):
@@ -70,6 +69,11 @@ def test_only_a_failed_installation_is_repeated(checkout):
     (checkout / "tools/__init__.py").unlink()
     assert installs(checkout)
     assert not installs(checkout)
+
+
+def test_the_locked_versions_return_after_an_installation_without_them(checkout):
+    assert make(checkout, "LOCK=").returncode == 0
+    assert installs(checkout)
 
 
 def test_an_environment_whose_python_is_gone_is_made_again(checkout):

@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -38,11 +39,13 @@ def test_pyfakefs(tmp_path, chosen, count):
     assert f"{count} passed" in run(project(tmp_path, "pyfakefs"), "-p", "pyfakefs.pytest_plugin", "-k", chosen)
 
 
+@pytest.mark.skipif(find_spec("gevent") is None, reason="needs gevent")
 def test_gevent_as_the_launcher(tmp_path):
     launcher = ("-m", "gevent.monkey", "--module", "pytest")
     assert "3 passed" in run(project(tmp_path, "gevent"), "-k", "not each_node", launcher=launcher)
 
 
+@pytest.mark.skipif(find_spec("gevent") is None, reason="needs gevent")
 def test_gevent_in_a_conftest(tmp_path):
     (tmp_path / "conftest.py").write_text("from gevent import monkey; monkey.patch_all()")
     assert "4 passed" in run(project(tmp_path, "gevent"))
@@ -99,7 +102,11 @@ with Cluster() as cluster:
             "Patcher().tearDown()",
             marks=pytest.mark.soak("a slower variant of a case that CI runs"),
         ),
-        ("from gevent import monkey; monkey.patch_all()", ""),
+        pytest.param(
+            "from gevent import monkey; monkey.patch_all()",
+            "",
+            marks=pytest.mark.skipif(find_spec("gevent") is None, reason="needs gevent"),
+        ),
         pytest.param(
             "import time_machine; time_machine.travel(0, tick=False).start()",
             "",
