@@ -89,7 +89,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         marks = [mark for mark in item.iter_markers() if mark.name in is_excluded]
         for mark in marks:
-            if not any(mark.args):
+            if not any(mark.args) and not mark.kwargs.get("reason"):
                 raise pytest.UsageError(f'{item.nodeid} must say why CI leaves it out: mark.{mark.name}("reason")')
         if any(is_excluded[mark.name] for mark in marks):
             deselected.append(item)

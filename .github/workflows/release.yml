@@ -1,5 +1,5 @@
 # Builds each artifact once, runs each archive on its own platform, and then publishes what is chosen.
-# A version's tag publishes everything. CONTRIBUTING.md lists what must be set up first.
+# A version's tag publishes everything. RELEASING.md lists what must be set up first.
 name: release
 
 on:

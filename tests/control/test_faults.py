@@ -286,7 +286,8 @@ def test_a_rule_that_can_never_match_is_refused_unless_optional(cluster, keys, r
 )
 def test_a_rule_that_some_request_matches_is_accepted(keys):
     with pytest.warns(KlammWarning, match="never applied"), Cluster(topics=["t:2"]) as cluster:
-        cluster.control("fault", do="hold", **keys)  # without a handle, which would fail the test for no hits
+        rule = cluster.control("fault", do="hold", **keys)  # without a handle, which would fail the test for no hits
+        cluster.clear(rule["id"])
 
 
 @pytest.mark.parametrize(("whole", "stored"), [(False, 1), (True, 0)])

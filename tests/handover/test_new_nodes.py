@@ -337,7 +337,8 @@ def test_a_node_that_knocks_during_the_start_is_served_after_it(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "kinds", ["tls,scram,acl", pytest.param("", marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
+    "kinds",
+    ["tls,scram,acl", pytest.param("", marks=pytest.mark.soak("takes long, and the secured case has the same steps"))],
 )
 def test_a_single_node_is_found_again_after_a_kill(tmp_path, kinds):
     start, access = ["--secure", kinds] * bool(kinds), ["--command-config=klamm-secure/client.properties"] * bool(kinds)

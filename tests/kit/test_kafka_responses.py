@@ -22,9 +22,9 @@ WAITING = (
     "streams_groups.wrong_partition_counts", "streams_groups.topologies", "configs.incremental_broker",
 )  # fmt: skip
 """Cases that wait for timers or take long, besides those with special brokers."""
-QUICK = [name for name in all_cases() if name not in SPECIAL and not any(fnmatchcase(name, w) for w in WAITING)]
-SAMPLE = QUICK[::12]
-REST = [name for name in QUICK if name not in SAMPLE]
+SHORT_CASES = [name for name in all_cases() if name not in SPECIAL and not any(fnmatchcase(name, w) for w in WAITING)]
+SAMPLE = SHORT_CASES[::12]
+REST = [name for name in SHORT_CASES if name not in SAMPLE]
 
 
 @pytest.mark.timeout(600)
@@ -50,7 +50,7 @@ def test_every_case_is_recorded():
 def test_a_changed_case_is_not_compared_with_the_old_recording(monkeypatch):
     monkeypatch.setattr(recording, "fingerprint", lambda function: "changed")
     with recording.brokers("klamm") as klamm, pytest.raises(recording.Outdated, match=recording.COMMAND):
-        recording.replay(klamm, QUICK[0])
+        recording.replay(klamm, SHORT_CASES[0])
 
 
 def test_a_fingerprint_follows_what_a_case_uses(tmp_path, monkeypatch):

@@ -23,7 +23,7 @@ from klamm.server.network.routes import find_route
 from klamm.system.addresses import split_address
 from klamm.testing.wire import WireClient
 from tests.garbage import ROOT, Probed, probed
-from tests.kit.test_kafka_responses import QUICK
+from tests.kit.test_kafka_responses import SHORT_CASES
 from tests.server.network.test_every_version import sample
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix("the cycles inside its event loop have not been examined")]
@@ -167,7 +167,7 @@ def test_the_differential_cases(monkeypatch):
     monkeypatch.setattr(KlammTarget, "_spawn", spawn)
     found = {}
     with ExitStack() as pipes, recording.brokers("klamm") as klamm:
-        for name in [*QUICK, *(name for name, kind in SPECIAL.items() if kind == "guarded")]:
+        for name in [*SHORT_CASES, *(name for name, kind in SPECIAL.items() if kind == "guarded")]:
             klamm.for_case(name).probed.cycles()
             recording.replay(klamm, name)
             cycles = klamm.for_case(name).probed.cycles()

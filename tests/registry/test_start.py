@@ -78,7 +78,7 @@ def test_another_broker_goes_on_when_the_primary_is_killed(tmp_path: Path) -> No
             found = client.ask_newest(MetadataRequest(topics=wanted), MetadataResponse)
         leader = found.topics[0].partitions[0].leader_id
         (index,) = (i for i, node in enumerate(ready["nodes"]) if node["id"] == leader)
-        os.kill(ready["nodes"][index]["pid"], signal.SIGKILL)
+        os.kill(ready["nodes"][index]["pid"], signal.SIGTERM if sys.platform == "win32" else signal.SIGKILL)
         del urls[index]
         for number in range(6, 12):
             register(number)

@@ -107,7 +107,7 @@ def _own_target() -> str:
         return name
     raise Failed(
         f"there is no archive for {', '.join(this_platform())}, because conda-forge has no Python for it. "
-        f"Install klamm with pip instead, and put it on PATH: pip install {ROOT}"
+        f"Install klamm with pipx instead, and put it on PATH: pipx install {ROOT}"
     )
 
 

@@ -108,7 +108,9 @@ def test_the_content(wheel: Path, programs: Path) -> None:
     assert "produce" in run(programs / "klamm", "compat", "run", "--list", cwd=programs)
 
 
-@pytest.mark.skipif(sysconfig.get_python_version() != VERSIONS[0], reason="the lowest versions are older than Python")
+@pytest.mark.skipif(
+    sysconfig.get_python_version() != VERSIONS[0], reason="not applicable: the lowest versions are older than Python"
+)
 def test_the_lower_bounds_are_installed(wheel: Path, programs: Path) -> None:
     installed = versions(programs)
     bounds = {

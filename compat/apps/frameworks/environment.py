@@ -20,9 +20,8 @@ def python_of(framework: str, folder: Path = HERE) -> Path:
     """Return the interpreter of the virtual environment for `requirements-<framework>.txt`, creating it if needed."""
     requirements = folder / f"requirements-{framework}.txt"
     constraints = folder / f"constraints-{framework}.txt"
-    digest = hashlib.sha256(requirements.read_bytes() + constraints.read_bytes() + sys.version.encode()).hexdigest()[
-        :16
-    ]
+    inputs = requirements.read_bytes() + constraints.read_bytes() + sys.version.encode()
+    digest = hashlib.sha256(inputs).hexdigest()[:16]
     place = cache_dir() / f"venv-{framework}-{digest}"
     with cache_lock(f"venv-{framework}"):
         if not (place / _STAMP).exists():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import subprocess
 import sys
@@ -14,7 +15,8 @@ from compat.chaos.partitions.linearizable import CREATE, DELETE, LOOK, Operation
 from compat.chaos.partitions.network import BrokenLink, Network, between, missing
 from compat.harness.cluster import ClusterTarget
 
-needs_network = pytest.mark.skipif(bool(missing()), reason=f"not applicable: {'; '.join(missing())}")
+LACKING = "; ".join(missing()) if os.geteuid() == 0 else "not applicable: network namespaces need root"
+needs_network = pytest.mark.skipif(bool(LACKING), reason=LACKING)
 
 
 def history(*rows: tuple[str, float, float, bool | None]) -> list[Operation]:
@@ -91,7 +93,6 @@ def can_reach(network: Network, sender: int, receiver: int, to_controller: bool 
 
 
 @needs_network
-@pytest.mark.needs("ip")
 def test_packets_get_lost_one_way_and_arrive_again(network: Network) -> None:
     assert can_reach(network, 1, 2)
     network.lose(between([1], [2]))
@@ -107,7 +108,6 @@ def test_packets_get_lost_one_way_and_arrive_again(network: Network) -> None:
 
 
 @needs_network
-@pytest.mark.needs("ip")
 def test_network_can_be_created_again_at_once() -> None:
     for _ in range(10):
         with Network(NODES) as network:
@@ -115,7 +115,6 @@ def test_network_can_be_created_again_at_once() -> None:
 
 
 @needs_network
-@pytest.mark.needs("ip")
 def test_clients_reach_every_node(network: Network) -> None:
     network.lose(between(NODES, NODES))
     host = network.place(2).host
@@ -137,7 +136,6 @@ def cluster(request: pytest.FixtureRequest, network: Network) -> Iterator[Cluste
 
 
 @needs_network
-@pytest.mark.needs("ip")
 def test_three_cuts(network: Network, cluster: ClusterTarget) -> None:
     totals = run(cluster, network, 3, seed=2, rate=1000, cuts=["leader alone", "without controllers", "deaf"])
     assert totals["violations"] == []

@@ -29,7 +29,7 @@ from compat.harness.kafka_jars import ROOT
 RELEASES = ("2579f704", "d0963003", "74bb4128", "c932d5b", "aa29901")
 """The released commits, newest first."""
 _LIST = Path(__file__).with_name("exceptions.toml")
-_PROGRAMS = ("git", "tar", "unshare", "ip", "curl", "jq")
+_PROGRAMS = ("git", "tar", "unshare", "ip", "curl", "jq", "node")
 
 
 def _fingerprints(root: Path, generated: dict[str, str]) -> tuple[dict[str, str], set[str]]:

@@ -33,6 +33,11 @@ def test_verdict(outcomes: dict[str, tuple[str, str]], excepted: list[str], prob
     assert [problem in each for each in problems] == [True] if problem else not problems
 
 
+def test_a_missing_package_is_a_problem() -> None:
+    outcomes = {"f::a": PASSED, "f::b": ("skipped", "could not import 'docker'")}
+    assert judge("old", outcomes, []).problems == ["old f::b lacks a package: could not import 'docker'"]
+
+
 def test_the_counts() -> None:
     outcomes = {"f::a": PASSED, "f::b": FAILED, "f::c": ("skipped", UNCHANGED), "f::d": ("skipped", "needs Node")}
     assert str(judge("old", outcomes, [AllowedFailure("old", "f::b")])) == (

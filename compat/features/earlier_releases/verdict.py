@@ -73,6 +73,8 @@ def judge(release: str, outcomes: Mapping[str, Sequence[str]], exceptions: Seque
         is_excepted = any(each.covers(node_id) for each in own)
         if outcome == "skipped":
             verdict.counts[details if details in _SKIP_REASONS else outcome] += 1
+            if "could not import" in details:  # the message of pytest.importorskip
+                verdict.problems.append(f"{release} {node_id} lacks a package: {details}")
             continue
         verdict.counts["excepted" if is_excepted and outcome == "failed" else outcome] += 1
         if outcome == "failed" and not is_excepted:

@@ -104,19 +104,19 @@ def test_the_first_test_is_green(home, guide, green):
             "pnpm@10.18.0",
             "pnpm-lock.yaml",
             "pnpm install --frozen-lockfile",
-            marks=pytest.mark.soak("another package manager"),
+            marks=pytest.mark.soak("repeats a slow test of npm"),
         ),
         pytest.param(
             "yarn@1.22.22",
             "yarn.lock",
             "yarn install --frozen-lockfile",
-            marks=pytest.mark.soak("another package manager"),
+            marks=pytest.mark.soak("repeats a slow test of npm"),
         ),
         pytest.param(
             "@yarnpkg/cli-dist@4.10.3",
             "yarn.lock",
             "yarn install --immutable",
-            marks=pytest.mark.soak("another package manager"),
+            marks=pytest.mark.soak("repeats a slow test of npm"),
         ),
     ],
 )

@@ -29,7 +29,7 @@ def test_the_pins_satisfy_the_dependencies():
 
 @pytest.mark.parametrize(
     "file", [".github/workflows/release.yml", "clients/node/lib/command.js", "clients/jvm/core/pom.xml",
-             "clients/jvm/archive/pom.xml", "CONTRIBUTING.md"],
+             "clients/jvm/archive/pom.xml", "RELEASING.md"],
 )  # fmt: skip
 def test_every_archive_is_named(file):
     assert [name for name in TARGETS if name not in (ROOT / file).read_text()] == []

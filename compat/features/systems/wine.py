@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from compat.harness.kafka_jars import ROOT, cache_dir, cache_lock, program
+from tools.release.programs import PINNED
 
 VERSION: Final = "3.11"
 """Later versions call CopyFile2, which wine 8 lacks."""
@@ -50,7 +51,8 @@ def _set_up() -> None:
     place, base = folder(), folder() / "python"
     shutil.rmtree(place, ignore_errors=True)
     _run(ROOT / ".ci/need", "wine", "/usr/lib/wine/wine64:wine64")
-    _run(sys.executable, "-m", "pip", "install", "-q", "--target", place / "tools", "uv", "ziglang")
+    _run(sys.executable, "-m", "pip", "install", "-q", "--target", place / "tools", "-r", PINNED / "uv.txt",
+         "-r", PINNED / "ziglang.txt")  # fmt: skip
     _run(program("micromamba"), "create", "-q", "-y", "-p", base, "--platform", "win-64", "--override-channels",
          "-c", "conda-forge", f"python={VERSION}")  # fmt: skip
     shutil.rmtree(base / "lib", ignore_errors=True)  # pip, at its place for Linux; for wine it would hide `Lib`
@@ -72,7 +74,7 @@ def _install_klamm(script: Path) -> None:
     uv, packages = folder() / "tools/bin/uv", folder() / "venv/Lib/site-packages"
     _run(uv, "pip", "install", "-q", "--target", packages, "--python", sys.executable, "--python-platform", "windows",
          "--python-version", VERSION, "--only-binary", ":all:", "-r", ROOT / "pyproject.toml", "--extra", "test",
-         "--link-mode", "copy")  # fmt: skip
+         "--constraint", PINNED / "development.txt", "--link-mode", "copy")  # fmt: skip
     with tempfile.TemporaryDirectory() as built:
         _run("env", "KLAMM_PURE_PYTHON=1", sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", built)
         (wheel,) = Path(built).glob("*.whl")

@@ -44,7 +44,7 @@ _TIMEOUT_S = 90
 
 
 def soak(*values: str) -> list[object]:
-    return [pytest.param(value, marks=pytest.mark.soak("another version or scenario")) for value in values]
+    return [pytest.param(value, marks=pytest.mark.soak("takes long, so CI runs a sample")) for value in values]
 
 
 @pytest.fixture(scope="module")

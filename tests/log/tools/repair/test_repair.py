@@ -16,8 +16,6 @@ from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import RealDisk
 from tests.log.data_directory import flip, logs
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def run(capsys: pytest.CaptureFixture[str]) -> Any:

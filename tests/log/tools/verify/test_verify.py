@@ -16,8 +16,6 @@ from klamm.log.tools.verify.findings import ERROR, INFO, Finding
 from klamm.metadata.storage_check import check_storage
 from tests.log.data_directory import data_rows, flip, logs
 
-pytestmark = pytest.mark.slow
-
 
 def verify(path: Path, *more: Path, is_deep: bool = True) -> tuple[list[Finding], list[DirectoryChecked]]:
     found: list[Finding] = []
