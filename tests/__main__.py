@@ -66,16 +66,23 @@ def run_all(shares, marks, options):
     return [each.result() for each in running]
 
 
+def summary_of(done):
+    """Return one process's summary, such as "3 passed, 1 skipped", or "" if it has printed none."""
+    summaries = re.findall(r"^[= ]*(\d.*) in \d+\.\d+s", done.stdout, re.MULTILINE)
+    return summaries[-1] if summaries else ""
+
+
 def outcomes(done):
-    """Return the counts in one process's summary, such as "3 passed, 1 skipped in 0.12s"."""
-    summaries = re.findall(r"^[= ]*(\d+ \w.*) in \d+\.\d+s", done.stdout, re.MULTILINE)
-    if not summaries:
-        return Counter()
-    return Counter({name: int(count) for count, name in re.findall(rf"(\d+) ({'|'.join(OUTCOMES)})", summaries[-1])})
+    counts = re.findall(rf"(\d+) ({'|'.join(OUTCOMES)})", summary_of(done))
+    return Counter({name: int(count) for count, name in counts})
 
 
 def failures(done):
     """Return the lines that name what has failed in one process."""
+    # Code under test can end the process with status 0, by os._exit or pytest.exit.
+    has_ended_early = not summary_of(done) or "! _pytest.outcomes.Exit" in done.stdout
+    if done.returncode == 0 and has_ended_early:
+        return ["a pytest process exited without a summary, or before it had run all its tests"]
     if done.returncode in (0, NO_TESTS):
         return []
     summary = done.stdout.rpartition(" short test summary info ")[2].splitlines()
@@ -87,15 +94,17 @@ def main():
     parser = argparse.ArgumentParser(prog="python -m tests", description=__doc__, allow_abbrev=False)
     parser.add_argument("--tier", choices=MARKS, default="all", help="default: all")
     arguments, options = parser.parse_known_args()
+    options = [option for option in options if option not in ("-q", "--quiet")]  # a second -q would omit the summary
     os.chdir(Path(__file__).parents[1])
     shares = shares_of(files_of(arguments.tier))
     print(f"running {arguments.tier} tests in {len(shares)} processes", flush=True)
     began = time.monotonic()
     results = run_all(shares, MARKS[arguments.tier], options)
-    for done in results:  # the output of later processes has scrolled these away
-        for line in failures(done):
-            print(line)
-    has_passed = {done.returncode for done in results} - {NO_TESTS} == {0}
+    failed = [line for done in results for line in failures(done)]
+    for line in failed:  # the output of later processes has scrolled these away
+        print(line)
+    has_run_tests = any(done.returncode == 0 for done in results)
+    has_passed = has_run_tests and not failed
     totals = sum(map(outcomes, results), Counter())
     counts = ", ".join(f"{totals[name]} {name}" for name in OUTCOMES if totals[name] or name == "passed")
     print(f"{'OK' if has_passed else 'FAILED'}: {counts} in {time.monotonic() - began:.0f} s")

@@ -119,6 +119,20 @@ def test_the_parallel_run_ends_with_its_failures(project):
     assert summary.startswith("FAILED: 0 passed, 1 failed")
 
 
+@pytest.mark.parametrize("ending", ["os._exit(0)", "pytest.exit('enough', 0)"])
+def test_a_process_that_ends_early_with_status_0_fails_the_run(project, ending):
+    write(project, other=TIERS, it=f"def test_first(): pass\ndef test_exit(): {ending}\ndef test_last(): assert 0")
+    done = run(project, "tests")
+    assert done.returncode == 1
+    assert "before it had run all its tests" in done.stdout
+
+
+def test_unusual_files_are_in_the_quick_tier(project):
+    write(project, it="pytestmark = pytest.mark.slow\npytestmark = []\ndef test_unmarked(): pass")
+    (project / "tests/suffix_test.py").write_text("def test_suffix(): pass")
+    assert passed(project, "tests", "--tier", "quick") == ["suffix", "unmarked"]
+
+
 @pytest.mark.posix("it needs a terminal")
 def test_the_parallel_run_shows_its_progress_before_a_process_ends(project):
     waiting = "def test_waiting():\n    while not os.path.exists('go'): time.sleep(0.02)"
