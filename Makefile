@@ -17,7 +17,7 @@ define install
 @$(BIN)/python -m tools.environment '$(1)' --lock '$(LOCK)' --uv '$(UV)'
 @[ -n "$$KLAMM_PURE_PYTHON" ] || $(BIN)/python -c $(IS_NATIVE) || \
 	echo "klamm's optional C extension cannot be loaded, and klamm is slower without it." \
-		"To see why its build has failed, run: KLAMM_REQUIRE_NATIVE=1 make -W pyproject.toml $@"
+		"Building it needs a C compiler and Python's headers. To see what is wrong, run: KLAMM_REQUIRE_NATIVE=1 make -W pyproject.toml $@"
 endef
 IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 
@@ -31,7 +31,8 @@ unexport PYTHONDONTWRITEBYTECODE
 
 INSTALLED_FROM := pyproject.toml $(LOCK) hatch_build.py $(wildcard klamm/native/*.[ch])
 
-# An environment whose Python is gone or too old is created again, but only if make has created it.
+# An environment is created again if make was killed while creating it, or if make has created it and its Python is gone.
+$(shell [ ! -e $(VENV)/.unfinished ] || rm -rf $(VENV))
 ifneq ($(shell $(BIN)/python -c $(IS_NEW_ENOUGH) 2>/dev/null && echo yes),yes)
 $(shell [ ! -e $(VENV)/.created-by-make ] || rm -rf $(VENV))
 $(if $(wildcard $(VENV)),$(error $(VENV) has no Python 3.11 or newer, and may be your own: remove or rename it))
@@ -42,9 +43,9 @@ endif
 $(VENV)/bin/python:
 	@$(PYTHON) -c $(IS_NEW_ENOUGH) || { echo "klamm needs Python 3.11 or newer, as in: make run PYTHON=python3.12"; exit 1; }
 	@[ ! -e $(VENV) ] || exit 0; trap 'rm -rf $(VENV)' EXIT; trap 'exit 1' HUP INT TERM; \
-		mkdir -p $(VENV) && touch $(VENV)/.created-by-make && \
+		mkdir -p $(VENV) && touch $(VENV)/.unfinished && \
 		$(PYTHON) -m venv $(shell $(PYTHON) -c 'import ensurepip' 2>/dev/null || echo --without-pip) $(VENV) && \
-		trap - EXIT
+		mv $(VENV)/.unfinished $(VENV)/.created-by-make && trap - EXIT
 
 $(VENV)/.installed: $(INSTALLED_FROM) | $(VENV)/bin/python
 	$(call install,.)
@@ -60,7 +61,7 @@ $(STAMP): $(INSTALLED_FROM) | $(VENV)/bin/python
 
 # gssapi is compiled against MIT Kerberos, and the tests start its KDC.
 $(VENV)/.kerberos-installed: $(VENV)/.test-installed
-	.ci/need gcc krb5-config:libkrb5-dev /usr/sbin/krb5kdc:krb5-kdc /usr/sbin/kadmind:krb5-admin-server
+	PATH="$$PATH:/usr/sbin" .ci/need gcc krb5-config:libkrb5-dev krb5kdc:krb5-kdc kadmind:krb5-admin-server
 	$(call install,.[kerberos])
 	@$(TOUCH) $@
 

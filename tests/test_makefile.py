@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from packaging.requirements import Requirement
@@ -63,6 +64,16 @@ def test_a_half_made_environment_is_made_again(checkout):
     assert installs(checkout)
 
 
+def test_an_environment_whose_creation_was_killed_is_made_again(checkout):
+    killing = checkout / "killing-python"
+    script = f'"{sys.executable}" "$@" || exit\nif [ "$2" = venv ]; then touch .venv/half; kill -KILL $PPID; fi'
+    killing.write_text(f"#!/bin/sh\n{script}")
+    killing.chmod(0o755)
+    assert make(checkout, python=killing).returncode != 0
+    assert installs(checkout)
+    assert not (checkout / ".venv/half").exists()
+
+
 def test_only_a_failed_installation_is_repeated(checkout):
     (checkout / "tools/__init__.py").write_text("raise SystemExit('no network')")
     assert make(checkout).returncode != 0
@@ -103,11 +114,26 @@ def test_uv_does_not_bypass_the_settings_of_pip(settings, needs_pip):
     assert environment.needs_pip(settings) == needs_pip
 
 
-def test_pip_installs_the_locked_versions_if_uv_fails(monkeypatch):
+@pytest.fixture
+def pip_commands(monkeypatch, tmp_path):
     commands = []
+    monkeypatch.setattr(sys, "prefix", str(tmp_path))
+    monkeypatch.setattr(environment, "pip", lambda: ("-m", "pip"))
     monkeypatch.setattr(environment, "_run_visibly", lambda *command: commands.append(" ".join(map(str, command))))
+    return commands
+
+
+def test_pip_installs_the_locked_versions_if_uv_fails(pip_commands):
     environment.install(".[test]", "lock.txt", uv="false")
-    assert commands[-1].endswith("--constraint lock.txt --build-constraint lock.txt --editable .[test]")
+    assert pip_commands[-1].endswith("--constraint lock.txt --build-constraint lock.txt --editable .[test]")
+
+
+def test_packages_are_replaced_until_an_interrupted_installation_is_complete(pip_commands):
+    with mock.patch.object(environment, "run", side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
+        environment.install(".[test]", "", uv="uv")
+    for project, is_replaced in [(".", True), (".[test]", True), (".[test]", False)]:
+        environment.install(project, "", uv="")
+        assert ("--ignore-installed" in pip_commands[-1]) == is_replaced
 
 
 def test_every_development_dependency_is_locked():

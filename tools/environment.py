@@ -10,6 +10,7 @@ import os
 import shutil
 import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +19,10 @@ from tools.release.programs import ROOT, Failed, pip, run, run_tool
 _FIND_UV: Final = "auto"
 _SETTINGS_FOR_PIP: Final = ("index-url", "extra-index-url", "no-index", "constraint")
 """uv ignores pip's settings. With one of these, it would install other packages than the user allows."""
+_ADVICE: Final = """\
+- If the package index could not be reached, check your network, and run make again.
+- If a locked version does not support your Python, add LOCK= to make's command.
+- To start over, run `make clean`, which deletes .venv."""
 
 
 def needs_pip(pip_settings: str) -> bool:
@@ -34,25 +39,38 @@ def _find_uv() -> str:
     return run_tool("uv", "-c", "import uv; print(uv.find_uv_bin())").strip()
 
 
-def _install_with_uv(uv: str, project: str, lock: str) -> None:
-    options = ["--quiet", "--python", sys.executable, "--reinstall-package", "klamm"]
+def _install_with_uv(uv: str, project: str, lock: str, *, reinstalls: bool) -> None:
+    options = ["--quiet", "--python", sys.executable, "--reinstall-package", "klamm", "--editable", project]
     if lock:
         options += ["--constraint", lock, "--build-constraint", lock]
+    if reinstalls:
+        options.append("--reinstall")
+    if not _has_pip():
+        options.append("pip")
     # Like pip, trust the system's certificates, which include those of a company's proxy.
     settings = {"UV_SYSTEM_CERTS": os.environ.get("UV_SYSTEM_CERTS", "1")}
-    # Debian's Python creates an environment without pip, unless python3-venv is installed.
-    run(uv, "pip", "install", *options, "--editable", project, "pip", cwd=ROOT, env=settings)
+    run(uv, "pip", "install", *options, cwd=ROOT, env=settings)
 
 
-def _install_with_pip(project: str, lock: str) -> None:
+def _install_with_pip(project: str, lock: str, *, reinstalls: bool) -> None:
     # Compiling all modules of all packages would take most of the time.
     install = ["install", "--quiet", "--disable-pip-version-check", "--no-compile"]
     if lock:
         install += ["--constraint", lock]
-    _run_visibly(sys.executable, *pip(), *install, "pip")
+    if _has_pip():
+        _run_visibly(sys.executable, *pip(), *install, "pip")
+    else:  # a downloaded pip would count itself as installed
+        _run_visibly(sys.executable, *pip(), *install, "--ignore-installed", "pip")
     if lock:
         install += ["--build-constraint", lock]  # the locked pip has this option, but Debian's does not
+    if reinstalls:
+        install.append("--ignore-installed")
     _run_visibly(sys.executable, "-m", "pip", *install, "--editable", project)
+
+
+def _has_pip() -> bool:
+    """Return whether the environment has pip. On Debian it has none at first, unless python3-venv is installed."""
+    return find_spec("pip") is not None
 
 
 def _run_visibly(*command: str | Path) -> None:
@@ -61,16 +79,28 @@ def _run_visibly(*command: str | Path) -> None:
 
 
 def install(project: str, lock: str, uv: str) -> None:
-    """Install with uv if that works, and otherwise with pip. Raises Failed."""
+    """Install a project, such as `.[test]`. Raises Failed.
+
+    An interrupted installer leaves incomplete packages that count as installed, so the next call installs all again.
+    """
+    environment = Path(sys.prefix)
+    was_interrupted = any(environment.glob(".installing*"))
+    marker = environment / f".installing{project.removeprefix('.')}"
+    marker.touch()
+    _install_with_uv_or_pip(project, lock, uv, reinstalls=was_interrupted)
+    marker.unlink(missing_ok=True)
+
+
+def _install_with_uv_or_pip(project: str, lock: str, uv: str, *, reinstalls: bool) -> None:
     try:
         if uv == _FIND_UV:
             uv = _find_uv()
         if uv:
-            _install_with_uv(uv, project, lock)
+            _install_with_uv(uv, project, lock, reinstalls=reinstalls)
             return
     except Failed as error:
         print(f"cannot install with uv, so trying pip: {error}", file=sys.stderr)
-    _install_with_pip(project, lock)
+    _install_with_pip(project, lock, reinstalls=reinstalls)
 
 
 def main() -> None:
@@ -83,11 +113,8 @@ def main() -> None:
         parser.error(f"{sys.executable} is not in a virtual environment")
     try:
         install(options.project, options.lock, options.uv)
-    except Failed as error:
-        print(f"the installation has failed: {error}", file=sys.stderr)
-        if options.lock:
-            print("If a locked version is not available for your Python, add LOCK= to make's command.", file=sys.stderr)
-        sys.exit(1)
+    except (Failed, OSError) as error:
+        sys.exit(f"the installation has failed: {error}\n{_ADVICE}")
     except KeyboardInterrupt:
         sys.exit("the installation was interrupted")
 
