@@ -337,6 +337,13 @@ def _port(value: int, names: NormalizedNames) -> Json:
     return "<controller port>" if value == names.controller_port and value > 0 else value
 
 
+def _log_dir(value: Json, names: NormalizedNames) -> Json:
+    # On Windows, Kafka writes a path with backslashes, and klamm with slashes.
+    is_data_dir = value in (names.data_dir, names.data_dir.replace("\\", "/"))
+    is_on_external_server = value and names.brokers
+    return "<data dir>" if is_data_dir or is_on_external_server else value
+
+
 def _host(value: str | None, names: NormalizedNames) -> str | None:
     is_own = value == names.host or any(value == host for host, _ in names.brokers.values())
     return "<host>" if value and is_own else value
@@ -377,7 +384,7 @@ RULES: dict[str, Callable[[Any, NormalizedNames], Json]] = {
     "host": _host,
     **dict.fromkeys(("nodeId", "leaderId", "brokerId", "controllerId", "replicaNodes", "isrNodes"), _node),
     "records": _records,
-    "logDir": lambda value, names: "<data dir>" if value == names.data_dir or (value and names.brokers) else value,
+    "logDir": _log_dir,
     "replicaDirectoryId": lambda value, names: value if value == ZERO_ID else names.name("directory", value),
 }
 """The function that normalizes each field's value."""
