@@ -98,6 +98,7 @@ def lint_imports(root):
     return subprocess.run(command, cwd=root, env=environment, capture_output=True, encoding="utf-8")
 
 
+@pytest.mark.posix("the environment for Wine lacks the program lint-imports")
 @pytest.mark.slow
 def test_the_contracts_hold_with_the_imports_from_tables(tmp_path):
     shutil.copytree(ROOT / "klamm", tmp_path / "klamm", ignore=shutil.ignore_patterns("__pycache__"))

@@ -51,6 +51,7 @@ AS_BOB = {
 }
 
 
+@pytest.mark.posix("it stops klamm with SIGTERM")
 @pytest.mark.parametrize(
     ("brokers", "controllers", "protection", "output"), [(3, 0, [], []), (2, 1, PROTECTED, ["--json"])]
 )

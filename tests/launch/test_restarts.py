@@ -56,6 +56,7 @@ def static(request, filled, tmp_path):
     return tmp_path / "d"
 
 
+@pytest.mark.posix("it stops klamm with SIGTERM")
 @pytest.mark.parametrize("static", ["node-1"], indirect=True)
 def test_the_command_opens_the_earlier_layout_of_the_class(static, tmp_path):
     with started(tmp_path, "--brokers", "3", "--data-dir", "d") as (process, ready):

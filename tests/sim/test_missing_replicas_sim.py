@@ -95,6 +95,7 @@ def test_one_replica_keeps_the_records(lost: tuple[int, ...], is_clean: bool, le
     three.run(scenario)
 
 
+@pytest.mark.posix("its paths have no drive letter")
 @pytest.mark.parametrize("is_restored", [True, False])
 @pytest.mark.parametrize("levels", [None, NO_ELR], ids=str)
 def test_a_partition_that_no_replica_has_waits_for_the_user(is_restored: bool, levels: Any) -> None:

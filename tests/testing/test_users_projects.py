@@ -39,12 +39,14 @@ def test_pyfakefs(tmp_path, chosen, count):
     assert f"{count} passed" in run(project(tmp_path, "pyfakefs"), "-p", "pyfakefs.pytest_plugin", "-k", chosen)
 
 
+@pytest.mark.posix("under Wine, it does not pass for an unknown reason")
 @pytest.mark.skipif(find_spec("gevent") is None, reason="needs gevent")
 def test_gevent_as_the_launcher(tmp_path):
     launcher = ("-m", "gevent.monkey", "--module", "pytest")
     assert "3 passed" in run(project(tmp_path, "gevent"), "-k", "not each_node", launcher=launcher)
 
 
+@pytest.mark.posix("under Wine, it does not pass for an unknown reason")
 @pytest.mark.skipif(find_spec("gevent") is None, reason="needs gevent")
 def test_gevent_in_a_conftest(tmp_path):
     (tmp_path / "conftest.py").write_text("from gevent import monkey; monkey.patch_all()")

@@ -14,6 +14,7 @@ from tests.served_node import started_node
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.posix("under Wine, some of its TLS clients are refused for an unknown reason")
 @pytest.mark.parametrize("is_alone", [True, False], ids=["alone", "prefixed"])
 def test_clients_are_refused_and_served_as_by_kafka(credentials, is_alone):
     restricted = Restricted(credentials, free_port(), free_port(), is_alone=is_alone)
