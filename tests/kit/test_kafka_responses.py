@@ -61,7 +61,7 @@ def test_a_fingerprint_follows_what_a_case_uses(tmp_path, monkeypatch):
         (tmp_path / "made_helper.py").write_text(helper)
         (tmp_path / "made.py").write_text(f"from {cases.__name__}.made_helper import send\n{case}")
         importlib.invalidate_caches()
-        linecache.clearcache()
+        monkeypatch.setattr(linecache, "cache", {})  # clearing it would lose the source of the generated codecs
         try:
             return importlib.reload(fingerprint).fingerprint(importlib.import_module(f"{cases.__name__}.made").one)
         finally:
