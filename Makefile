@@ -35,6 +35,9 @@ INSTALLED_FROM := pyproject.toml $(LOCK) hatch_build.py $(wildcard klamm/native/
 $(shell [ ! -e $(VENV)/.unfinished ] || rm -rf $(VENV))
 ifneq ($(shell $(BIN)/python -c $(IS_NEW_ENOUGH) 2>/dev/null && echo yes),yes)
 $(shell [ ! -e $(VENV)/.created-by-make ] || rm -rf $(VENV))
+# Release 0.3 did not note who had created an environment. One that make has only used is therefore kept under a new name.
+$(shell [ ! -e $(VENV)/.installed ] || { old=$$(mktemp -d $(VENV).old.XXXXXX) && mv $(VENV) $$old && \
+	echo "$(VENV) had no Python 3.11 or newer, and was moved into $$old" >&2; })
 $(if $(wildcard $(VENV)),$(error $(VENV) has no Python 3.11 or newer, and may be your own: remove or rename it))
 endif
 

@@ -97,8 +97,15 @@ def test_the_users_own_environment_is_never_deleted(checkout):
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", checkout / ".venv"], check=True)
     assert installs(checkout)
     (checkout / ".venv/bin/python").unlink()
+    assert installs(checkout)
+    assert len(list(checkout.glob(".venv.old.*/.venv/pyvenv.cfg"))) == 1
+
+
+def test_a_folder_that_make_has_never_used_is_left_alone(checkout):
+    (checkout / ".venv").mkdir()
+    (checkout / ".venv/mine").touch()
     assert "remove or rename it" in make(checkout).stderr
-    assert (checkout / ".venv/pyvenv.cfg").exists()
+    assert (checkout / ".venv/mine").exists()
 
 
 @pytest.mark.parametrize(
