@@ -76,7 +76,11 @@ def _occupy_low_descriptors():
         pass
 
 
+@pytest.hookimpl(tryfirst=True)  # before pytest applies the mark xfail
 def pytest_runtest_setup(item: pytest.Item):
+    is_never_run = any(not mark.kwargs.get("run", True) for mark in item.iter_markers("xfail"))
+    if is_never_run and item.config.getoption("--ci"):
+        pytest.skip("it has the mark xfail(run=False)")
     if sys.platform == "win32" and (mark := item.get_closest_marker("posix")):
         pytest.skip(f"not on Windows: {mark.args[0]}")
 

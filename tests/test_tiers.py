@@ -91,6 +91,7 @@ def test_a_test_must_say_why_ci_leaves_it_out(project, mark):
         ("def test_it(): pytest.importorskip('no_such_package')", False),
         ("@pytest.mark.skipif(True, reason='needs Maven')\ndef test_it(): pass", False),
         ("def test_it(): pytest.skip('not applicable: it has one write')", True),
+        ("@pytest.mark.xfail(run=False)\ndef test_it(): assert 0", False),
         ("@pytest.mark.xfail\ndef test_it(): assert 0", True),
     ],
 )

@@ -76,6 +76,8 @@ def check(releases: Sequence[str], folder: Path, *, runs_all: bool, jobs: int) -
     exceptions = read_exceptions(text, RELEASES)
     slow = [AllowedFailure("", test) for test in tomllib.loads(text).get("slow", ())]
     extended = tomllib.loads(text).get("extended", {})
+    if unknown := extended.keys() - set(RELEASES):
+        raise ValueError(f"[extended] in exceptions.toml names unknown releases: {', '.join(sorted(unknown))}")
     for release in releases:
         trees.extract(release, folder / release)
     current, soak = _fingerprints(ROOT, examples.test_modules(ROOT, is_current=True))
@@ -88,6 +90,8 @@ def check(releases: Sequence[str], folder: Path, *, runs_all: bool, jobs: int) -
         for path, source in generated.items():
             (root / path).write_text(source, "utf-8")
         fingerprints, soak = _fingerprints(root, generated)
+        if unknown := set(extended.get(release, ())) - fingerprints.keys():
+            raise ValueError(f"[extended] in exceptions.toml: {release} has no test {', '.join(sorted(unknown))}")
         own = [each for each in exceptions if each.release == release]
         skipped: dict[str, str] = {}
         if not runs_all:
