@@ -177,10 +177,12 @@ def _serve(orders: IO[bytes], answers: IO[bytes], parent: int) -> None:
         settings = order.settings
         # All threads share one limit. The processes cannot coordinate, so each gets an equal share.
         rate = settings.io_bytes_per_second_max / settings.threads
-        throttle = Throttle(rate, clock.monotonic_ms, lambda seconds: _wait(orders, seconds))
+        throttle = Throttle(rate, clock.monotonic_ms)
 
         def checkpoint(size: int, throttle: Throttle = throttle) -> None:
             throttle.spend(size)
+            if delay_ms := throttle.delay_ms:
+                _wait(orders, delay_ms / 1000)
             if not SYSTEM.has_parent(parent):
                 os._exit(1)  # another node may use the directory by now
 

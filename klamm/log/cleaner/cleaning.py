@@ -1,13 +1,14 @@
 """One compaction pass: builds the offset map from the dirty range, then filters all segments into new ones.
 
-A pass runs off the event loop, and uses only its plan and the disk. Each step merges a group of old segments into one
-cleaned segment, and yields that segment. Before the next step, the caller replaces the old segments with it. The
-`checkpoint` callback runs between chunks. It may raise to abort the pass, or sleep to throttle the pass.
+A pass uses only its plan and the disk, so it can run off the event loop. It merges each group of old segments into one
+cleaned segment, and yields that segment. Before the pass continues, the caller replaces the old segments with it. The
+pass can also pause after each chunk. The `checkpoint` callback counts its I/O, and may raise to abort the pass.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import records
@@ -74,14 +75,19 @@ class CleaningPass:
         self.end_offset = plan.first_dirty_offset
 
     def groups(self) -> Generator[CleanedGroup, None, None]:
-        """Build the offset map, then clean and yield one segment group at a time.
+        """Run `steps` without pausing between chunks."""
+        with closing(self.steps()) as steps:
+            yield from (group for group in steps if group is not None)
+
+    def steps(self) -> Generator[CleanedGroup | None, None, None]:
+        """Build the offset map, then clean and yield one segment group at a time. Yield None after each chunk.
 
         Raises OSError, ProtocolError or CleanedTooLarge if the log cannot be cleaned.
         """
         plan, stats = self._plan, self.stats
         self._map.clear()
         try:
-            self._build_map()
+            yield from self._build_map()
             stats.map_ended_ms = self._now_ms()
             stats.buffer_utilization = self._map.utilization
             self.end_offset = self._map.latest_offset + 1
@@ -99,7 +105,8 @@ class CleaningPass:
             )
             legacy_horizon_ms = self._legacy_horizon_ms()
             for group in group_segments(segments, [self._index_bytes(segment) for segment in segments], plan):
-                yield self._clean_group(cleaner, group, legacy_horizon_ms)
+                cleaned = yield from self._clean_group(cleaner, group, legacy_horizon_ms)
+                yield cleaned
         except (IndexError, ValueError) as error:
             raise CorruptBatch(f"cannot read the records: {error}") from error
         finally:
@@ -130,7 +137,7 @@ class CleaningPass:
         clean = [segment for segment in self._plan.segments if segment.base_offset < self._plan.first_dirty_offset]
         return self._modified_ms(clean[-1]) - self._plan.delete_retention_ms if clean else 0
 
-    def _read(self, segment: PlannedSegment, use: Callable[[bytes], int], position: int = 0) -> None:
+    def _read(self, segment: PlannedSegment, use: Callable[[bytes], int], position: int = 0) -> Iterator[None]:
         """Read a segment in chunks, and pass each chunk to the callback `use`.
 
         The callback returns how many bytes of whole batches it has consumed.
@@ -153,12 +160,13 @@ class CleaningPass:
                 if not used:
                     raise CorruptBatch(f"{file.path} ends with an incomplete batch at {position}")
                 position += used
+                yield
         finally:
             file.close()
 
     # -- the offset map --
 
-    def _build_map(self) -> None:
+    def _build_map(self) -> Iterator[None]:
         plan = self._plan
         dirty = [segment for segment in plan.segments if segment.base_offset < plan.upper_bound_offset]
         later = [segment.base_offset for segment in dirty[1:]] + [plan.upper_bound_offset]
@@ -169,7 +177,7 @@ class CleaningPass:
         for segment, end_offset in pairs:
             mapper = _Mapper(self._map, plan.first_dirty_offset, transactions, self.stats)
             try:
-                self._read(segment, mapper.use)
+                yield from self._read(segment, mapper.use)
             except _Full:
                 return
             # The map is complete up to the segment's end, even if compaction has removed its last offsets.
@@ -177,7 +185,9 @@ class CleaningPass:
 
     # -- the cleaned segments --
 
-    def _clean_group(self, cleaner: BatchCleaner, group: list[PlannedSegment], legacy_horizon_ms: int) -> CleanedGroup:
+    def _clean_group(
+        self, cleaner: BatchCleaner, group: list[PlannedSegment], legacy_horizon_ms: int
+    ) -> Generator[None, None, CleanedGroup]:
         plan = self._plan
         cleaner.transactions.retained = []
         cleaned = CleanedSegment(self._disk, plan.directory, group[0].base_offset, plan.index_interval_bytes)
@@ -193,7 +203,7 @@ class CleaningPass:
                     self._checkpoint(cleaned.size - before)
                     return used
 
-                self._read(segment, use)
+                yield from self._read(segment, use)
             suffixes = cleaned.finish(cleaner.transactions.retained, modified_ms)
         except BaseException:
             cleaned.remove()

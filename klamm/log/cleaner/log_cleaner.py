@@ -1,15 +1,16 @@
 """The log cleaner: schedules compaction passes on the cleaner threads, and swaps in the cleaned segments.
 
 All decisions are made on the event loop. Each round chooses the dirtiest log, whose pass then runs step by step on a
-cleaner thread. After each step, the event loop replaces the old segments with the cleaned segment, unless the log has
+cleaner thread. The event loop replaces old segments with their cleaned segment, unless the log or its settings have
 changed since the pass was planned. If a partition is deleted, truncated or taken offline, that operation does not wait
 for the running pass. The pass is aborted instead.
+
+An in-memory broker runs the steps on the event loop. So steps are short, and a throttled pass waits on a timer.
 """
 
 from __future__ import annotations
 
 import logging
-import threading
 import weakref
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
@@ -19,8 +20,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.cleaner import metrics as cleaner_metrics
 from klamm.log.cleaner.candidates import Candidates, CleanOffsets
 from klamm.log.cleaner.metrics import CleanerMetrics
-from klamm.log.cleaner.plan import ChildEnded, CleanerSettings, Dirtiness, check_map_size, prepare_plan
-from klamm.log.cleaner.throttle import Throttle
+from klamm.log.cleaner.plan import ChildEnded, CleanerSettings, Dirtiness, check_map_size, pass_settings, prepare_plan
+from klamm.log.cleaner.throttle import CHECK_INTERVAL_MS, Throttle
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import is_busy
 from klamm.log.disk.log_dir import RETRY_MS
@@ -50,6 +51,8 @@ CHILD_FROM_BYTES: Final = 2 << 20
 
 Smaller passes run on the cleaner thread, because starting a child process would take longer than the pass.
 """
+STEP_BYTES: Final = 1 << 16
+"""The amount of I/O after which a pass in this process returns to the event loop."""
 _SWAP_ATTEMPTS: Final = 20
 """The maximum number of attempts to swap in a cleaned segment.
 
@@ -108,19 +111,39 @@ class RunningPass:
         self.segments = {segment.base_offset: (segment, segment.size) for segment in segments}
         """The segments that are not replaced yet, with their sizes at the start of the pass."""
         self.run: CleaningPass | ChildPass
-        self.steps: Generator[CleanedGroup, None, None] = _no_groups()
+        self.steps: Generator[CleanedGroup | None, None, None] = _no_groups()
         self.group: CleanedGroup | None = None
+        """The cleaned segment that the last step has finished, if any."""
+        self.step_bytes = 0
+        """The bytes that the last step has read and written."""
+        self.pause: Timer | None = None
+        """The timer for the next step, while the pass is between two steps."""
+        self.is_finished = False
         self.is_aborted = False
+        self._settings = pass_settings(log.config)
+
+    @property
+    def has_old_settings(self) -> bool:
+        """Whether the topic's settings have changed, so that the pass might remove records that must now be kept."""
+        return pass_settings(self.log.config) != self._settings
+
+    @property
+    def must_stop(self) -> bool:
+        return self.is_aborted or self.has_old_settings
 
     def step(self) -> None:
-        """Clean the next segment group. This runs on the cleaner thread.
+        """Clean until a segment group is finished or STEP_BYTES are spent. This runs on the cleaner thread.
 
         After the last group, the log's directory is synced. Without that sync, a crash could undo the renames of
         segments that the cleaner checkpoint already declares clean.
         """
-        self.group = next(self.steps, None)
-        if self.group is None:
-            self.log.log_dir.disk.fsync_directory(self.log.directory)
+        self.step_bytes = 0
+        for group in self.steps:
+            self.group = group
+            if group is not None or self.step_bytes >= STEP_BYTES:
+                return
+        self.log.log_dir.disk.fsync_directory(self.log.directory)
+        self.is_finished = True
 
     def is_as_planned(self) -> bool:
         """Return whether the segments that the pass has yet to replace are still in the log, with unchanged sizes.
@@ -149,13 +172,11 @@ class LogCleaner:
         log_dirs: LogDirs,
         settings: CleanerSettings,
         new_thread: Callable[[str], IoThread],
-        wait: Callable[[float], object] | None = None,
         new_child: Callable[[], CleanerChild] | None = None,
     ) -> None:
         """Create the cleaner without starting its threads.
 
         - `new_thread(name)` creates a cleaner thread.
-        - `wait(seconds)` replaces the throttle's blocking sleep in tests.
         - `new_child()` creates a child process for large passes. A child process works only with the real disk.
         """
         self._log_dirs = log_dirs
@@ -163,10 +184,7 @@ class LogCleaner:
         self.settings = settings
         self._new_thread = new_thread
         self._new_child = new_child
-        self._stopping = threading.Event()
-        self._throttle = Throttle(
-            settings.io_bytes_per_second_max, self._clock.monotonic_ms, wait or self._stopping.wait
-        )
+        self._throttle = Throttle(settings.io_bytes_per_second_max, self._clock.monotonic_ms)
         self._workers: list[CleanerWorker] = []
         self._is_running = False
         self.offsets = CleanOffsets(log_dirs)
@@ -205,11 +223,11 @@ class LogCleaner:
         if settings == self.settings:
             return
         self.settings = settings
-        self._throttle.bytes_per_second = settings.io_bytes_per_second_max
         if self._is_running:
             self._stop_workers()
             self.metrics.dead_thread_count = 0
             self._start_workers()
+        self._throttle = Throttle(settings.io_bytes_per_second_max, self._clock.monotonic_ms)
 
     def close(self) -> None:
         """Abort running passes and stop the threads."""
@@ -220,10 +238,13 @@ class LogCleaner:
         workers, self._workers = self._workers, []
         for worker in workers:
             worker.stop()
-        self._stopping.set()
         for worker in workers:
             worker.close()
-        self._stopping.clear()
+            cleaning = worker.cleaning
+            if cleaning is not None and cleaning.pause is not None:
+                # Remove its unfinished files now, while the node still owns the directory.
+                cleaning.pause.cancel()
+                self._advance(worker, cleaning)
 
     # -- log changes --
 
@@ -371,10 +392,8 @@ class LogCleaner:
         running = weakref.proxy(cleaning)  # it holds the run, which holds `spend`
 
         def spend(size: int) -> None:
-            if running.is_aborted:
-                raise CleaningAborted
-            self._throttle.spend(size)
-            if running.is_aborted:
+            running.step_bytes += size
+            if running.must_stop:
                 raise CleaningAborted
 
         try:
@@ -383,7 +402,18 @@ class LogCleaner:
             self._ended(worker, cleaning, error)
             return
         cleaning.steps = self._steps(worker, cleaning, make, spend)
-        self._advance(worker, cleaning)
+        log.jobs.finished().then(lambda _: self._store_recovery_point(worker, cleaning))
+
+    def _store_recovery_point(self, worker: CleanerWorker, cleaning: RunningPass) -> None:
+        """Checkpoint the recovery point, then start the pass.
+
+        Recovery takes a gap above the stored recovery point for lost records, so the pass must not leave one there.
+        """
+        if cleaning.must_stop:
+            self._ended(worker, cleaning, CleaningAborted())
+        else:
+            written = cleaning.log.log_dir.checkpoints.write((checkpoint.RECOVERY_POINT,))
+            written.then(lambda _: self._advance(worker, cleaning))
 
     def _steps(
         self,
@@ -391,13 +421,14 @@ class LogCleaner:
         cleaning: RunningPass,
         make: Callable[[], CleaningPlan],
         spend: Callable[[int], None],
-    ) -> Generator[CleanedGroup, None, None]:
+    ) -> Generator[CleanedGroup | None, None, None]:
         """Run the pass in this process or in a child process. Runs on the cleaner thread."""
         planned, now_ms = make(), self._clock.monotonic_ms
         swap.remove_cleaned(cleaning.log.log_dir.disk, planned.directory)  # leftovers that were in use earlier
         if self._new_child is not None and sum(segment.size for segment in planned.segments) >= CHILD_FROM_BYTES:
             worker.child = worker.child or self._new_child()
             cleaning.run = worker.child.run(planned, self.settings, spend, now_ms)
+            yield from cleaning.run.groups()
         else:
             with importing():
                 from klamm.log.cleaner.cleaning import CleaningPass
@@ -405,21 +436,33 @@ class LogCleaner:
 
             if worker.map is None:
                 worker.map = OffsetMap(self.settings.map_bytes, self.settings.load_factor)
-            disk, chunk_bytes = cleaning.log.log_dir.disk, self.settings.chunk_bytes
+            disk = cleaning.log.log_dir.disk
+            chunk_bytes = min(self.settings.chunk_bytes, STEP_BYTES)
             cleaning.run = CleaningPass(
                 disk, planned, worker.map, chunk_bytes=chunk_bytes, checkpoint=spend, now_ms=now_ms
             )
-        yield from cleaning.run.groups()
+            yield from cleaning.run.steps()
 
     def _advance(self, worker: CleanerWorker, cleaning: RunningPass) -> None:
-        if cleaning.is_aborted:
+        cleaning.pause = None
+        if cleaning.must_stop or not self._is_current(cleaning):
             self._ended(worker, cleaning, CleaningAborted())
+        elif self._throttle.delay_ms:
+            self._pause(worker, cleaning)
         else:
             worker.thread.submit(cleaning.step, lambda error: self._stepped(worker, cleaning, error))
 
+    def _pause(self, worker: CleanerWorker, cleaning: RunningPass) -> None:
+        # A low rate can delay a pass for hours. It must notice sooner that it was aborted.
+        delay_ms = min(self._throttle.delay_ms, CHECK_INTERVAL_MS)
+        cleaning.pause = self._clock.call_later(delay_ms, lambda: self._advance(worker, cleaning))
+
     def _stepped(self, worker: CleanerWorker, cleaning: RunningPass, error: Exception | None) -> None:
-        if error is not None or cleaning.group is None:
+        self._throttle.spend(cleaning.step_bytes)
+        if error is not None or cleaning.is_finished:
             self._ended(worker, cleaning, error)
+        elif cleaning.group is None:
+            self._pause(worker, cleaning)
         else:
             self._swap(worker, cleaning, _SWAP_ATTEMPTS)
 
@@ -437,7 +480,7 @@ class LogCleaner:
         """Replace the original segments with the cleaned one, unless they have changed."""
         group, log = cleaning.group, cleaning.log
         assert group is not None
-        if cleaning.is_aborted or not self._is_valid(cleaning):
+        if cleaning.must_stop or not self._is_valid(cleaning):
             self._on_thread(worker, partial(swap.remove_cleaned, log.log_dir.disk, log.directory))
             self._ended(worker, cleaning, CleaningAborted())
             return
@@ -453,7 +496,7 @@ class LogCleaner:
         for segment in old:
             del cleaning.segments[segment.base_offset]
         log.log_dir.delete_later(deleted, log.config.file_delete_delay_ms)
-        self._clock.call_soon(lambda: self._advance(worker, cleaning))
+        self._pause(worker, cleaning)
 
     def _is_current(self, cleaning: RunningPass) -> bool:
         log = cleaning.log
@@ -488,9 +531,9 @@ class LogCleaner:
         if not worker.is_stopped:
             if log.config.is_compact and self._is_current(cleaning):
                 self._apply_retention(log, self._kafka_clock.time_ms())
-            worker.lane.do(
-                self._guarded(worker, self._after_pass(worker, self.settings.backoff_ms if error is not None else 0))
-            )
+            needs_backoff = error is not None and not cleaning.has_old_settings
+            delay_ms = self.settings.backoff_ms if needs_backoff else 0
+            worker.lane.do(self._guarded(worker, self._after_pass(worker, delay_ms)))
 
     def _after_pass(self, worker: CleanerWorker, delay_ms: float) -> Iterator[None]:
         yield from self._delete_old_segments()

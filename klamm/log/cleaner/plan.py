@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
-from klamm.log.log_config import INT64_MAX
+from klamm.log.log_config import INT64_MAX, LogConfig
 from klamm.runtime.advances import Advances
 from klamm.tuples import NamedTuple
 
@@ -175,6 +175,20 @@ def lag_delays_ms(log: PartitionLog, checkpoint: int, now_ms: int) -> Iterator[i
 def is_due(log: PartitionLog, dirt: Dirtiness) -> bool:
     """Return whether a log needs a pass, because it is dirty enough or has been dirty for too long."""
     return (dirt.delay_ms > 0 and dirt.cleanable_bytes > 0) or dirt.ratio > log.config.min_cleanable_dirty_ratio
+
+
+def pass_settings(config: LogConfig) -> tuple[float, ...]:
+    """Return the topic settings that decide whether a pass runs, what it removes, and what it writes."""
+    return (
+        config.is_compact,
+        config.min_cleanable_dirty_ratio,
+        config.min_compaction_lag_ms,
+        config.max_compaction_lag_ms,
+        config.delete_retention_ms,
+        config.segment_bytes,
+        config.segment_index_bytes,
+        config.index_interval_bytes,
+    )
 
 
 def prepare_plan(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[], CleaningPlan]:

@@ -2,36 +2,29 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 from typing import Final
 
 CHECK_INTERVAL_MS: Final = 300.0
+"""The time over which the rate is averaged, as in Kafka. An idle cleaner saves up no more allowance than that."""
 
 
 class Throttle:
-    """Limits the I/O rate by blocking in `spend`. Like Kafka, it checks the rate every 300 ms."""
+    """Computes how long the cleaner must pause to stay within its I/O rate. The caller does the waiting."""
 
-    def __init__(self, bytes_per_second: float, now_ms: Callable[[], float], wait: Callable[[float], object]) -> None:
-        """Create a throttle. `now_ms` is a monotonic clock, and `wait(seconds)` blocks the calling thread."""
-        self.bytes_per_second = bytes_per_second
-        """The limit, which may be changed at any time."""
+    def __init__(self, bytes_per_second: float, now_ms: Callable[[], float]) -> None:
+        """Create a throttle. `now_ms` is a monotonic clock."""
+        # The setting accepts any number. A rate that is not positive sets no limit.
+        self._bytes_per_second = max(bytes_per_second, 1.0) if bytes_per_second > 0 else float("inf")
         self._now_ms = now_ms
-        self._wait = wait
-        self._since_ms = now_ms()
-        self._spent_bytes = 0
-        self._lock = threading.Lock()
+        self._resume_ms = now_ms() - CHECK_INTERVAL_MS
 
     def spend(self, size: int) -> None:
-        """Count `size` bytes of I/O, and sleep if the rate is exceeded. Called on a cleaner thread."""
-        with self._lock:
-            self._spent_bytes += size
-            now_ms = self._now_ms()
-            elapsed_ms = now_ms - self._since_ms
-            if elapsed_ms <= CHECK_INTERVAL_MS or not self._spent_bytes:
-                return
-            due_ms = self._spent_bytes / self.bytes_per_second * 1000
-            if due_ms > elapsed_ms:
-                self._wait((due_ms - elapsed_ms) / 1000)
-            self._since_ms = self._now_ms()
-            self._spent_bytes = 0
+        """Count `size` bytes of I/O."""
+        start_ms = max(self._resume_ms, self._now_ms() - CHECK_INTERVAL_MS)
+        self._resume_ms = start_ms + size / self._bytes_per_second * 1000
+
+    @property
+    def delay_ms(self) -> int:
+        """The time until the next I/O is allowed."""
+        return int(max(self._resume_ms - self._now_ms(), 0))

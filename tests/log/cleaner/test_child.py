@@ -197,9 +197,7 @@ from klamm.runtime.advances import Advances
 
 class Printed(subprocess.Popen):
     def __init__(self, command, **kwargs):
-        # Otherwise a quick pass ends before the first check of the limit.
-        check_at_once = "from klamm.log.cleaner import throttle; throttle.CHECK_INTERVAL_MS = 0; "
-        super().__init__([*command[:-1], check_at_once + command[-1]], **kwargs)
+        super().__init__(command, **kwargs)
         print(self.pid, flush=True)
 
 subprocess.Popen = Printed

@@ -9,59 +9,22 @@ import pytest
 
 from klamm.log.cleaner.offset_map import KEY_BYTES_MAX, OffsetMap, map_key
 from klamm.log.cleaner.throttle import Throttle
+from tests.clock import FakeClock
 
 pytestmark = pytest.mark.slow
 
 
-class Waiting:
-    """A clock that waits advance."""
-
-    def __init__(self) -> None:
-        self.now_ms = 0.0
-        self.waits: list[float] = []
-
-    def wait(self, seconds: float) -> None:
-        self.waits.append(seconds)
-        self.now_ms += seconds * 1000
-
-    def throttle(self, bytes_per_second: float) -> Throttle:
-        return Throttle(bytes_per_second, lambda: self.now_ms, self.wait)
-
-
-@pytest.mark.parametrize(("rate", "seconds"), [(1e6, 10.0), (5e6, 2.0), (1e9, 1.0)])
+@pytest.mark.parametrize(("rate", "seconds"), [(1e6, 9.7), (5e6, 1.7), (1e9, 1.0), (float("inf"), 1.0), (0, 1.0)])
 def test_the_rate_is_kept(rate: float, seconds: float) -> None:
-    clock = Waiting()
-    throttle = clock.throttle(rate)
+    clock = FakeClock()
+    throttle = Throttle(rate, clock.monotonic_ms)
+    clock.advance(60_000)  # only the last 300 ms count as allowance
+    start_ms = clock.monotonic_ms()
     for _ in range(100):  # ten million bytes, which alone take a second
-        clock.now_ms += 10
+        clock.advance(10)
         throttle.spend(100_000)
-    assert clock.now_ms / 1000 == pytest.approx(seconds, rel=0.35 if rate < 1e9 else 0.01)
-    assert all(wait > 0 for wait in clock.waits)
-
-
-def test_without_a_limit_nothing_waits() -> None:
-    clock = Waiting()
-    throttle = clock.throttle(float("inf"))
-    for _ in range(100):
-        clock.now_ms += 301
-        throttle.spend(1 << 40)
-    assert clock.waits == []
-
-
-def test_the_rate_is_looked_at_every_300_ms() -> None:
-    clock = Waiting()
-    throttle = clock.throttle(1000)
-    throttle.spend(1_000_000)
-    clock.now_ms += 300
-    throttle.spend(0)
-    assert clock.waits == []
-    clock.now_ms += 1
-    throttle.spend(0)
-    assert clock.waits == [pytest.approx(1000 - 0.301)]
-    throttle.bytes_per_second = 2000.0
-    clock.now_ms += 400
-    throttle.spend(2000)
-    assert clock.waits[1:] == [pytest.approx(0.6)]
+        clock.advance(throttle.delay_ms)
+    assert (clock.monotonic_ms() - start_ms) / 1000 == pytest.approx(seconds, rel=0.01)
 
 
 # -- the map --

@@ -42,7 +42,6 @@ class Cleaning:
     def __init__(
         self, harness: LogHarness, config: dict[str, Any] | None = None, *, thread: IoThread | None = None,
         settings: CleanerSettings = SETTINGS, paths: tuple[str, ...] = ("/data",),
-        wait: Callable[[float], object] | None = None,
     ) -> None:  # fmt: skip
         self.harness = harness
         self.dirs: LogDirs = harness.dirs(*paths)
@@ -58,7 +57,7 @@ class Cleaning:
             self.threads.append(name)
             return InlineIo() if thread is None else thread
 
-        self.cleaner = self.dirs.cleaner = LogCleaner(self.dirs, settings, new_thread, wait)
+        self.cleaner = self.dirs.cleaner = LogCleaner(self.dirs, settings, new_thread)
         self.cleaner.start()
 
     def log(self, topic: str = "t", **config: Any) -> PartitionLog:
@@ -528,8 +527,7 @@ def test_an_error_of_the_disk_takes_the_directory_offline(cleaning: Cleaning, mo
 
 
 def test_settings_change_live(harness: LogHarness) -> None:
-    waits: list[float] = []
-    cleaning = Cleaning(harness, wait=waits.append)
+    cleaning = Cleaning(harness)
     cleaning.cleaner.reconfigure(SETTINGS)
     assert cleaning.threads == ["klamm-cleaner-0"], "nothing has changed"
     cleaning.cleaner.reconfigure(SETTINGS._replace(threads=2, backoff_ms=400, io_bytes_per_second_max=100.0))
@@ -539,12 +537,71 @@ def test_settings_change_live(harness: LogHarness) -> None:
     cleaning.write(log, "abcabcabcabcxyz")
     harness.clock.advance(399)
     assert keys(log) == "abcabcabcabcxyz"
-    harness.clock.advance(1)
-    assert keys(log) == "abcxyz"
-    assert waits and min(waits) > 1, "thousands of bytes at 100 a second"
+    harness.clock.advance(30_000)
+    assert cleaning.cleaner.in_progress, "thousands of bytes at 100 a second, and the event loop runs meanwhile"
+    harness.clock.advance(60_000)
+    assert keys(log) == "abcxyz" and not cleaning.cleaner.in_progress
     cleaning.cleaner.close()
     cleaning.dirs.directories[0].release()  # cancels the delayed deletes
     assert harness.clock.pending == 0
+
+
+@pytest.mark.parametrize(
+    "change", [{"cleanup.policy": "delete"}, {"min.compaction.lag.ms": 10**9}, {"min.cleanable.dirty.ratio": 1}]
+)
+def test_a_running_pass_keeps_what_a_new_setting_keeps(harness: LogHarness, change: dict[str, Any]) -> None:
+    thread = DeferredIo()
+    cleaning = Cleaning(harness, thread=thread)
+    log = cleaning.log()
+    cleaning.write(log, "abcabcabcabcxyz")
+    cleaning.pass_over()
+    assert cleaning.cleaner.in_progress
+    log.configure(LogConfig(cleaning.config | change))
+    for _ in range(10):
+        thread.run_all()
+        cleaning.pass_over()
+    assert keys(log) == "abcabcabcabcxyz" and not cleaning.cleaner.in_progress
+
+
+def test_a_running_pass_gives_tombstones_their_new_retention(harness: LogHarness) -> None:
+    thread = DeferredIo()
+    cleaning = Cleaning(harness, {"delete.retention.ms": 0}, thread=thread)
+    log = cleaning.log()
+    harness.append(log, memoryview(bytearray(build_batch([Record(0, START_MS, b"t", None)], base_offset=0))))
+    log.roll()
+    cleaning.pass_over()
+    log.configure(LogConfig(cleaning.config | {"delete.retention.ms": 10**9}))
+    for _ in range(20):
+        cleaning.write(log, "a")
+        thread.run_all()
+        cleaning.pass_over()
+    assert cleaning.cleaner.metrics.runs > 2 and keys(log).startswith("t")
+
+
+@pytest.mark.parametrize("paused_ms", [1000, 250_000], ids=["while mapping", "while writing"])
+def test_lifting_the_throttle_ends_a_pause(harness: LogHarness, paused_ms: int) -> None:
+    slow = SETTINGS._replace(io_bytes_per_second_max=1000.0)
+    cleaning = Cleaning(harness, {"internal.segment.bytes": 1 << 20}, settings=slow)
+    log = cleaning.log()
+    cleaning.write(log, "ab" * 10, size=10_000)
+    log.roll()
+    harness.clock.advance(paused_ms)
+    assert cleaning.cleaner.in_progress and keys(log) == "ab" * 10
+    cleaning.cleaner.reconfigure(SETTINGS)
+    assert not [name for name in harness.disk.list_directory(log.directory) if name.endswith(".cleaned")]
+    harness.clock.advance(0)
+    assert keys(log) == "ab"
+
+
+def test_the_gaps_of_an_interrupted_pass_are_not_taken_for_lost_records(harness: LogHarness) -> None:
+    thread = DeferredIo()
+    cleaning = Cleaning(harness, thread=thread)
+    cleaning.write(cleaning.log(), "abcabcabcabcxyz")
+    cleaning.pass_over()
+    thread.run_one()
+    cleaning.dirs.directories[0].release()
+    log = Cleaning(harness).log()
+    assert (keys(log), log.take_gap()) == ("abcabcabcxyz", None)
 
 
 def test_a_cleaner_that_dies_is_counted_and_replaced_by_a_change(
