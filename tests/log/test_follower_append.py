@@ -75,6 +75,26 @@ def test_nothing_of_a_later_epoch_than_it_fetched_in(harness: Any, epoch: int | 
         assert log.epochs.entries() == [(4, 0)]
 
 
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_an_empty_log_takes_the_batch_in_which_it_starts(harness: Any, is_restarted: bool) -> None:
+    log = harness.open()
+    log.truncate_fully(5)
+    if is_restarted:
+        log = harness.open()
+    batch = harness.batch(10, producer_id=1, producer_epoch=0, base_sequence=0)
+    records.set_offset_and_epoch(batch, 0, 3)
+    with pytest.raises(KafkaError, match="expected 5"):
+        log.append_as_follower(harness.batch(5))
+    log.append_as_follower(batch)
+    for each in log, harness.open(log_start_offset=5):
+        assert (each.log_start_offset, each.log_end_offset) == (5, 10)
+        assert each.epochs.entries() == [(3, 5)]
+        assert each.producers.producers[1].last_sequence == 9
+        assert each.read(5, 1000, max_offset=10).data == batch
+    with pytest.raises(KafkaError, match="expected 10"):
+        log.append_as_follower(harness.batch(12))
+
+
 def state(log: Any) -> Any:
     producers = {
         entry.producer_id: (entry.producer_epoch, entry.last_sequence, entry.last_offset)

@@ -112,6 +112,7 @@ class PartitionLog:
         "producers",
         "reader",
         "segments",
+        "synced_start_offset",
         "topic",
         "topic_id",
         "truncation",
@@ -152,6 +153,8 @@ class PartitionLog:
         self.epochs = epochs
         self.producers = producers
         self.log_start_offset = log_start_offset
+        self.synced_start_offset = log_start_offset
+        """The highest log start offset that is known to survive a crash. See `sync_log_start`."""
         self.log_end_offset = self.next_offset = log_end_offset
         self.high_watermark = self.last_stable_offset = log_start_offset
         self.gap_offset = gap_offset
@@ -332,20 +335,36 @@ class PartitionLog:
         `leader_epoch` is the epoch of the fetch request. Batches from later epochs are ignored, and so is an incomplete
         last batch. The caller must not modify `batches` until the result's `written` reply resolves.
 
-        Raises KafkaError without appending anything: CORRUPT_MESSAGE if a batch is damaged or starts below the log end
-        offset, or KAFKA_STORAGE_ERROR.
+        Raises KafkaError without appending anything: CORRUPT_MESSAGE if a batch is damaged or overlaps the log, or
+        KAFKA_STORAGE_ERROR.
         """
-        valid = validation.replicated_batches(batches, self.next_offset, leader_epoch, f"{self.topic}-{self.partition}")
+        first_offset = self._first_offset_to_copy(batches)
+        valid = validation.replicated_batches(batches, first_offset, leader_epoch, f"{self.topic}-{self.partition}")
         if not valid:
             return None
         if self.log_dir.failure is not None:
             raise self.log_dir.storage_error()
+        if first_offset < self.next_offset:
+            self._restart(first_offset, self.log_start_offset, wait=False)
         if not self.truncation.cuts:
             last_offset, written = self._append_fetched(batches, valid)
         else:  # the log was truncated, but not its files
             last_offset = valid[-1].last_offset
             written = self.truncation.append_when_cut(lambda: self._append_fetched(batches, valid)[1])
         return Appended(valid[0].base_offset, last_offset, -1, self.log_start_offset, written)
+
+    def _first_offset_to_copy(self, batches: Buffer) -> int:
+        """Return the lowest offset at which the fetched `batches` may begin.
+
+        That is the next offset, unless the log is empty and starts inside the first batch. For example, after
+        DeleteRecords has deleted half of a batch with offsets 0 to 9, a new replica starts at 5 but gets all of it.
+        """
+        is_empty = self.log_start_offset == self.next_offset and not self.has_pending_writes
+        if is_empty:
+            first = next(records.batches(batches), None)
+            if first is not None and 0 <= first.base_offset < self.next_offset <= first.last_offset:
+                return first.base_offset
+        return self.next_offset
 
     def _append_fetched(self, batches: Buffer, valid: list[records.Batch]) -> tuple[int, Reply[None] | None]:
         try:
@@ -377,7 +396,7 @@ class PartitionLog:
                     segment = self.roll(batch.base_offset)
                     position, first_offset = segment.size, batch.base_offset
                 if batch.partition_leader_epoch != self.epochs.latest_epoch:
-                    self.epochs.assign(batch.partition_leader_epoch, batch.base_offset)
+                    self.epochs.assign(batch.partition_leader_epoch, max(batch.base_offset, self.log_start_offset))
                 segment.append(size, last_offset, max_timestamp)
                 if batch.producer_id >= 0:  # the leader has checked the producer
                     producer = batch.producer_id, batch.producer_epoch, batch.base_sequence
@@ -632,6 +651,25 @@ class PartitionLog:
             self.epochs.truncate_from_start(offset)
             self.producers.on_log_start_offset(offset)
             self.update_last_stable_offset()
+
+    def sync_log_start(self) -> Reply[None]:
+        """Checkpoint the log start offset, so that deleted records stay deleted after a crash.
+
+        The reply resolves when `synced_start_offset` has advanced, or fails with KAFKA_STORAGE_ERROR.
+        """
+        offset = self.log_start_offset
+        reply: Reply[None] = Reply()
+
+        def written(error: Exception | None) -> None:
+            if error is None:
+                self.synced_start_offset = min(offset, self.log_start_offset)  # a truncation may have lowered it
+            reply.resolve(error)
+
+        if offset == self.synced_start_offset:
+            reply.resolve(None)
+        else:
+            self.log_dir.checkpoints.write([checkpoint.LOG_START_OFFSET]).then(written)
+        return reply
 
     def end_offset_for_epoch(self, epoch: int) -> tuple[int, int]:
         """Return (the largest known epoch up to `epoch`, its end offset), or (-1, -1) (KIP-101, KIP-279)."""
@@ -943,11 +981,15 @@ class PartitionLog:
 
         `wait` works as in `truncate_to`.
         """
+        self._restart(offset, offset, wait=wait)
+
+    def _restart(self, base_offset: int, offset: int, *, wait: bool) -> None:
+        """Replace all segments by an empty one at `base_offset`, and let the log start and end at `offset`."""
         self._check_no_pending_writes()
         if self.log_dir.failure is not None:
             raise self.log_dir.storage_error()
         removed, now_ms = list(self.segments), self.log_dir.clock.time_ms()
-        last = LogSegment(self.log_dir.disk, self.directory, offset, 0, now_ms)
+        last = LogSegment(self.log_dir.disk, self.directory, base_offset, 0, now_ms)
         last.reset()
         last.is_preallocated = self.config.preallocated_bytes > 0
         self.segments.remove(removed)
@@ -955,6 +997,8 @@ class PartitionLog:
         self.epochs.clear()
         self.producers.clear()
         cut = self._shorten(removed, last, offset, offset)
+        if base_offset < offset:
+            cut.checkpoints.append(checkpoint.LOG_START_OFFSET)  # the segment's name no longer shows the start
         cut.preallocated_bytes = self.config.preallocated_bytes
         self.truncation.add(cut, wait=wait)
 
@@ -972,6 +1016,7 @@ class PartitionLog:
         self.reader.forget_positions()
         self.next_offset = self.log_end_offset = end_offset
         self.log_start_offset = start_offset
+        self.synced_start_offset = min(self.synced_start_offset, start_offset)
         self.high_watermark = max(start_offset, min(self.high_watermark, end_offset))
         self.epochs.truncate_from_end(end_offset)
         self.flushing.truncated(end_offset)

@@ -220,7 +220,8 @@ class _FollowerFetch:
             total += size
             left = max(0, left - size)
             is_diverging = data.diverging_epoch.epoch >= 0
-            if data.error_code or is_diverging or 0 <= cached.log_start_offset < data.log_start_offset:
+            known_start = max(cached.log_start_offset, cached.follower_log_start)
+            if data.error_code or is_diverging or 0 <= known_start < data.log_start_offset:
                 is_urgent = True
             if (
                 not self._incremental

@@ -40,12 +40,16 @@ class FollowerPartition(CachedPartition):
         self.session = session
         self.partition: Partition | None = None
         self.leader_epoch = requested.current_leader_epoch
+        self.fetch_offset = requested.fetch_offset
         super().__init__(topic, requested)
 
     def update(self, requested: FetchRequest.FetchTopic.FetchPartition) -> None:
-        if requested.current_leader_epoch != self.leader_epoch:
-            # The follower discards a response from before the new epoch, so the next one must have the offsets again.
+        # A follower ignores the offsets in a response if it diverges, or if it has begun to fetch the partition anew
+        # in the meantime. Only progress in the same epoch shows that it has used them. Otherwise they are sent again.
+        if requested.fetch_offset <= self.fetch_offset or requested.current_leader_epoch != self.leader_epoch:
             self.high_watermark = -1
+            if requested.log_start_offset >= 0:
+                self.log_start_offset = requested.log_start_offset
         super().update(requested)
         self.follower_log_start = requested.log_start_offset
 

@@ -10,7 +10,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from klamm.kproto.request import RequestContext
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Pace, Work
+from klamm.runtime.steps import Pace, Work, waited
 from klamm.server.broker import Broker
 from klamm.server.replication.partition import Partition
 from klamm.server.topic_listing import INTERNAL_TOPICS
@@ -49,11 +49,33 @@ def handle(
                     raise KafkaError(errors.INVALID_TOPIC_EXCEPTION, "records of internal topics cannot be deleted")
                 partition = broker.replicas.get(name, index)
                 result.low_watermark = partition.delete_records(offset)
-                if partition.low_watermark < result.low_watermark:
-                    deleting.append((result, partition))
+                deleting.append((result, partition))
             except KafkaError as error:
                 result.error_code = error.code
-    return _when_deleted(broker.clock, request.timeout_ms, response, deleting) if deleting else response
+    unreplicated = yield from _sync(deleting)
+    return _when_deleted(broker.clock, request.timeout_ms, response, unreplicated) if unreplicated else response
+
+
+def _sync(deleting: list[tuple[Result, Partition]]) -> Work[list[tuple[Result, Partition]]]:
+    """Checkpoint the new log start offsets, and return the deletions that must still wait for followers.
+
+    The request's timeout does not apply here, because in Kafka it only limits the wait for followers.
+    """
+    syncs = []
+    for _, partition in deleting:
+        syncs.append(partition.log.sync_log_start())  # started together, so that they share a write
+        yield
+    unreplicated = []
+    for (result, partition), synced in zip(deleting, syncs, strict=True):
+        try:
+            yield from waited(synced)
+        except KafkaError as error:
+            result.error_code = error.code
+            result.low_watermark = -1
+            continue
+        if partition.low_watermark < result.low_watermark:
+            unreplicated.append((result, partition))
+    return unreplicated
 
 
 def _exists(broker: Broker, name: str, index: int) -> bool:
@@ -64,7 +86,7 @@ def _exists(broker: Broker, name: str, index: int) -> bool:
 def _when_deleted(
     clock: Clock, timeout_ms: int, response: DeleteRecordsResponse, deleting: list[tuple[Result, Partition]]
 ) -> Reply[Message | None]:
-    """Return a reply that resolves once all live followers have deleted the records too, or on timeout."""
+    """Return a reply that resolves once the followers have deleted the records too, or on timeout."""
     reply: Reply[Message | None] = Reply()
     left = {id(result): result for result, _ in deleting}
 

@@ -57,8 +57,7 @@ def handle(broker: Broker, context: RequestContext, request: ListOffsetsRequest)
                     raise KafkaError(errors.UNSUPPORTED_VERSION)
                 epoch = query.current_leader_epoch
                 partition = _replica(broker, request, topic.name, query.partition_index, epoch)
-                end = _visible_end(partition, request)
-                located = _look_up(partition, query.timestamp, end, context.api_version, broker.is_lenient)
+                located = _look_up(partition, request, query.timestamp, context.api_version, broker.is_lenient)
                 result.timestamp, result.offset = located[:2]
                 if context.api_version >= 4:
                     result.leader_epoch = located[2]
@@ -89,7 +88,9 @@ def _visible_end(partition: Replica, request: ListOffsetsRequest) -> int:
     return partition.visible_end(request.isolation_level)
 
 
-def _look_up(partition: Replica, timestamp: int, end: int, version: int, is_lenient: bool) -> tuple[int, int, int]:
+def _look_up(
+    partition: Replica, request: ListOffsetsRequest, timestamp: int, version: int, is_lenient: bool
+) -> tuple[int, int, int]:
     """Return (timestamp, offset, leader epoch) for a requested timestamp, or -1 for each if there is no match.
 
     klamm has no tiered storage, so the local log start offset equals the log start offset, and no segment is ever
@@ -99,7 +100,9 @@ def _look_up(partition: Replica, timestamp: int, end: int, version: int, is_leni
     error, the returned offset could go backwards.
     """
     log = partition.log
-    is_behind = isinstance(partition, Partition) and partition.is_behind_its_epoch(end)
+    end = _visible_end(partition, request)
+    is_consumer = request.replica_id == _CONSUMER
+    is_behind = is_consumer and isinstance(partition, Partition) and partition.is_behind_its_epoch
     if timestamp == LATEST:
         if is_behind:
             raise _not_available(version)

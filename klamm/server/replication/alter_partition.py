@@ -144,6 +144,7 @@ class AlterPartitionManager:
             log.info("cannot change the ISR of %s to %s: %s", name, isr, errors.name_of(result.error_code))
             if replication.refused(change, result.error_code):
                 self._pending[partition.topic_id, partition.index] = partition, change
+            partition.check_low_watermark()  # it may have waited for the replica that cannot join
             return
         if replication.altered(
             change, result.leader_epoch, result.partition_epoch, result.isr, result.leader_recovery_state

@@ -54,7 +54,8 @@ class FetchedPartition:
     @property
     def position(self) -> Position:
         state = self.state
-        log_start_offset = self.partition.log.log_start_offset
+        # The leader acknowledges DeleteRecords because of this offset, so it must survive a crash.
+        log_start_offset = self.partition.log.synced_start_offset
         return state.leader_epoch, state.fetch_offset, state.last_fetched_epoch, log_start_offset
 
     def pending(self) -> Reply[None] | None:

@@ -199,9 +199,17 @@ class Replication:
         return lowest
 
     def low_watermark(self, log_start_offset: int, is_alive: Callable[[int], bool]) -> int:
-        """Return the lowest log start offset among the leader and the live followers (KIP-107)."""
-        starts = [f.log_start_offset for f in self.followers.values() if is_alive(f.replica_id)]
-        return min([log_start_offset, *starts])
+        """Return the lowest log start offset among the replicas that are alive (KIP-107) or can be elected.
+
+        Kafka counts only the live replicas, so deleted records come back if another one is elected. That can be a
+        fenced member of `maximal_isr`. Below `min_isr`, it can also be a replica that has left the ISR (KIP-966).
+        """
+        lowest = log_start_offset
+        for replica_id, follower in self.followers.items():
+            may_be_elected = replica_id in self.maximal_isr or self.is_under_min_isr
+            if may_be_elected or is_alive(replica_id):
+                lowest = min(lowest, follower.log_start_offset)
+        return lowest
 
     @property
     def is_under_min_isr(self) -> bool:
@@ -214,18 +222,22 @@ class Replication:
 
     # -- the ISR --
 
-    def expansion(self, replica_id: int, high_watermark: int, epoch: int, is_eligible: Eligible) -> IsrChange | None:
+    def expansion(
+        self, replica_id: int, high_watermark: int, epoch: int, is_eligible: Eligible, log_start_offset: int = 0
+    ) -> IsrChange | None:
         """Propose adding a follower to the ISR, and mark the change as pending. Return None if it may not join yet.
 
-        A follower may join once it has all committed records and all records of older leader epochs. `epoch` is this
-        broker's own broker epoch.
+        A follower may join once it has all committed records and all records of older leader epochs, and has
+        deleted the records below the leader's `log_start_offset`. `epoch` is this broker's own broker epoch.
         """
         follower = self.followers[replica_id]
+        keeps_deleted_records = UNKNOWN < follower.log_start_offset < log_start_offset
         if (
             self.pending is not None
             or replica_id in self.isr
             or follower.log_end_offset < high_watermark
             or follower.log_end_offset < self.epoch_start_offset
+            or keeps_deleted_records
             or not is_eligible(replica_id, follower.broker_epoch)
         ):
             return None

@@ -313,6 +313,7 @@ class Partition(Replica):
         if self.replication is not None and self.replication.min_isr != count:
             self.replication.min_isr = count
             self.advance()
+            self.check_low_watermark()
 
     def check_follower(self, replica_id: int, leader_epoch: int) -> None:
         """Raise KafkaError if this broker's metadata does not list `replica_id` as a follower.
@@ -338,7 +339,9 @@ class Partition(Replica):
         follower.fetched(offset, log_start_offset, leader_end, context.now_ms(), broker_epoch)
         if replica_id not in replication.isr:
             own_epoch = context.broker_epoch()
-            change = replication.expansion(replica_id, self.log.high_watermark, own_epoch, context.is_eligible)
+            change = replication.expansion(
+                replica_id, self.log.high_watermark, own_epoch, context.is_eligible, self.log.log_start_offset
+            )
             if change is not None:
                 context.propose(self, change)
         if before != offset:
@@ -358,21 +361,23 @@ class Partition(Replica):
         self.advance()
 
     def isr_changed(self) -> None:
-        """Apply a new ISR, which may advance the high watermark."""
+        """Apply a new ISR, which may advance the high and the low watermark."""
         assert self.replication is not None
         self.isr = self.replication.isr
         self.advance()
+        self.check_low_watermark()
         for follower in self.followers.values():
             follower.on_change()
 
     # -- offsets --
 
-    def is_behind_its_epoch(self, end_offset: int) -> bool:
-        """Return whether `end_offset` is before the start offset of this leader's epoch.
+    @property
+    def is_behind_its_epoch(self) -> bool:
+        """Whether the high watermark is before the start offset of this leader's epoch.
 
         If so, the leader cannot know yet which records are committed.
         """
-        return self.replication is not None and self.replication.epoch_start_offset > end_offset
+        return self.replication is not None and self.replication.epoch_start_offset > self.log.high_watermark
 
     def on_high_watermark(self, callback: Callable[[int], None]) -> None:
         """Call `callback(high_watermark)` whenever the high watermark advances. Coordinators use this."""
@@ -398,14 +403,17 @@ class Partition(Replica):
         return start
 
     def when_deleted(self, offset: int, done: Callable[[int, int], None]) -> None:
-        """Call `done(error code, low watermark)` when all live replicas have deleted the records below `offset`."""
+        """Call `done(error code, low watermark)` when the low watermark has reached `offset`, or on an error."""
+        if self._resigned_code:
+            done(self._resigned_code, -1)
+            return
         self._low_waiters.append((offset, done))
         self.check_low_watermark()
 
     def check_low_watermark(self) -> None:
-        """Run the `when_deleted` callbacks whose records all live replicas have now deleted.
+        """Run the `when_deleted` callbacks whose offset the low watermark has reached.
 
-        This is called when a replica's log start offset advances, or when a replica dies.
+        This is called when a replica's log start offset advances, a replica dies, or the ISR changes.
         """
         if not self._low_waiters:
             return
@@ -417,7 +425,7 @@ class Partition(Replica):
 
     @property
     def low_watermark(self) -> int:
-        """The lowest log start offset among the live replicas."""
+        """The lowest log start offset among the replicas that are alive or can be elected."""
         if self.replication is None or self._context is None:
             return self.log.log_start_offset
         return self.replication.low_watermark(self.log.log_start_offset, self._context.is_alive)

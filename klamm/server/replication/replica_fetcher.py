@@ -283,9 +283,12 @@ class ReplicaFetcher:
                 quota.record(len(data.records))
             written = fetched.append(data)
         if written is None:
-            if fetched.appended(data):
-                self._changed[fetched.key] = fetched
-            return
+            self._appended(fetched, data)
+        else:
+            self._wait_for(written, fetched, data)
+
+    def _wait_for(self, written: Reply[None], fetched: FetchedPartition, data: Data) -> None:
+        """Hold back the next request until a write has completed, because the write changes the fetch position."""
         fetched.pending_writes += 1
         self._writes += 1
         written.then(partial(self._written, fetched, data))
@@ -304,6 +307,9 @@ class ReplicaFetcher:
     def _appended(self, fetched: FetchedPartition, data: Data) -> None:
         if fetched.appended(data):
             self._changed[fetched.key] = fetched
+        plog = fetched.partition.log
+        if plog.synced_start_offset < plog.log_start_offset:
+            self._wait_for(plog.sync_log_start(), fetched, data)
 
     def _apply_error(self, fetched: FetchedPartition, code: int) -> None:
         topic, index, sent = fetched.partition.topic, fetched.partition.index, fetched.sent

@@ -479,6 +479,8 @@ async def test_delete_records_does_not_wait_for_a_fenced_broker(harness: Replica
     leader.when_deleted(1, lambda code, low: told.append((code, low)))
     assert told == []
     harness.fence(2)
+    assert told == []  # it can be elected as long as it is in the ISR
+    harness.change(isr=[1])
     assert told == [(errors.NONE, 1)]
 
 
