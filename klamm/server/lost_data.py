@@ -72,11 +72,13 @@ class LostData:
 
         The caller must have loaded the complete metadata. This check writes nothing to disk.
         """
+        if (last_start := self._broker.metadata.image.cluster.brokers.get(self._node_id)) is not None:
+            self._log_dirs.known_ids += last_start.log_dirs  # an offline directory's own file may be unreadable
         replicas = list(self._missing())  # this is all replicas, because no log is open yet
         if lost := {replica.key for replica in replicas if self._is_lost(replica, self._node_id)}:
             scan.drop_placeholders(lost)  # placeholders must not count as logs that the user has restored
         present = scan.present
-        missing = [replica for replica in replicas if replica.key not in present]
+        missing = [r for r in replicas if r.key not in present and not self._is_moved(r, scan)]
         self._had_records = {r.key for r in missing if self._is_directory_gone(r) or scan.had_records(r.key)}
         if not self._markers:
             self._check_case(scan)
@@ -122,7 +124,8 @@ class LostData:
             elif is_known and not self._markers:
                 offline.append(replica.key)
             else:
-                empty += [replica.key] * is_known
+                if is_known and replica.key not in self._log_dirs.futures:
+                    empty.append(replica.key)
                 if self._is_lost(replica, self._node_id):  # otherwise `Replicas` would wait for a leader
                     self._log_dirs.create(*replica.key, replica.topic_id, settings.log_config(image, replica.key[0]))
         if fetched:
@@ -153,10 +156,19 @@ class LostData:
         logs, has_offline, ids = log_dirs.logs, log_dirs.has_offline, self._online_ids()
         for topic in self._broker.metadata.image.topics.by_id.values():
             for index, partition in topic.partitions.items():
-                if (topic.name, index) in logs or node_id not in partition.replicas:
+                key = topic.name, index
+                if key in logs or key in log_dirs.in_doubt or node_id not in partition.replicas:
                     continue
                 if not has_offline or partition.directory(node_id) in ids:
-                    yield _Replica((topic.name, index), topic.topic_id, partition)
+                    yield _Replica(key, topic.topic_id, partition)
+
+    def _is_moved(self, replica: _Replica, scan: DirectoryScan) -> bool:
+        """Return whether a move explains why the replica has no log, so that it does not count as lost."""
+        if self._log_dirs.has_offline:
+            return replica.key in scan.moved  # it stays offline
+        # klamm 0.3 could be killed after deleting the old log, and before renaming the future log.
+        assigned = self._log_dirs.online_directory(replica.partition.directory(self._node_id))
+        return assigned in scan.futures.get(replica.key, ()) and not self._is_any_directory_gone()
 
     def _online_ids(self) -> set[bytes]:
         ids = self._log_dirs.directory_ids
@@ -166,6 +178,9 @@ class LostData:
         home = replica.partition.directory(self._node_id)
         if home not in (UNASSIGNED_DIR, MIGRATING_DIR):
             return home not in self._online_ids()
+        return self._is_any_directory_gone()
+
+    def _is_any_directory_gone(self) -> bool:
         last_start = self._broker.metadata.image.cluster.brokers.get(self._node_id)
         return last_start is not None and not self._online_ids().issuperset(last_start.log_dirs)
 
@@ -186,7 +201,7 @@ class LostData:
         if not lost or self._markers:
             return
         paths = ", ".join(directory.path for directory in self._log_dirs.online)
-        if any(map(self._is_directory_gone, lost)):
+        if self._is_any_directory_gone() or any(map(self._is_directory_gone, lost)):
             way_back = "If a log directory is missing, mount or restore it, and list it in log.dirs as before"
         else:
             way_back = "Put the partition directories back, with their segments"

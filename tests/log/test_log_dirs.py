@@ -456,7 +456,7 @@ def test_a_new_partition_waits_for_the_old_one_and_for_its_copy(harness: Any) ->
         harness.append(log, epoch=7)
         log.flush()
     dirs.delete("t", 0)
-    dirs.delete_future("t", 0)
+    dirs.delete_copies("t", 0)
     new = dirs.create("t", 0, OTHER, LogConfig(), dirs.directory_ids["/a"])
     io.run_all()
     assert not harness.disk.exists(f"{new.directory}/leader-epoch-checkpoint")

@@ -119,22 +119,6 @@ def test_a_copy_without_an_id_gives_way(harness: Any, caplog: Any) -> None:
     assert "/b/t-0 is a second copy of a partition" in caplog.text
 
 
-def test_an_unfinished_move_that_the_metadata_has_taken_over(harness: Any) -> None:
-    dirs = harness.started("/a", "/b")
-    home = dirs.directory_ids["/b"]
-    log = dirs.create("t", 0, ID, LogConfig(), dirs.directory_ids["/a"])
-    harness.append(log)
-    dirs.close()
-    make(harness, f"/b/t-0.{HEX}-future", ID)
-    make(harness, f"/a/u-0.{HEX}-future", ID)
-    harness.disk.write_atomic(f"/b/t-0.{HEX}-future/marker", b"")
-    dirs = harness.started("/a", "/b", assigned_directory=lambda *_: home)
-    assert dirs.logs["t", 0].directory == "/b/t-0" and harness.disk.exists("/b/t-0/marker")
-    assert [parse_name(name) for name in names(harness, "/a")] == [("t", 0, "-delete"), ("u", 0, "-future")]
-    harness.clock.advance(60_000)
-    assert names(harness, "/a") == [f"u-0.{HEX}-future"]
-
-
 def test_an_unfinished_move_is_gone_on_with(harness: Any) -> None:
     """The moving log is loaded next to the current one, with the checkpoints of its own directory."""
     dirs = harness.started("/a", "/b")
@@ -154,20 +138,20 @@ def test_an_unfinished_move_is_gone_on_with(harness: Any) -> None:
     assert dirs.futures["t", 0].directory == future.directory
     assert (dirs.futures["t", 0].log_end_offset, dirs.futures["t", 0].recovery_point) == (1, 1)
     assert [parse_name(name) for name in names(harness, "/b")] == [("gone", 0, "-stray"), ("t", 0, "-future")]
-    dirs.delete_future("t", 0)
+    dirs.delete_copies("t", 0)
     assert [parse_name(name) for name in names(harness, "/b")] == [("gone", 0, "-stray"), ("t", 0, "-delete")]
     dirs.close()
     assert checkpoint.read_offsets(harness.disk, f"/b/{checkpoint.RECOVERY_POINT}") == {}
 
 
-def test_a_copy_whose_replica_is_not_here_is_left_alone(harness: Any, caplog: Any) -> None:
+def test_a_copy_whose_replica_is_not_here_is_left_alone(harness: Any) -> None:
     dirs = harness.started("/a", "/b")
     home = dirs.directory_ids["/a"]
     future_log.create(dirs, dirs.create("t", 0, ID, LogConfig(), home), dirs.directories[1])
     dirs.close()
     harness.disk.remove_tree("/a/t-0")
     dirs = harness.started("/a", "/b", assigned_directory=lambda *_: home)
-    assert dirs.futures == {} and "unfinished move" in caplog.text
+    assert dirs.logs == {}
     assert [parse_name(name) for name in names(harness, "/b")] == [("t", 0, "-future")]
 
 

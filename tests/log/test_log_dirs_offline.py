@@ -173,7 +173,8 @@ def test_a_partition_that_cannot_be_loaded_takes_its_directory_offline(harness: 
         dirs.create("t", n, ID, LogConfig())
     dirs.close(7)
     harness.disk.write_atomic("/b/t-1/partition.metadata", b"hello")
-    dirs = harness.started("/a", "/b", assigned_directory=lambda *_: ID)
+    home = dirs.directory_ids["/a"]
+    dirs = harness.started("/a", "/b", assigned_directory=lambda *_: home)
     assert sorted(dirs.logs) == [("t", 0), ("t", 2)]
     harness.clock.advance(0)
     assert list(dirs.directory_ids) == ["/a"]

@@ -30,6 +30,8 @@ class Directories:
         self.entropy = entropy
         self.directory_ids: dict[str, bytes] = {}
         """The directory id of every formatted log directory that is online, by path."""
+        self.known_ids: list[bytes] = []
+        """The ids that the directories had when they were opened, followed by those of the last registration."""
         self.cordoned: frozenset[str] = frozenset()
         """Paths of the directories that get no new partitions (KIP-1066)."""
         self.previous_broker_epoch = UNKNOWN_BROKER_EPOCH
@@ -49,6 +51,7 @@ class Directories:
         opened = _open_all(self.directories)
         try:
             properties, self.directory_ids = _identify(opened, self.entropy)
+            self.known_ids = [self.directory_ids[d.path] for d in self.online if d.path in self.directory_ids]
             if not self.online:
                 reasons = "; ".join(f"{directory.path}: {directory.reason}" for directory in self.failed)
                 raise LogDirError(f"no log directory can be used: {reasons}")
@@ -107,6 +110,22 @@ class Directories:
     def online(self) -> list[LogDir]:
         """The healthy directories that hold partitions, which excludes a separate metadata directory."""
         return [directory for directory in self.healthy if directory.holds_partitions]
+
+    def online_directory(self, directory_id: bytes | None) -> LogDir | None:
+        """Return the online directory with this id, or None."""
+        if directory_id is None:
+            return None
+        return next((each for each in self.online if self.directory_ids.get(each.path) == directory_id), None)
+
+    def offline_id(self) -> bytes:
+        """Return the id of an offline directory.
+
+        If none is known, the result is a new id, which the controller also treats as offline.
+        """
+        for directory_id in self.known_ids:
+            if self.online_directory(directory_id) is None:
+                return directory_id
+        return self.entropy.uuid()
 
     @property
     def failed(self) -> list[LogDir]:

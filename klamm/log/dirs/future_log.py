@@ -2,6 +2,9 @@
 
 The replica is first copied to a future log, whose directory name ends in `-future`. The current log keeps serving
 requests meanwhile. Once the future log has caught up, it replaces the current log.
+
+A future log replaces the current log only after a comparison of the two has shown that it lacks nothing. The directory
+in the metadata is no such proof, because the current log takes writes until it is replaced.
 """
 
 from __future__ import annotations
@@ -12,6 +15,8 @@ from typing import TYPE_CHECKING
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.dirs.leftovers import FUTURE_SUFFIX, suffixed_name
+from klamm.log.disk import checkpoint
+from klamm.log.disk.log_dir import TryLater
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
 
@@ -42,9 +47,32 @@ def create(log_dirs: LogDirs, current: PartitionLog, target: LogDir) -> Partitio
             raise target.fail(error) from error
         raise KafkaError(errors.KAFKA_STORAGE_ERROR, str(error)) from None
     log_dirs.add_future(future)
-    if current.log_start_offset:
-        future.truncate_fully(current.log_start_offset)
+    _align(current, future)
+    future.flush()  # syncs the directory's name, so that the move resumes after a power cut
     return future
+
+
+def recover(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog, *, is_clean: bool) -> None:
+    """Prepare an interrupted move at startup, or finish it if `future` has records that `current` has lost.
+
+    `is_clean` says whether the directory of `current` was shut down cleanly. Raises KafkaError.
+    """
+    from klamm.log.dirs.copies import extends
+
+    if future.topic_id is None:  # its records may be those of a deleted topic
+        future.truncate_fully(current.log_start_offset)
+    if (gap_offset := future.take_gap()) is not None:
+        future.truncate_to(gap_offset)
+    # After a clean shutdown, a shorter log was truncated on purpose, and those records must not come back.
+    may_have_lost = not is_clean or current.log_end_offset == 0
+    if may_have_lost and extends(future, current):
+        _logger.warning("%s replaces %s, which has lost its last records", future.directory, current.directory)
+        _replace(log_dirs, current, future)
+        return
+    if current.config.is_compact and future.log_end_offset < current.log_end_offset:
+        # While the target was offline, the cleaner may have removed the tombstones of records that were copied.
+        future.truncate_fully(current.log_start_offset)
+    _align(current, future)
 
 
 def copy_some(current: PartitionLog, future: PartitionLog, max_bytes: int) -> int:
@@ -53,10 +81,7 @@ def copy_some(current: PartitionLog, future: PartitionLog, max_bytes: int) -> in
     If `current` was truncated or its log start offset has changed, that change is first applied to `future`. Records
     whose write to `current` is still pending are not copied. `future` must have no pending writes. Raises KafkaError.
     """
-    if future.log_end_offset < current.log_start_offset:
-        future.truncate_fully(current.log_start_offset)
-    future.increment_log_start_offset(current.log_start_offset)
-    _follow_cuts(current, future)
+    _align(current, future)
     if future.log_end_offset >= current.log_end_offset:
         future.update_high_watermark(current.high_watermark)
         return 0
@@ -64,6 +89,15 @@ def copy_some(current: PartitionLog, future: PartitionLog, max_bytes: int) -> in
     future.append_as_follower(data)
     future.update_high_watermark(current.high_watermark)
     return len(data)
+
+
+def _align(current: PartitionLog, future: PartitionLog) -> None:
+    """Make `future` a prefix of `current`, with the same log start offset and configuration."""
+    future.configure(current.config)
+    _follow_cuts(current, future)
+    if not future.log_start_offset <= current.log_start_offset <= future.log_end_offset:
+        future.truncate_fully(current.log_start_offset)
+    future.increment_log_start_offset(current.log_start_offset)
 
 
 def _follow_cuts(current: PartitionLog, future: PartitionLog) -> None:
@@ -107,38 +141,78 @@ def take_place(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog) -
     KAFKA_STORAGE_ERROR, `current` stays in use. As in Kafka, the new log is renamed before `current` is deleted, so
     that the partition is still served if the old directory fails in between.
     """
-    key = current.topic, current.partition
-    high_watermark, log_start_offset = current.high_watermark, current.log_start_offset
-    directory = future.log_dir
+    if current.has_pending_writes or not is_caught_up(current, future):
+        raise KafkaError(errors.KAFKA_STORAGE_ERROR, f"{future.directory} lacks records of {current.directory}")
     # Copy the epochs too: an epoch may have no records, or have lost them to compaction.
     future.epochs.replace_by(current.epochs)
-    future.close()
-    path = f"{directory.path}/{current.topic}-{current.partition}"
+    return _replace(log_dirs, current, future)
+
+
+def _replace(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog) -> PartitionLog:
+    key = current.topic, current.partition
+    future.increment_log_start_offset(current.log_start_offset)
+    future.update_high_watermark(current.high_watermark)
+    log = promote(log_dirs, future)
     try:
-        directory.disk.rename(future.directory, path, wait=False)
-    except OSError as error:
-        future.active_segment.unseal()
-        raise directory.fail(error) from error
+        log_dirs.discard(current)
+    except KafkaError as error:
+        _logger.warning("moved %s-%d, but could not delete the old copy: %s", *key, error.message)
+    for directory in (log.log_dir, current.log_dir):
+        directory.checkpoints.write()  # startup finds missing partitions by their entries
+    return log
+
+
+def promote(log_dirs: LogDirs, future: PartitionLog) -> PartitionLog:
+    """Sync `future`, give it the partition's directory name, and serve it. Return the new log. Raises KafkaError."""
+    key = future.topic, future.partition
+    directory = future.log_dir
+    _finish_jobs(future)
     try:
-        directory.disk.fsync_directory(directory.path)
-        log = recovery.open_log(
-            directory,
-            path,
-            *key,
-            current.config,
-            topic_id=current.topic_id,
-            is_clean=True,
-            log_start_offset=log_start_offset,
-            high_watermark=high_watermark,
-        )
+        future.close()
+        if future.log_start_offset > future.segments[0].base_offset:
+            # Without this entry, a crash would bring deleted records back.
+            directory.checkpoints.write_now([checkpoint.LOG_START_OFFSET])
+        log = _reopen_as(future, f"{directory.path}/{future.topic}-{future.partition}")
     except OSError as error:
         raise directory.fail(error) from error
+    finally:
+        future.active_segment.unseal()  # after a transient error, the move goes on
     if log_dirs.cleaner is not None:
         log_dirs.cleaner.forget(key)
     del log_dirs.futures[key]
     log_dirs.add(log)
-    try:
-        log_dirs.discard(current)
-    except KafkaError as error:
-        _logger.warning("moved %s-%d to %s, but could not delete the old copy: %s", *key, directory.path, error.message)
     return log
+
+
+def _finish_jobs(future: PartitionLog) -> None:
+    """Wait for the log's background jobs, which use its old path. Raises KafkaError."""
+    jobs = future.jobs
+    retries = jobs.retries
+    while jobs.running:
+        jobs.drain_once()
+        if jobs.retries != retries:  # waiting for a busy file could block the event loop forever
+            raise TryLater(errors.KAFKA_STORAGE_ERROR, f"cannot write the files of {future.directory} yet")
+    if future.is_offline:
+        raise future.log_dir.storage_error()
+
+
+def _reopen_as(future: PartitionLog, path: str) -> PartitionLog:
+    """Rename a closed log's directory, and open it there. On OSError, the directory gets its old name back."""
+    directory = future.log_dir
+    directory.disk.rename(future.directory, path, wait=False)
+    try:
+        directory.disk.fsync_directory(directory.path)
+        return recovery.open_log(
+            directory,
+            path,
+            future.topic,
+            future.partition,
+            future.config,
+            topic_id=future.topic_id,
+            is_clean=True,
+            log_start_offset=future.log_start_offset,
+            high_watermark=future.high_watermark,
+        )
+    except OSError:
+        directory.disk.rename(path, future.directory)
+        raise

@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -18,6 +18,7 @@ from klamm.runtime.reply import Reply
 from klamm.system.collector import collector_paused
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import TopicPartition
     from klamm.log.dirs.scan import AssignedDirectory, DirectoryPlan
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.log_config import LogConfig
@@ -43,6 +44,7 @@ class LogLoader:
         assigned_directory: AssignedDirectory | None,
         clock: Clock,
         *,
+        moved: Collection[TopicPartition],
         threads_per_directory: int,
         progress: Progress | None,
     ) -> None:
@@ -54,6 +56,8 @@ class LogLoader:
         self.start_error: Exception | None = None
         """An error that makes startup fail."""
         self.plans = plans
+        self.moved = moved
+        """See `DirectoryScan.moved`."""
         self._config_of = config_of
         self._assigned_directory = assigned_directory
         self._clock = clock

@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.uuids import LOST_DIR, UNASSIGNED_DIR
+from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR, UNASSIGNED_DIR
+from klamm.log.dirs import future_log
 from klamm.log.dirs.deleted_partitions import DeletedPartitions
 from klamm.log.dirs.directories import Directories
 from klamm.log.dirs.leftovers import begin_delete, leave_alone, make_stray
@@ -25,7 +26,7 @@ from klamm.log.dirs.meta_properties import MetaProperties
 from klamm.log.dirs.scan import REFILLING, AssignedDirectory, DirectoryScan, take_offline
 from klamm.log.disk import checkpoint
 from klamm.log.disk.checkpoint import METADATA_TOPIC
-from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, FileInUse, LogDir, LogDirError
+from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, FileInUse, LogDir, LogDirError, TryLater
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
@@ -136,7 +137,9 @@ class LogDirs(Directories):
         self.futures: dict[TopicPartition, PartitionLog] = {}
         """The future logs of partitions that are moving to another directory (`future_log.py`)."""
         self.logs_in: dict[LogDir, dict[TopicPartition, PartitionLog]] = {directory: {} for directory in directories}
-        """Current and future logs, by directory."""
+        """All open logs by directory, including future logs and the copies of `in_doubt` replicas."""
+        self.in_doubt: set[TopicPartition] = set()
+        """The replicas that stay offline, because an offline directory may have a newer copy than the online ones."""
         self._deleted = DeletedPartitions(self.directories)
         self._rounds = Lane(runtime.steps)
         self._deletions = Lane(runtime.steps)
@@ -188,7 +191,7 @@ class LogDirs(Directories):
         directories = {
             directory: is_clean[directory.path] for directory in self.directories if directory.holds_partitions
         }
-        return DirectoryScan(directories, self.directory_ids, assigned_directory)
+        return DirectoryScan(directories, assigned_directory)
 
     def begin_load(
         self,
@@ -205,6 +208,7 @@ class LogDirs(Directories):
             config_of or (lambda _: self.default_config),
             survey.assigned_directory,
             self.runtime.clock,
+            moved=survey.moved,
             threads_per_directory=self.recovery_threads_per_directory,
             progress=progress,
         )
@@ -218,14 +222,22 @@ class LogDirs(Directories):
             raise loading.start_error
         for directory, error in loading.failures:
             take_offline(directory, error)
-        for log in loading.logs:
-            if log.log_dir.failure is None:
-                self._add_loaded(log, loading)
         for directory, name, parsed in loading.strays:
             if directory.failure is None:
                 self._make_stray(directory, name, parsed[:2], "is unknown to the metadata")
-        for future in loading.futures:
-            self._add_loaded_future(future)
+        for copies in _by_partition(loading.logs):
+            self._add_loaded(copies, loading)
+        for copies in _by_partition(loading.futures):
+            try:
+                self._add_loaded_futures(copies, loading)
+            except TryLater as error:
+                raise LogDirError(f"could not load {copies[0].directory}: {error.message}") from None
+            except KafkaError as error:  # the directory is offline now
+                _logger.warning("cannot resume the move of %s: %s", copies[0].directory, error.message)
+        if self.has_offline:
+            self.in_doubt.update(key for key in loading.moved if key not in self.logs)
+        for key in sorted(self.in_doubt):
+            _logger.warning("%s-%d stays offline, because its newest copy may be in an offline log directory", *key)
         self._is_loaded = True
         for directory in self.directories:
             directory.checkpoints.is_complete = True
@@ -237,35 +249,36 @@ class LogDirs(Directories):
             if any(log.recovery_point < plan.recovery_points.get((log.topic, log.partition), 0) for log in logs):
                 self._recovery_point_lowered(plan.directory)  # the old checkpoint must not cover new records
 
-    def _add_loaded(self, log: PartitionLog, loading: LogLoader) -> None:
-        """Start serving a loaded log.
-
-        If another directory has a copy of the same partition, only one copy is served. A non-empty copy is preferred.
-        If that does not decide it, the copy in the directory that the metadata assigns is preferred.
-        """
-        other = self.get(log.topic, log.partition)
-        if other is None:
-            self.add(log)
+    def _add_loaded(self, copies: list[PartitionLog], loading: LogLoader) -> None:
+        """Serve one of a partition's loaded logs, and make the others strays. Raises LogDirError."""
+        chosen = copies[0]
+        key = chosen.topic, chosen.partition
+        assigned_id = None
+        if len(copies) > 1 or self.has_offline:
+            assigned_id = loading.assigned_directory_of(chosen)
+        assigned = self.online_directory(assigned_id)
+        is_assigned = any(log.log_dir is assigned for log in copies)
+        names_directory = assigned_id not in (None, UNASSIGNED_DIR, MIGRATING_DIR, LOST_DIR)
+        if self.has_offline and names_directory and not is_assigned:
+            self.in_doubt.add(key)
+            for log in copies:
+                self.logs_in[log.log_dir][key] = log  # keeps its entries in the checkpoints
             return
-        home = loading.assigned_directory_of(log)
-        if bool(log.log_end_offset) != bool(other.log_end_offset) or home == LOST_DIR:
-            is_other_valid = other.log_end_offset >= log.log_end_offset
-        elif log.topic_id is None or other.topic_id is None:
-            is_other_valid = other.topic_id is not None  # the log with a topic id was the one in use
-        else:
-            homes = [self.directory_ids[one.log_dir.path] == home for one in (other, log)]
-            if not any(homes):
+        if len(copies) > 1:
+            from klamm.log.dirs.copies import choose, is_rival
+
+            chosen = choose(copies, assigned)
+            rivals = [log.log_dir.path for log in copies if is_rival(log, chosen)]
+            is_explained = is_assigned or assigned_id == LOST_DIR or key in loading.moved
+            if len(rivals) > 1 and not is_explained:
                 raise LogDirError(
-                    f"{log.topic}-{log.partition} is in {other.log_dir.path} and in {log.log_dir.path}: "
+                    f"{chosen.topic}-{chosen.partition} is in {' and in '.join(rivals)}: "
                     "delete the one in the directory that failed last"
                 )
-            is_other_valid = homes[0]
-        if is_other_valid:
-            self._set_aside(log)
-            return
-        del self.logs_in[other.log_dir][other.topic, other.partition]
-        self._set_aside(other)
-        self.add(log)
+        for log in copies:
+            if log is not chosen:
+                self._set_aside(log)
+        self.add(chosen)
 
     def _set_aside(self, log: PartitionLog) -> None:
         log.close_files()
@@ -278,20 +291,26 @@ class LogDirs(Directories):
         except OSError as error:
             directory.fail(error)
 
-    def _add_loaded_future(self, future: PartitionLog) -> None:
-        """Resume a partition's move between directories, if the future log still matches the current log."""
-        current = self.get(future.topic, future.partition)
-        if (
-            current is not None
-            and current.topic_id == future.topic_id
-            and current.log_dir is not future.log_dir
-            and future.log_dir.failure is None
-            and (future.topic, future.partition) not in self.futures
-        ):
-            self.add_future(future)
-        else:
-            future.close_files()
-            leave_alone(future.directory)
+    def _add_loaded_futures(self, futures: list[PartitionLog], loading: LogLoader) -> None:
+        """Keep one of a partition's future logs, so that its move can resume. Raises KafkaError."""
+        from klamm.log.dirs.copies import choose
+
+        key = futures[0].topic, futures[0].partition
+        current = self.logs.get(key)
+        usable = [future for future in futures if key not in self.logs_in[future.log_dir]]
+        chosen = None
+        if usable:
+            chosen = choose(usable, self.online_directory(loading.assigned_directory_of(usable[0])))
+        for future in futures:
+            if future is chosen:
+                self.add_future(future)
+            elif current is not None and future.log_end_offset <= current.log_end_offset:
+                self.discard(future)
+            else:
+                future.close_files()
+                leave_alone(future.directory)
+        if current is not None and chosen is not None:
+            future_log.recover(self, current, chosen, is_clean=self.take_clean_shutdowns()[current.log_dir.path])
 
     def open_metadata_log(self, config: LogConfig, directory: LogDir | None = None) -> PartitionLog:
         """Open the `__cluster_metadata-0` log, by default in the first directory. Call after `open`. Raises OSError."""
@@ -348,7 +367,8 @@ class LogDirs(Directories):
 
         The log is created in the directory with the id `directory_id`. If that id is None or UNASSIGNED_DIR, as it is
         for a new replica, the directory with the fewest partitions is used. If `is_refill` is true, the log is marked
-        as the replacement of a lost replica until `end_refill` is called.
+        as the replacement of a lost replica until `end_refill` is called. If only a future log is left of the replica,
+        and there is no leader to refill it from, that log becomes the replica.
 
         Raises KafkaError (KAFKA_STORAGE_ERROR or INCONSISTENT_TOPIC_ID).
         """
@@ -359,7 +379,13 @@ class LogDirs(Directories):
             except InconsistentTopicId as error:
                 raise KafkaError(errors.INCONSISTENT_TOPIC_ID, str(error)) from None
             return log
-        for directory in self._candidates(topic, partition, directory_id):
+        candidates = self._candidates(topic, partition, directory_id)
+        if (future := self.futures.get((topic, partition))) is not None:
+            if future.topic_id == topic_id and not is_refill:
+                _logger.warning("%s replaces a missing log, and may lack its last records", future.directory)
+                return future_log.promote(self, future)
+            self.delete_copies(topic, partition)
+        for directory in candidates:
             try:
                 self._deleted.settle_now(directory, (topic, partition))
                 if (other := directory.other_case_of(f"{topic}-{partition}")) is not None:
@@ -391,15 +417,15 @@ class LogDirs(Directories):
         Kafka, the replica then starts empty in another directory. That is refused while any directory is offline,
         because the offline directory may hold the replica.
         """
-        if directory_id is not None and directory_id != UNASSIGNED_DIR:
-            named = [d for d in self.online if self.directory_ids.get(d.path) == directory_id]
-            if named:
-                return named
-            if self.failed:
-                offline = ", ".join(directory.path for directory in self.failed)
-                raise KafkaError(
-                    errors.KAFKA_STORAGE_ERROR, f"{topic}-{partition} may be in {offline}, which is offline"
-                )
+        key = topic, partition
+        has_moved = key in self.in_doubt or key in self.futures
+        assigned = self.online_directory(directory_id)
+        is_gone = assigned is None and directory_id not in (None, UNASSIGNED_DIR)
+        if (has_moved or is_gone) and self.has_offline:
+            offline = ", ".join(directory.path for directory in self.failed)
+            raise KafkaError(errors.KAFKA_STORAGE_ERROR, f"{topic}-{partition} may be in {offline}, which is offline")
+        if assigned is not None:
+            return [assigned]
         # The fewest logs first, without cordoned directories (KIP-1066). As in Kafka, a single directory takes every
         # partition, and so does the first one if all are cordoned: the controller then assigns no partitions.
         online = self.online
@@ -438,16 +464,21 @@ class LogDirs(Directories):
         if log is not None:
             self.discard(log)
 
-    def delete_future(self, topic: str, partition: int) -> None:
-        """Cancel a partition's move by deleting its future log. Raises KAFKA_STORAGE_ERROR."""
-        future = self.futures.pop((topic, partition), None)
-        if future is not None and future.log_dir.failure is None:
-            self.discard(future)
+    def delete_copies(self, topic: str, partition: int) -> None:
+        """Delete a partition's logs that are not served, such as its future log. Raises KAFKA_STORAGE_ERROR."""
+        key = topic, partition
+        self.futures.pop(key, None)
+        self.in_doubt.discard(key)
+        for directory in self.online:
+            log = self.logs_in[directory].get(key)
+            if log is not None and log is not self.logs.get(key):
+                self.discard(log)
 
     def discard(self, log: PartitionLog) -> None:
         """Delete a log that no longer serves a partition. Raises KAFKA_STORAGE_ERROR."""
         directory, name, key = log.log_dir, log.directory.rpartition("/")[2], (log.topic, log.partition)
-        self.logs_in[directory].pop(key, None)
+        if self.logs_in[directory].get(key) is log:
+            del self.logs_in[directory][key]
         self._deleted.add(log)
 
         def rename() -> None:
@@ -703,3 +734,12 @@ class LogDirs(Directories):
         for directory in self.directories:
             directory.on_failure = None
             directory.release()
+
+
+def _by_partition(logs: Iterable[PartitionLog]) -> Iterable[list[PartitionLog]]:
+    """Group the logs of the online directories by partition."""
+    copies: dict[TopicPartition, list[PartitionLog]] = {}
+    for log in logs:
+        if not log.is_offline:
+            copies.setdefault((log.topic, log.partition), []).append(log)
+    return copies.values()

@@ -90,18 +90,20 @@ class DirectoryScan:
     Creating the object only reads them. `prepare` then renames directories as needed for loading.
     """
 
-    def __init__(
-        self, directories: Mapping[LogDir, bool], ids: Mapping[str, bytes], assigned_directory: AssignedDirectory | None
-    ) -> None:
+    def __init__(self, directories: Mapping[LogDir, bool], assigned_directory: AssignedDirectory | None) -> None:
         """Scan the directories. A directory that fails goes offline and gets no plan. Raises LogDirError.
 
-        `directories` maps each directory to whether it was shut down cleanly. `ids` maps paths to directory ids.
+        `directories` maps each directory to whether it was shut down cleanly.
         """
         self.plans: list[DirectoryPlan] = []
         self.assigned_directory = assigned_directory
-        self._ids = ids
-        self._moved: list[_PartitionDir] = []
-        """Future logs that are already in the directory that the metadata assigns to their replica."""
+        self.futures: dict[TopicPartition, list[LogDir]] = {}
+        """The log directories that have a future log, for each replica of this node."""
+        self.moved: set[TopicPartition] = set()
+        """The replicas that have a `-future` or `-delete` directory, as a move leaves them.
+
+        The log of such a replica may be in another directory than the metadata says.
+        """
         self._strays: dict[TopicPartition, list[_PartitionDir]] = {}
         """The non-empty `-stray` directories whose replicas the metadata does assign to this node."""
         self._emptied: dict[TopicPartition, list[_PartitionDir]] = {}
@@ -120,9 +122,9 @@ class DirectoryScan:
 
     @property
     def present(self) -> set[TopicPartition]:
-        """The partitions that have a directory."""
+        """The partitions that have a directory, not counting future logs."""
         keys = {parsed[:2] for plan in self.plans for _, parsed in plan.names if not parsed.suffix}
-        return keys | {entry.key for entry in (*self._moved, *self._returning)}
+        return keys | {entry.key for entry in self._returning}
 
     def _read(self, directory: LogDir, is_clean: bool) -> None:
         disk = directory.disk
@@ -157,18 +159,21 @@ class DirectoryScan:
     def _add_suffixed(self, entry: _PartitionDir) -> None:
         directory, suffix = entry.plan.directory, entry.parsed.suffix
         if suffix == FUTURE_SUFFIX and self.assigned_directory is not None:
-            if self._assigned_directory_of(entry) == self._ids[directory.path]:
-                self._moved.append(entry)
-            else:
-                entry.plan.names.append((entry.name, entry.parsed))
+            entry.plan.names.append((entry.name, entry.parsed))
+            if self._assigned_directory_of(entry) is not None:
+                self.futures.setdefault(entry.key, []).append(directory)
+                self.moved.add(entry.key)
             return
         self._others.append(entry)
-        if suffix == STRAY_SUFFIX:
-            try:
-                if self._assigned_directory_of(entry) is not None and has_records(directory.disk, entry.path):
-                    self._strays.setdefault(entry.key, []).append(entry)
-            except OSError as error:
-                _logger.warning("cannot read %s: %s", entry.path, error)
+        try:
+            if self._assigned_directory_of(entry) is None:
+                return
+            if suffix != STRAY_SUFFIX:
+                self.moved.add(entry.key)
+            elif has_records(directory.disk, entry.path):
+                self._strays.setdefault(entry.key, []).append(entry)
+        except OSError as error:
+            _logger.warning("cannot read %s: %s", entry.path, error)
 
     def _assigned_directory_of(self, entry: _PartitionDir) -> bytes | None:
         """Return the id of the log directory that the metadata assigns to this partition and topic id, or None."""
@@ -183,7 +188,7 @@ class DirectoryScan:
         The result is False while any log directory is offline, because that directory may hold another copy.
         """
         first = strays[0]
-        if len(strays) > 1 or self._has_offline or any(entry.key == first.key for entry in self._moved):
+        if len(strays) > 1 or self._has_offline or first.key in self.futures:
             return False
         paths = [(plan.directory.disk, f"{plan.directory.path}/{first.key[0]}-{first.key[1]}") for plan in self.plans]
         return not any(disk.is_directory(path) and has_records(disk, path) for disk, path in paths)
@@ -203,8 +208,8 @@ class DirectoryScan:
                     self._dropped.append(entry)
 
     def had_records(self, key: TopicPartition) -> bool:
-        """Return whether the checkpoints suggest that a partition whose directory is missing had records."""
-        if key in self._emptied:
+        """Return whether the files suggest that a partition whose directory is missing had records."""
+        if key in self._emptied or key in self.futures:
             return True
         for plan in self.plans:
             if plan.is_clean:
@@ -218,7 +223,7 @@ class DirectoryScan:
     def prepare(self, delete_delay_ms: int) -> list[DirectoryPlan]:
         """Prepare the directories for loading, and return a plan of what to load from each. Raises LogDirError.
 
-        This finishes interrupted deletions and moves, and restores the `-stray` directories that are needed again.
+        This finishes interrupted deletions, and restores the `-stray` directories that are needed again.
         """
         returning = {entry.path for entry in self._returning}
         for entry in self._others:
@@ -233,15 +238,13 @@ class DirectoryScan:
                     make_stray(entry.plan.directory, entry.name, *entry.key, "has lost its segments")
             except OSError as error:
                 take_offline(entry.plan.directory, error)
-        for entry in self._moved:
-            self._take_place(entry, "the metadata has the replica in this directory", delete_delay_ms)
         for entry in self._returning:
             entry.plan.unchecked.add(entry.key)
-            self._take_place(entry, "it has the only records of a replica of this node", delete_delay_ms)
+            self._restore(entry, delete_delay_ms)
         return [plan for plan in self.plans if plan.directory.failure is None]
 
-    def _take_place(self, entry: _PartitionDir, reason: str, delete_delay_ms: int) -> None:
-        """Make a future or stray directory the replica's log, and delete the log that it replaces."""
+    def _restore(self, entry: _PartitionDir, delete_delay_ms: int) -> None:
+        """Make a stray directory the replica's log, and delete the empty log that it replaces."""
         topic, partition = entry.key
         old = f"{topic}-{partition}", PartitionName(topic, partition)
         for other in self.plans:
@@ -252,7 +255,7 @@ class DirectoryScan:
                 except OSError as error:
                     take_offline(other.directory, error)
         try:
-            promote(entry.plan.directory, entry.name, entry.parsed, reason)
+            promote(entry.plan.directory, entry.name, entry.parsed, "it has the only records of a replica of this node")
             entry.plan.names.append(old)
         except OSError as error:
             take_offline(entry.plan.directory, error)

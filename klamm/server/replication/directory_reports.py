@@ -95,6 +95,8 @@ class DirectoryReports:
         self._give_up = give_up
         self._unassigned: dict[tuple[bytes, int], bytes] = {}
         """The directory ids still to be reported, by (topic id, partition)."""
+        self._sending = asyncio.Lock()
+        """Held while assignments are sent, so that an older report cannot overtake a newer one."""
         self._backoff_ms = _BATCHING_MS
         self._assign_timer: Timer | None = None
         self._unreported: dict[bytes, Timer] = {}
@@ -125,7 +127,7 @@ class DirectoryReports:
 
     def _schedule_assignments(self) -> None:
         if self._assign_timer is None and self._unassigned and not self._is_closed:
-            self._assign_timer = self._clock.call_later(self._backoff_ms, lambda: self._start(self._send_assignments()))
+            self._assign_timer = self._clock.call_later(self._backoff_ms, lambda: self._start(self.assign_all()))
 
     async def assign_all(self) -> None:
         """Send all queued assignments now, stopping early if the controller accepts no more of them.
@@ -133,14 +135,13 @@ class DirectoryReports:
         This must run before the broker is unfenced, because the controller elects leaders at that point, and skips
         replicas whose registered directory no longer exists.
         """
-        if self._tasks:
-            await asyncio.wait(self._tasks)
-        left = len(self._unassigned) + 1
-        while 0 < len(self._unassigned) < left:
-            left = len(self._unassigned)
-            if self._assign_timer is not None:
-                self._assign_timer.cancel()
-            await self._send_assignments()
+        async with self._sending:
+            left = len(self._unassigned) + 1
+            while 0 < len(self._unassigned) < left:
+                left = len(self._unassigned)
+                if self._assign_timer is not None:
+                    self._assign_timer.cancel()
+                await self._send_assignments()
 
     async def _send_assignments(self) -> None:
         keys = list(self._unassigned)[:ASSIGNMENTS_PER_REQUEST_MAX]
@@ -173,7 +174,13 @@ class DirectoryReports:
         failed = list(self._unreported)
         if not failed or self._is_closed:
             return
+        # Assignments go first. If the failed directory was the target of a move, the controller would otherwise take
+        # the healthy replica offline, and not elect it again.
+        queued = set(self._unassigned)
+        await self.assign_all()
         try:
+            if not queued.isdisjoint(self._unassigned):
+                raise KafkaError(errors.REQUEST_TIMED_OUT, "the directories of replicas must be reported first")
             await self._lifecycle.report_offline(failed)
         except KafkaError as error:
             _logger.warning("cannot report failed log directories to the controller, retrying: %s", error)

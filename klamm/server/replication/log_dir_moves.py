@@ -1,7 +1,8 @@
 """Moves replicas between this broker's log directories (KIP-113, KIP-858), one replica at a time.
 
-A move copies the log, and then keeps copying new records. When the copy has caught up, its directory is reported to the
-controller. When the metadata has the new directory, the copy replaces the log.
+A move copies the log, and then keeps copying new records. When the copy has caught up and is synced, its directory is
+reported to the controller. When the metadata has the new directory, the copy replaces the log. If the move ends in any
+other way, the old directory is reported again.
 """
 
 from __future__ import annotations
@@ -12,9 +13,9 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.uuids import LOST_DIR
 from klamm.log.dirs import future_log
-from klamm.log.disk.log_dir import FileInUse
-from klamm.tuples import NamedTuple
+from klamm.log.disk.log_dir import TryLater
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.clock import Clock, Timer
+    from klamm.runtime.reply import Reply
     from klamm.server.quotas.replication_quota import ReplicationQuota
 
 log = logging.getLogger(__name__)
@@ -40,19 +42,26 @@ _NAME_BYTES_MAX: Final = 255
 _SUFFIX_BYTES: Final = len(".-future") + 32
 
 
-class Move(NamedTuple):
-    """A move in progress. `future` is the copy (Kafka's future replica), and `directory_id` is the target directory."""
+class Move:
+    """A move in progress between two directory ids. `future` is the copy (Kafka's future replica)."""
 
-    topic_id: bytes
-    future: PartitionLog
-    directory_id: bytes
+    def __init__(self, topic_id: bytes, future: PartitionLog, source_id: bytes, target_id: bytes) -> None:
+        self.topic_id = topic_id
+        self.future = future
+        self.source_id = source_id
+        self.target_id = target_id
+        self.sync: Reply[None] | None = None
+        """The sync that began when the copy first caught up."""
+        self.is_reported = False
+        self.busy_checks = 0
 
 
 class LogDirMoves:
     """Runs this broker's replica moves.
 
-    `assign(topic id, partition, directory id)` reports a directory to the controller. `replaced(log)` is called with
-    the new log when a move completes.
+    `assign(topic id, partition, directory id)` reports a directory to the controller. `assigned(topic id, partition)`
+    returns the replica's directory id in the metadata. `replaced(log)` is called with the new log when a move
+    completes.
     """
 
     def __init__(
@@ -61,20 +70,16 @@ class LogDirMoves:
         clock: Clock,
         quota: ReplicationQuota,
         assign: Callable[[bytes, int, bytes], None],
+        assigned: Callable[[bytes, int], bytes | None],
         replaced: Callable[[PartitionLog], None],
     ) -> None:
         self._log_dirs = log_dirs
         self._clock = clock
         self._quota = quota
         self._assign = assign
+        self._assigned = assigned
         self._replaced = replaced
         self._moves: dict[TopicPartition, Move] = {}
-        self._assigned: set[TopicPartition] = set()
-        self._confirmed: dict[TopicPartition, int] = {}
-        """The moves whose target directory is already in the metadata, so that only the final swap is left.
-
-        The value counts how often the swap was postponed because writes were pending.
-        """
         self._requested: dict[TopicPartition, bytes] = {}
         """The directory ids that clients have requested for replicas that do not exist on this broker yet."""
         self._timer: Timer | None = None
@@ -97,14 +102,16 @@ class LogDirMoves:
             return errors.KAFKA_STORAGE_ERROR
         if path in self._log_dirs.cordoned:
             return errors.INVALID_REPLICA_ASSIGNMENT
-        ongoing = self._moves.get(key)
-        if ongoing is not None and ongoing.future.log_dir is not target:
-            self.forget(topic, index)
-            ongoing = None
         current = self._log_dirs.get(topic, index)
         if topic_id is None or current is None:
             self._requested[key] = self._log_dirs.directory_ids[target.path]
             return errors.REPLICA_NOT_AVAILABLE
+        if current.is_offline:
+            return errors.KAFKA_STORAGE_ERROR
+        ongoing = self._log_dirs.futures.get(key)
+        if ongoing is not None and ongoing.log_dir is not target:
+            self.cancel(topic, index)
+            ongoing = None
         if current.log_dir is target or ongoing is not None:
             return errors.NONE
         return self._begin(key, topic_id, current, target)
@@ -113,18 +120,25 @@ class LogDirMoves:
         try:
             future = future_log.create(self._log_dirs, current, target)
         except KafkaError as error:
+            self.cancel(*key)
             return error.code
-        self._moves[key] = Move(topic_id, future, self._log_dirs.directory_ids[target.path])
         log.info("moving %s-%d from %s to %s", *key, current.log_dir.path, target.path)
-        self._continue(0)
+        self._add(topic_id, current, future)
         return errors.NONE
 
     def resume(self) -> None:
-        """Continue the moves that were interrupted when the broker stopped."""
+        """Continue the moves that were interrupted when the broker stopped. The replicas must have been started."""
         for key, future in self._log_dirs.futures.items():
-            assert future.topic_id is not None
-            self._moves[key] = Move(future.topic_id, future, self._log_dirs.directory_ids[future.log_dir.path])
-            log.info("continuing to move %s-%d to %s", *key, future.log_dir.path)
+            current = self._log_dirs.get(*key)
+            if current is not None and current.topic_id is not None and key not in self._moves:
+                log.info("continuing to move %s-%d to %s", *key, future.log_dir.path)
+                future.assign_topic_id(current.topic_id)
+                self._add(current.topic_id, current, future)
+
+    def _add(self, topic_id: bytes, current: PartitionLog, future: PartitionLog) -> None:
+        ids = self._log_dirs.directory_ids
+        move = Move(topic_id, future, ids[current.log_dir.path], ids[future.log_dir.path])
+        self._moves[current.topic, current.partition] = move
         self._continue(0)
 
     def requested_directory(self, topic: str, index: int) -> bytes | None:
@@ -134,29 +148,34 @@ class LogDirMoves:
 
     # -- following the metadata --
 
-    def check_directory(self, topic: str, index: int, directory_id: bytes) -> bool:
-        """Check the replica's move against `directory_id`, which is the replica's directory in the metadata.
+    def reported_target(self, topic: str, index: int) -> bytes | None:
+        """Return the id of the directory that the replica's move has reported to the controller, or None."""
+        move = self._moves.get((topic, index))
+        if move is None or not move.is_reported:
+            return None
+        return move.target_id
 
-        If that is the move's target directory, the move can finish. Return whether the replica has a move in progress
-        that was already reported to the controller.
-        """
-        key = topic, index
-        move = self._moves.get(key)
-        if move is None or key not in self._assigned:
-            return False
-        if move.directory_id == directory_id:
-            self._confirmed.setdefault(key, 0)
-            self._continue(0)
-        return True
+    def suspend_offline(self) -> None:
+        """Stop the moves whose source or target directory has failed."""
+        for key, move in list(self._moves.items()):
+            if not self._is_online(key, move):
+                self._suspend(*key)
 
-    def forget(self, topic: str, index: int) -> None:
-        """Cancel the move of a replica that is deleted, offline, or moved elsewhere."""
-        key = topic, index
-        self._moves.pop(key, None)
-        self._assigned.discard(key)
-        self._confirmed.pop(key, None)
+    def _is_online(self, key: TopicPartition, move: Move) -> bool:
+        current = self._log_dirs.get(*key)
+        return current is not None and not current.is_offline and not move.future.is_offline
+
+    def _suspend(self, topic: str, index: int) -> None:
+        """Stop a move, and keep its copy. The move resumes at the next startup."""
+        move = self._moves.pop((topic, index), None)
+        if move is not None and move.is_reported:
+            self._assign(move.topic_id, index, move.source_id)  # KAFKA-16297
+
+    def cancel(self, topic: str, index: int) -> None:
+        """Stop a move, and delete its copy."""
+        self._suspend(topic, index)
         try:
-            self._log_dirs.delete_future(topic, index)
+            self._log_dirs.delete_copies(topic, index)
         except KafkaError as error:
             log.error("cannot delete the copy of %s-%d: %s", topic, index, error.message)
 
@@ -184,52 +203,57 @@ class LogDirMoves:
     def _step(self) -> None:
         self._timer = None
         delay_ms = _CAUGHT_UP_MS
-        for key in list(self._moves):
-            move = self._moves[key]
-            current = self._log_dirs.get(*key)
-            if current is None or current.topic_id != move.topic_id or move.future.log_dir.failure is not None:
-                self.forget(*key)
+        for key, move in sorted(self._moves.items(), key=lambda item: item[1].sync is None):  # nearly finished first
+            if not self._is_online(key, move):
+                self._suspend(*key)
                 continue
+            current = self._log_dirs.logs[key]
             try:
                 if self._move_some(key, move, current):
                     delay_ms = 0
                     break  # one at a time, so that the first moves finish early
-            except FileInUse:
+            except TryLater:
                 pass  # the next check tries again
             except KafkaError as error:
                 log.warning("cannot move %s-%d: %s", *key, error.message)
-                self.forget(*key)
+                if not current.is_offline:  # the copy may be all that is left of a failed disk
+                    self.cancel(*key)
         self._continue(delay_ms)
 
     def _move_some(self, key: TopicPartition, move: Move, current: PartitionLog) -> bool:
         """Copy a chunk, or take the next step of the move. Returns whether there is more to copy."""
         future = move.future
-        if future.has_pending_writes:
+        if future.has_pending_writes or current.truncation.cuts:
             return False
-        if self._quota.is_exceeded():
+        # A copy that has caught up is not throttled, so that the metadata names the wrong directory only briefly.
+        if move.sync is None and self._quota.is_exceeded():
             return False
         copied = future_log.copy_some(current, future, _CHUNK_BYTES)
         self._quota.record(copied)
-        if not future_log.is_caught_up(current, future):
+        if future.next_offset < current.log_end_offset:
             return copied > 0
-        if key not in self._assigned:
-            # Sync while the controller handles the report, so that little is left to sync at the end.
-            future.flush()
-            self._assigned.add(key)
-            self._assign(move.topic_id, key[1], move.directory_id)
-        elif key in self._confirmed and not future.flushing.is_running:
-            if current.has_pending_writes and self._confirmed[key] < _BUSY_CHECKS_MAX:
-                self._confirmed[key] += 1
+        assigned_id = self._assigned(move.topic_id, key[1])
+        if assigned_id == LOST_DIR:
+            return False  # a report would let the replica lead before it has refetched its records
+        if move.sync is None:
+            move.sync = future.flush()
+        if not move.sync.is_resolved:
+            return False
+        if not move.is_reported:
+            move.is_reported = True
+            self._assign(move.topic_id, key[1], move.target_id)
+        elif assigned_id == move.target_id:
+            is_busy = current.has_pending_writes or future.has_pending_writes or future.jobs.running
+            if is_busy and move.busy_checks < _BUSY_CHECKS_MAX:
+                move.busy_checks += 1
             else:
                 self._end(key, move, current)
         return False
 
     def _end(self, key: TopicPartition, move: Move, current: PartitionLog) -> None:
-        if current.has_pending_writes:
+        if current.has_pending_writes or move.future.has_pending_writes:
             self._quota.record(future_log.catch_up(current, move.future, _CHUNK_BYTES))
         replaced = future_log.take_place(self._log_dirs, current, move.future)
         del self._moves[key]
-        self._assigned.discard(key)
-        del self._confirmed[key]
         log.info("moved %s-%d to %s", *key, replaced.log_dir.path)
         self._replaced(replaced)

@@ -78,6 +78,7 @@ class Replicas(ReplicaIndex):
             log_dirs.runtime.clock,
             self._context.moving_quota,
             lambda topic_id, index, directory_id: self.report_directory(topic_id, index, directory_id),
+            self._assigned_directory,
             self._moved,
         )
         self.wake_later = self._context.wake_later
@@ -384,7 +385,7 @@ class Replicas(ReplicaIndex):
             del self._offline[topic, index]
         partition = self._led_by_id.pop((topic_id, index), None)
         followed = self._stop_following(TopicIdPartition(topic, topic_id, index))
-        self.moves.forget(topic, index)
+        self.moves.cancel(topic, index)
         self._refilling.discard(TopicIdPartition(topic, topic_id, index))
         if partition is not None:
             self._led_by_name.pop((topic, index), None)
@@ -411,13 +412,24 @@ class Replicas(ReplicaIndex):
             if self._node_id not in (*registration.isr, *registration.elr):
                 return
             self._refilling.remove(tp)
-        actual = self._log_dirs.directory_id_of(tp.name, tp.partition_id)
+        key = tp.name, tp.partition_id
+        actual = self.moves.reported_target(*key) or self._log_dirs.directory_id_of(*key)
         registered = registration.directory(self._node_id)
-        is_moving = self.moves.check_directory(tp.name, tp.partition_id, registered)
-        if actual is not None and actual != registered and not is_moving:
+        if key in self._log_dirs.in_doubt and self._log_dirs.online_directory(registered) is not None:
+            # The controller must not elect this replica. LOST_DIR would let an out-of-sync replica take over.
+            actual = self._log_dirs.offline_id()
+        if actual is not None and actual != registered:
             if registered == LOST_DIR:
                 self._log_dirs.end_refill(tp.name, tp.partition_id)
             self.report_directory(tp.topic_id, tp.partition_id, actual)
+
+    def _assigned_directory(self, topic_id: bytes, index: int) -> bytes | None:
+        """Return the replica's directory id in the latest metadata, or None if this broker no longer has it."""
+        assert self.image is not None
+        registration = self.image.topics.partition(topic_id, index)
+        if registration is None or self._node_id not in registration.replicas:
+            return None
+        return registration.directory(self._node_id)
 
     def move(self, topic: str, index: int, path: str) -> int:
         """Move a replica to the log directory at `path` without taking the replica offline. Returns an error code."""
@@ -439,10 +451,10 @@ class Replicas(ReplicaIndex):
 
     def on_directory_offline(self, logs: Sequence[PartitionLog]) -> None:
         """Take the partitions of a failed directory offline. Requests for them then get KAFKA_STORAGE_ERROR."""
+        self.moves.suspend_offline()
         for lost in logs:
             key = lost.topic, lost.partition
             self._offline[key] = lost.topic_id
-            self.moves.forget(*key)
             partition = self._led_by_name.pop(key, None)
             if partition is not None:
                 del self._led_by_id[partition.topic_id, partition.index]

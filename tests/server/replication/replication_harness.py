@@ -297,9 +297,9 @@ class ReplicationHarness:
         self.publish(m.PartitionChangeRecord(partition_id=index, topic_id=TOPIC_ID, **fields))
 
     def assign(self, node_id: int, index: int, directory_id: bytes) -> None:
-        """A broker reports the directory of its replica."""
+        """A broker reports the directory of its replica. Like the controller, this publishes only a change."""
         now = self.image.topics.partition(TOPIC_ID, index)
-        if now is not None and node_id in now.replicas:
+        if now is not None and node_id in now.replicas and now.directory(node_id) != directory_id:
             directories = list(now.directories)
             directories[now.replicas.index(node_id)] = directory_id
             self.change(index, directories=directories)

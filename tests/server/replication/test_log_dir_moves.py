@@ -179,7 +179,7 @@ async def test_an_unfinished_move_continues_after_a_restart(harness: Replication
     assert harness[1].log().log_end_offset == 6 and harness[1].log_dirs.futures == {}
 
 
-async def test_a_copy_beyond_the_log_end_after_a_crash_is_truncated(harness: ReplicationHarness) -> None:
+async def test_a_copy_beyond_the_log_end_after_a_crash_replaces_the_log(harness: ReplicationHarness) -> None:
     """The copy has records that the replica has lost in the crash."""
     await harness.start(2, dirs=("/a", "/b"))
     harness.create([1, 2])
@@ -189,7 +189,7 @@ async def test_a_copy_beyond_the_log_end_after_a_crash_is_truncated(harness: Rep
     harness.change(leader=2, isr=[2])
     assert (await harness[2].produced(batch(1))).base_offset == 5
     await harness.start_broker(harness[1])
-    assert (harness[1].log().log_end_offset, harness[1].log_dirs.futures["t", 0].log_end_offset) == (0, 1)
+    assert (harness[1].log().log_end_offset, harness[1].log().log_dir.path) == (1, target)
     harness.publish(ConfigRecord(resource_type=4, resource_name="1", name=RATE, value=None))
     await eventually(lambda: harness[1].log().log_dir.path == target)
     await eventually(lambda: harness[1].log().log_end_offset == 6)
