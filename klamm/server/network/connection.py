@@ -98,6 +98,10 @@ class ConnectionHooks(Protocol):
         ...
 
 
+_CLOSE: Final[Encoded] = []
+"""Stands in for the response to a request that closes the connection. It is compared by identity."""
+
+
 class _Slot:
     """A pending request's entry in the response queue. `api_key` is -1 for a placeholder that has no request."""
 
@@ -468,6 +472,7 @@ class Connection(Stream):
         if isinstance(result, Exception):
             self.has_failed_request = True
             if self.transport is not None:
+                slot.response = _CLOSE
                 self._fail(result)
             return
         if self.transport is None:
@@ -487,6 +492,10 @@ class Connection(Stream):
         """Write the completed responses in order, and stop at the first response that is still pending."""
         slots = self._slots
         while slots and slots[0].response is not None:
+            if slots[0].response is _CLOSE:
+                self._write()
+                self.close()
+                return
             done = slots.popleft()
             if done.held_bytes:
                 self._hooks.memory.give(done.held_bytes)
@@ -515,12 +524,16 @@ class Connection(Stream):
             self.send(out)
 
     def _fail(self, error: Exception) -> None:
-        """Log the error, write the responses that are ready, and close the connection."""
+        """Log the error, serve no further request, and close the connection after the earlier requests' responses.
+
+        Kafka has sent those before it reads the failing request. Without them, a producer would repeat stored records.
+        """
         self._hooks.fault(self, error)
         without_frames(error)
-        self._write()
+        self.ignore()
+        self._slots[-1].response = _CLOSE
         self.pause(_CLOSING)
-        self.close()
+        self._flush()
 
     # --- flow control
 

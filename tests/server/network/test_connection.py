@@ -88,6 +88,33 @@ def memory_of(limit_bytes: int, excess_bytes: int = 1 << 40) -> RequestMemory:
     return RequestMemory(limit_bytes, SystemClock(asyncio.get_running_loop()), excess_bytes)
 
 
+@pytest.mark.parametrize("failure", ["raised", "resolved", "later"])
+async def test_a_failing_request_closes_the_connection_after_the_earlier_responses(failure: str) -> None:
+    first: Reply[Encoded] = Reply()
+    second: Reply[Encoded] = Reply()
+    responses: dict[bytes, Encoded | Reply[Encoded]] = {b"1": first, b"2": second, b"3": [frame(b"third")]}
+
+    def handler(data: memoryview) -> Encoded | Reply[Encoded]:
+        if failure == "raised" and data[2:] == b"2":
+            raise ProtocolError("invalid")
+        return responses[bytes(data[2:])]
+
+    if failure == "resolved":
+        second.resolve(ProtocolError("invalid"))
+    served = 3 if failure == "later" else 2
+    server = FakeServer(handler)
+    async with listening(server) as (_, port):
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(b"".join(frame(PRODUCE + name) for name in responses))
+        await eventually(lambda: len(server.seen) >= served)
+        if failure == "later":
+            second.resolve(ProtocolError("invalid"))
+        first.resolve([frame(b"first")])
+        assert await reader.read() == frame(b"first")
+        assert len(server.seen) == served
+        writer.close()
+
+
 async def test_frames_may_arrive_in_any_pieces() -> None:
     bodies = [b"a", b"", b"x" * 70000, b"b" * 65532, b"c" * 65533, b"d" * 300000, b"e"]
     stream = b"".join(map(frame, bodies))

@@ -131,7 +131,7 @@ async def test_queued_requests_are_appended_if_no_earlier_request_failed(ending)
             producer.leave()
         else:
             producer.send(UNSUPPORTED_PRODUCE)
-            assert producer.is_closed
+            await eventually(lambda: producer.is_closed)
         await eventually(lambda: served.node.broker.runtime.steps.is_idle)
         assert served.node.broker.log_dirs.get("a", 0).log_end_offset == 4
 
