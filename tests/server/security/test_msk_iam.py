@@ -157,7 +157,11 @@ def test_the_access_key_is_the_user_of_acls(cluster, mechanism):
     leader, codes = cluster.nodes[cluster.leader("t")], []
     for fields in (signed("admin", expires="600"), signed("alice", session="made+up=", expires="599.5")):
         with WireClient(leader.bootstrap_servers) as client:
-            assert 500_000 < log_in(client, mechanism, fields).session_lifetime_ms <= 600_000
+            lifetime_ms = log_in(client, mechanism, fields).session_lifetime_ms
+            if mechanism == "AWS_MSK_IAM":
+                assert lifetime_ms == 0, "the session outlives the signature"
+            else:
+                assert 500_000 < lifetime_ms <= 600_000
             codes.append(
                 client.ask(produce(("t", 0)), 9, ProduceResponse).responses[0].partition_responses[0].error_code
             )

@@ -106,7 +106,8 @@ class IamExchange:
             raise refusal from None
         except InvalidTokenError as error:
             raise AuthenticationError(str(error), f"[{self._request_id}]: Invalid login: {error}") from None
-        self.identity = Identity(f"User:{token.principal}", token.expires_ms, bearer=token.bearer)
+        # The signature only limits the login. kafka-go signs for five minutes, and never re-authenticates.
+        self.identity = Identity(f"User:{token.principal}", bearer=token.bearer)
         return json.dumps({"version": _VERSION, "request-id": self._request_id}).encode()
 
 
