@@ -9,7 +9,7 @@ from klamm.kproto import errors
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
-from tests.coordinators.group_harness import SETTINGS, FakePartition, GroupHarness
+from tests.coordinators.group_harness import SETTINGS, FakePartition, GroupHarness, result
 from tests.coordinators.test_transactional_offsets import commit, end
 
 NAME = "shared"  # partition 0 of 3; it was 2
@@ -59,6 +59,40 @@ async def test_an_empty_target_serves_no_request_before_its_groups_have_arrived(
     assert harness.coordinator.runtime.is_loading
     assert harness.commit(NAME, 1) == errors.COORDINATOR_LOAD_IN_PROGRESS
     harness.advance(0)
+    assert harness.offsets(NAME) == {("t", 0): 7}
+
+
+async def test_a_loaded_target_does_not_deny_a_group_whose_source_is_loading() -> None:
+    harness = GroupHarness()
+    harness.commit(NAME, 7)
+    for offset in range(3000):
+        harness.commit(f"other-{offset}", offset)
+    harness.coordinator.close()
+    harness.coordinator = coordinator(harness.clock)
+    harness.coordinator.on_leadership(0, FakePartition())
+    assert harness.commit(NAME, 1, partition=1) == 0
+    harness.coordinator.on_leadership(2, harness.partition)
+    assert harness.fetch(NAME).error_code == errors.COORDINATOR_LOAD_IN_PROGRESS
+    assert harness.describe(NAME).error_code == errors.COORDINATOR_LOAD_IN_PROGRESS
+    assert result(harness.coordinator.delete_groups([NAME]))[0].error_code == errors.COORDINATOR_LOAD_IN_PROGRESS
+    harness.advance(0)
+    assert harness.offsets(NAME) == {("t", 0): 7, ("t", 1): 1}
+
+
+@pytest.mark.parametrize("refusal", [errors.NONE, errors.NOT_ENOUGH_REPLICAS])
+async def test_offset_fetch_is_retried_until_the_copy_is_committed(refusal: int) -> None:
+    harness, old = await old_log()
+    new = FakePartition()
+    new.commits = False
+    new.refuse = refusal
+    harness.coordinator = coordinator(harness.clock)
+    harness.coordinator.on_leadership(0, new)
+    harness.coordinator.on_leadership(2, old)
+    harness.advance(0)
+    assert harness.fetch(NAME).error_code == errors.COORDINATOR_LOAD_IN_PROGRESS
+    new.commits = True
+    new.refuse = errors.NONE
+    new.commit()
     assert harness.offsets(NAME) == {("t", 0): 7}
 
 

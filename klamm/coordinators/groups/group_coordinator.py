@@ -112,7 +112,7 @@ class GroupCoordinator:
         self._steps = Scope(runtime.steps)
         self._clock, self._share_states = runtime.clock, share_states
         self._times = times = GroupConfigCache(group_values)
-        misplaced = MisplacedGroups(lambda: self.runtime)
+        self._misplaced = MisplacedGroups(lambda: self.runtime, partition_count)
         self.dissolved: set[str] = set()
         self.events = events = GroupEvents(runtime.kafka_clock)
         self.runtime: CoordinatorRuntime[GroupShard] = CoordinatorRuntime(
@@ -132,7 +132,7 @@ class GroupCoordinator:
                 times,
                 hidden_topics,
                 index,
-                partial(misplaced.moves, index),
+                partial(self._misplaced.moves, index),
                 events,
                 self.dissolved,
             ),
@@ -181,6 +181,8 @@ class GroupCoordinator:
 
         Until the partition is loaded, requests for its groups fail with COORDINATOR_LOAD_IN_PROGRESS.
         """
+        if not partition.is_empty:
+            self._misplaced.unread.add(index)
         self.runtime.on_leadership(index, partition)
 
     def on_resigned(self, index: int) -> None:
@@ -188,6 +190,7 @@ class GroupCoordinator:
 
         Requests for its groups then fail with NOT_COORDINATOR.
         """
+        self._misplaced.unread.discard(index)
         self.runtime.on_resigned(index)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -318,6 +321,8 @@ class GroupCoordinator:
             return GroupOffsets({}, error_code=code)
 
         group_id = reader.group_id
+        if not self._misplaced.bring([group_id]):
+            return failed(errors.COORDINATOR_LOAD_IN_PROGRESS)
         if require_stable or self.runtime.is_behind(group_id):
             return self.runtime.execute(
                 group_id, lambda shard: shard.offsets.latest_offsets(reader, topics, require_stable), failed
@@ -332,6 +337,8 @@ class GroupCoordinator:
 
         if not request.group_id:
             return failed(errors.INVALID_GROUP_ID)
+        if not self._misplaced.bring([request.group_id]):
+            return failed(errors.COORDINATOR_LOAD_IN_PROGRESS)
         return self.runtime.execute(request.group_id, lambda shard: shard.offsets.delete(request), failed)
 
     def end_transaction(self, index: int, end: EndTransaction) -> int | Reply[int]:
@@ -344,6 +351,8 @@ class GroupCoordinator:
         """Serve DescribeGroups."""
 
         def describe(ids: list[str]) -> list[DescribedGroup]:
+            if not self._misplaced.bring(ids):
+                return [described_error(group_id, errors.COORDINATOR_LOAD_IN_PROGRESS) for group_id in ids]
             return self.runtime.read(
                 ids[0],
                 lambda shard: shard.listing.describe_groups(context.api_version, ids),
@@ -438,6 +447,8 @@ class GroupCoordinator:
         """
 
         def delete(ids: list[str]) -> list[DeletedGroup] | Reply[list[DeletedGroup]]:
+            if not self._misplaced.bring(ids):
+                return [DeletedGroup(group_id=each, error_code=errors.COORDINATOR_LOAD_IN_PROGRESS) for each in ids]
             return self.runtime.execute(
                 ids[0],
                 lambda shard: shard.listing.delete_groups(ids),

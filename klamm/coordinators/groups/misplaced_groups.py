@@ -4,13 +4,13 @@ Earlier klamm versions chose a different partition if a group id's hash was nega
 these groups in the wrong partition. A group is moved as soon as this broker leads both partitions.
 
 Offsets that an open transaction in the target also commits stay in the source. The move is retried whenever this broker
-loads a shard, as after a restart, and finishes once the transaction has ended.
+loads a shard or a request needs the group's offsets, and finishes once the transaction has ended.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -18,6 +18,7 @@ from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.coordinators.groups.classic.classic_records import group_record
 from klamm.coordinators.groups.group_records import offset_record
 from klamm.coordinators.runtime.coordinator_record import Entry
+from klamm.coordinators.runtime.partitioner import java_hash
 from klamm.kproto import errors
 from klamm.kproto.formats.group_records import OffsetCommitValue
 from klamm.log.state_machine import Decision
@@ -33,16 +34,47 @@ log = logging.getLogger(__name__)
 class MisplacedGroups:
     """Finds and moves the misplaced groups of one broker."""
 
-    def __init__(self, runtime: Callable[[], CoordinatorRuntime[GroupShard]]) -> None:
+    def __init__(
+        self, runtime: Callable[[], CoordinatorRuntime[GroupShard]], partition_count: Callable[[], int]
+    ) -> None:
         self._runtime = runtime
+        self._partition_count = partition_count
+        self.unread: set[int] = set()
+        """The partitions with records that this broker leads, but has not searched for misplaced groups yet."""
         self._sources: set[int] = set()
         """The partitions in which a misplaced group has been found."""
+
+    def bring(self, group_ids: Iterable[str]) -> bool:
+        """Move the misplaced groups among `group_ids` now, and return whether a request for them can be served.
+
+        If not, the client must retry. A consumer that was told that it has no offsets would skip or repeat records.
+        """
+        if not self.unread and not self._sources:
+            return True
+        arrived = [self._bring(group_id) for group_id in group_ids]
+        return all(arrived)
+
+    def _bring(self, group_id: str) -> bool:
+        runtime = self._runtime()
+        source = (java_hash(group_id) & 0x7FFFFFFF) % self._partition_count()
+        target = runtime.partition_for(group_id)
+        if source == target:
+            return True
+        if source in self.unread:
+            return not runtime.is_loading  # a partition that cannot be loaded must not block other partitions' groups
+        shards = {shard.index: shard for shard in runtime.shards}
+        if source not in shards or group_id not in shards[source].groups:
+            return True
+        if target not in shards:
+            return True  # the request itself fails, with the error that fits the target's state
+        return self._copy(group_id, shards[source], shards[target]) in (errors.NONE, errors.CONCURRENT_TRANSACTIONS)
 
     def moves(self, loaded: int) -> list[Callable[[], Decision[None, Entry]]]:
         """Return a move command for each misplaced group whose source and target partitions are both loaded.
 
         `loaded` is the partition that has just been loaded. It can be the source or the target.
         """
+        self.unread.discard(loaded)
         runtime = self._runtime()
         shards = {shard.index: shard for shard in runtime.shards}
         moves: list[Callable[[], Decision[None, Entry]]] = []
@@ -58,12 +90,16 @@ class MisplacedGroups:
         return moves
 
     def _move(self, group_id: str, source: GroupShard, target: GroupShard) -> Decision[None, Entry]:
-        """Copy the group, and delete the original once the copy is committed."""
+        self._copy(group_id, source, target)
+        return Decision(None)
+
+    def _copy(self, group_id: str, source: GroupShard, target: GroupShard) -> int | Reply[int]:
+        """Copy the group, and delete the original once the copy is committed. Return the copy's error code."""
         runtime = self._runtime()
 
         def copy(shard: GroupShard) -> Decision[int, Entry]:
             # A copied offset would be later in the log than an open transaction's, and would override it. Such offsets
-            # are skipped, and the original is kept. The move is retried when this broker next loads a shard.
+            # are skipped, and the original is kept.
             pending = shard.offset_table.pending(group_id)
             must_wait = any(source.offset_table.get(group_id, *key) is not None for key in pending)
             code = errors.CONCURRENT_TRANSACTIONS if must_wait else errors.NONE
@@ -71,8 +107,7 @@ class MisplacedGroups:
 
         def copied(code: int | Exception) -> None:
             if code == errors.CONCURRENT_TRANSACTIONS:
-                way_out = "restart the broker after the transaction has ended"
-                log.warning("an open transaction keeps group %s from moving completely: %s", group_id, way_out)
+                log.warning("group %s cannot move completely until its open transaction has ended", group_id)
                 return
             if code != errors.NONE:
                 log.warning("cannot move group %s to partition %d, error %s", group_id, target.index, code)
@@ -86,7 +121,7 @@ class MisplacedGroups:
             result.then(copied)
         else:
             copied(result)
-        return Decision(None)
+        return result
 
 
 def _copies(group_id: str, source: GroupShard, target: GroupShard) -> list[Entry]:
