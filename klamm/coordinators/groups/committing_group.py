@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from typing import Final, TypeVar
+from collections.abc import Hashable, Iterable, Iterator
+from typing import Final, Protocol, TypeVar
 
 from klamm.coordinators.groups.epoch_group import EpochGroup
 from klamm.coordinators.groups.group import CommitTopic
@@ -12,7 +13,15 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 
-M = TypeVar("M", bound=EpochMember)
+
+class CommittingMember(EpochMember, Protocol):
+    """A member of a consumer or streams group, which may be static."""
+
+    @property
+    def instance_id(self) -> str | None: ...
+
+
+M = TypeVar("M", bound=CommittingMember)
 
 _MEMBER_EPOCHS_SINCE: Final = 9  # OffsetCommit
 
@@ -22,6 +31,41 @@ class CommittingGroup(EpochGroup[M]):
 
     A member may commit with an older epoch, but only for partitions that it already owned in that epoch.
     """
+
+    def __init__(self, group_id: str) -> None:
+        super().__init__(group_id)
+        self.static_members: dict[str, str] = {}
+        """Instance id -> member id."""
+
+    def _set_instance_id(self, member_id: str, instance_id: str | None) -> None:
+        """Update `static_members` before a member's metadata record is applied.
+
+        In a compacted log, a replaced member may still be there. The latest record then has the instance id.
+        """
+        old = self.members.get(member_id)
+        if old is not None and old.instance_id is not None and self.static_members.get(old.instance_id) == member_id:
+            del self.static_members[old.instance_id]
+        if instance_id is not None:
+            self.static_members[instance_id] = member_id
+
+    def superseded_members(self) -> set[str]:
+        """Return the ids of the members whose target overlaps one that was written later.
+
+        These members have left, but compaction removed their tombstones before this replica could fetch them. They
+        must go before the next assignment, because the uniform assignor would keep the overlap forever.
+        """
+        owners: dict[Hashable, str] = {}
+        superseded = set()
+        for member_id, target in self.exclusive_targets():
+            for each in target:
+                if each in owners:
+                    superseded.add(owners[each])
+                owners[each] = member_id
+        return superseded
+
+    @abstractmethod
+    def exclusive_targets(self) -> Iterator[tuple[str, Iterable[Hashable]]]:
+        """Yield member ids with the partitions or active tasks of their targets, in the order of their records."""
 
     @abstractmethod
     def assigned_since(self, member: M, topic: CommitTopic, partition: int) -> int | None:

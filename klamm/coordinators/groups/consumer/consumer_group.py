@@ -5,7 +5,7 @@ This state is persisted in the log, and only `apply` changes it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Set
+from collections.abc import Hashable, Iterable, Iterator, Set
 from enum import Enum
 from typing import Any
 
@@ -51,17 +51,16 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
         self.targets: dict[str, Assignment] = {}
-        self.static_members: dict[str, str] = {}
-        """Instance id -> member id."""
         self.subscriptions = Subscriptions()
         self.has_old_topics = False
         """Whether the log still has this group's partition metadata record, an obsolete record type that Kafka 4.0
         wrote.
         """
         self._taken: dict[bytes, dict[int, int]] | None = None
-        """The partitions that members own: topic id -> partition -> the owner's epoch.
+        """The partitions that members own: topic id -> partition -> the number of owners.
 
-        It is None until the group has a second member.
+        While a compacted log is loaded, a partition can have several owners, because the record in which one of them
+        released it may be gone. The index is None until the group has a second member.
         """
         self._holding: dict[str, None] | None = None
         """An index of the ids of the members that have assigned partitions.
@@ -74,13 +73,13 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
     def apply(self, key: Any, value: Any) -> None:
         match key:
             case g.ConsumerGroupMemberMetadataKey():
+                self._set_instance_id(key.member_id, None if value is None else value.instance_id)
                 self._apply_member(key.member_id, value)
             case g.ConsumerGroupCurrentMemberAssignmentKey():
                 self._apply_current(key.member_id, value)
             case g.ConsumerGroupTargetAssignmentMemberKey():
-                if value is None:
-                    self.targets.pop(key.member_id, None)
-                else:
+                self.targets.pop(key.member_id, None)  # keeps the targets in the order of their records
+                if value is not None:
                     self.targets[key.member_id] = {t.topic_id: shared_set(t.partitions) for t in value.topic_partitions}
             case g.ConsumerGroupTargetAssignmentMetadataKey():
                 self.target_epoch = NO_TARGET if value is None else value.assignment_epoch
@@ -115,12 +114,9 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
             self._taken = {}
             for other in self.members.values():
                 _take(self._taken, other)
-        if old is not None:
-            if self._taken is not None:
-                _release(self._taken, old.assigned, old.epoch)
-                _release(self._taken, old.revoking, old.epoch)
-            if old.instance_id is not None and self.static_members.get(old.instance_id) == member_id:
-                del self.static_members[old.instance_id]
+        if old is not None and self._taken is not None:
+            _release(self._taken, old.assigned)
+            _release(self._taken, old.revoking)
         self.subscriptions.replace(old, member)
         if self._holding is not None:
             if member is not None and member.assigned:
@@ -132,8 +128,6 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
             self.forget_join(member_id)
             return
         self.members[member_id] = member
-        if member.instance_id is not None:
-            self.static_members[member.instance_id] = member_id
         if self._taken is not None:
             _take(self._taken, member)
 
@@ -168,6 +162,11 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
                 self._holding = {member.member_id: None for member in members if member.assigned}
             members = () if len(self._holding) > HOLDERS_MAX else map(self.members.__getitem__, self._holding)
         return [Holder(member.member_id, member.client_id, member.assigned) for member in members if member.assigned]
+
+    def exclusive_targets(self) -> Iterator[tuple[str, Iterable[Hashable]]]:
+        for member_id, target in self.targets.items():
+            for topic_id, partitions in target.items():
+                yield member_id, [(topic_id, partition) for partition in partitions]
 
     def static_member(self, instance_id: str | None) -> ConsumerMember | None:
         member_id = None if instance_id is None else self.static_members.get(instance_id)
@@ -215,15 +214,17 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
 def _take(taken: dict[bytes, dict[int, int]], member: ConsumerMember) -> None:
     for owned in (member.assigned, member.revoking):
         for topic_id, partitions in owned.items():
-            taken.setdefault(topic_id, {}).update(dict.fromkeys(partitions, member.epoch))
+            of_topic = taken.setdefault(topic_id, {})
+            for partition in partitions:
+                of_topic[partition] = of_topic.get(partition, 0) + 1
 
 
-def _release(taken: dict[bytes, dict[int, int]], owned: Owned, epoch: int) -> None:
-    """Remove the `owned` partitions from `taken`, except those that another member took in a later epoch."""
+def _release(taken: dict[bytes, dict[int, int]], owned: Owned) -> None:
     for topic_id, partitions in owned.items():
         of_topic = taken.get(topic_id, {})
         for partition in partitions:
-            if of_topic.get(partition) == epoch:
+            of_topic[partition] -= 1
+            if not of_topic[partition]:
                 del of_topic[partition]
         if not of_topic:
             taken.pop(topic_id, None)

@@ -102,6 +102,8 @@ class ConsumerHeartbeat:
         for member in group.members.values():
             parts.removal.set_session(changes, group_id, member.member_id, timeout_ms)
             parts.removal.set_rebalance_deadline(changes, group_id, member)
+        for member_id in sorted(group.superseded_members()):
+            parts.removal.set_session(changes, group_id, member_id, 0)
 
     # Leaving
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from klamm.coordinators.groups.committing_group import CommittingGroup
@@ -48,8 +48,6 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         self.metadata = StreamsGroupMetadata()
         self.topology: Topology | None = None
         self.targets: dict[str, Tasks] = {}
-        self.static_members: dict[str, str] = {}
-        """Instance id -> member id."""
         self._holders: TaskHolders | None = None
         """An index of the processes that own each task. It is None until the group has a second member."""
         # The following is not persisted. A new coordinator rebuilds it from the next heartbeats.
@@ -68,6 +66,7 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
     def apply(self, key: Any, value: Any) -> None:
         match key:
             case s.StreamsGroupMemberMetadataKey():
+                self._set_instance_id(key.member_id, None if value is None else value.instance_id)
                 if value is not None:
                     self._replace(key.member_id, with_metadata(self._member(key.member_id), value))
                 elif key.member_id in self.members:
@@ -75,9 +74,8 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
             case s.StreamsGroupCurrentMemberAssignmentKey():
                 self._apply_current(key.member_id, value)
             case s.StreamsGroupTargetAssignmentMemberKey():
-                if value is None:
-                    self.targets.pop(key.member_id, None)
-                else:
+                self.targets.pop(key.member_id, None)  # keeps the targets in the order of their records
+                if value is not None:
                     rows = value.active_tasks, value.standby_tasks, value.warmup_tasks
                     self.targets[key.member_id] = Tasks(*map(task_set, rows))
             case s.StreamsGroupTargetAssignmentMetadataKey():
@@ -104,12 +102,9 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         old = self.members.get(member_id)
         if old is None and self.members and self._holders is None:
             self._holders = self.holders
-        if old is not None:
-            if self._holders is not None:
-                self._holders.remove(old.assigned, old.process_id)
-                self._holders.remove(old.revoking, old.process_id)
-            if old.instance_id is not None and self.static_members.get(old.instance_id) == member_id:
-                del self.static_members[old.instance_id]
+        if old is not None and self._holders is not None:
+            self._holders.remove(old.assigned, old.process_id)
+            self._holders.remove(old.revoking, old.process_id)
         if member is None:
             del self.members[member_id]
             self.task_offsets.pop(member_id, None)
@@ -117,8 +112,6 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
                 self.shutdown_member_id = None
             return
         self.members[member_id] = member
-        if member.instance_id is not None:
-            self.static_members[member.instance_id] = member_id
         if self._holders is not None:
             _hold(self._holders, member)
 
@@ -141,6 +134,10 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         for member in self.members.values():
             _hold(holders, member)
         return holders
+
+    def exclusive_targets(self) -> Iterator[tuple[str, Iterable[Hashable]]]:
+        for member_id, target in self.targets.items():
+            yield member_id, target.active
 
     def static_member(self, instance_id: str | None) -> StreamsMember | None:
         member_id = None if instance_id is None else self.static_members.get(instance_id)

@@ -97,6 +97,8 @@ class StreamsHeartbeat:
         for member in group.members.values():
             self.sessions.set_session(changes, group.group_id, member.member_id, timeout_ms)
             self.sessions.set_rebalance_deadline(changes, group.group_id, member)
+        for member_id in sorted(group.superseded_members()):
+            self.sessions.set_session(changes, group.group_id, member_id, 0)
 
     # Leaving
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Sequence
 from typing import Final, Protocol, TypeAlias
 
 from klamm.tuples import NamedTuple
@@ -38,28 +38,32 @@ ACTIVE, STANDBY, WARMUP = range(3)
 
 
 class TaskHolders:
-    """An index of the processes that own each task. A process that is still revoking a task counts as an owner."""
+    """An index of the processes that own each task. A process that is still revoking a task counts as an owner.
+
+    A process is listed once for each of its members that owns the task. There can be several while a compacted log is
+    loaded, because the record in which one of them released the task may be gone.
+    """
 
     __slots__ = ("_processes",)
 
     def __init__(self) -> None:
-        self._processes: tuple[dict[Task, set[str]], ...] = {}, {}, {}
+        self._processes: tuple[dict[Task, list[str]], ...] = {}, {}, {}
 
-    def of(self, role: int, task: Task) -> Set[str]:
-        return self._processes[role].get(task, frozenset())
+    def of(self, role: int, task: Task) -> Sequence[str]:
+        return self._processes[role].get(task, ())
 
     def add(self, tasks: Tasks, process_id: str) -> None:
         for held, role_tasks in zip(self._processes, tasks, strict=True):
             for task in role_tasks:
-                held.setdefault(task, set()).add(process_id)
+                held.setdefault(task, []).append(process_id)
 
     def remove(self, tasks: Tasks, process_id: str) -> None:
         for held, role_tasks in zip(self._processes, tasks, strict=True):
             for task in role_tasks:
-                processes = held.get(task, set())
-                processes.discard(process_id)
+                processes = held[task]
+                processes.remove(process_id)
                 if not processes:
-                    held.pop(task, None)
+                    del held[task]
 
 
 class TaskRow(Protocol):
