@@ -77,6 +77,9 @@ class LostData:
         replicas = list(self._missing())  # this is all replicas, because no log is open yet
         if lost := {replica.key for replica in replicas if self._is_lost(replica, self._node_id)}:
             scan.drop_placeholders(lost)  # placeholders must not count as logs that the user has restored
+        if not self._markers:
+            by_key = {replica.key: replica for replica in replicas}
+            scan.keep_strays_aside(lambda key: self._is_directory_gone(by_key[key]))
         present = scan.present
         missing = [r for r in replicas if r.key not in present and not self._is_moved(r, scan)]
         self._had_records = {r.key for r in missing if self._is_directory_gone(r) or scan.had_records(r.key)}

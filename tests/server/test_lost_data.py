@@ -221,3 +221,15 @@ async def test_the_stray_of_a_deleted_topic_stays_aside() -> None:
     for path, data in files(other, "/first/t-0"):
         disk.write_atomic(path.replace("/first/t-0", stray), data)
     await refused(disk, "t-0: not found")
+
+
+async def test_an_old_stray_does_not_stand_in_for_an_unmounted_directory() -> None:
+    disk = await filled()
+    stray = f"/first/t-1.{'0' * 32}-stray"
+    disk.make_directory(stray)
+    for name in disk.list_directory("/second/t-1"):
+        disk.write_atomic(f"{stray}/{name}", disk.read(f"/second/t-1/{name}"))
+    disk.rename("/second", "/away")
+    await refused(disk, "t-1: not found.*mount or restore")
+    disk.write_atomic(ACCEPT, b"")
+    assert await ends(disk) == [1, 1]

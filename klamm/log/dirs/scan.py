@@ -193,6 +193,10 @@ class DirectoryScan:
         paths = [(plan.directory.disk, f"{plan.directory.path}/{first.key[0]}-{first.key[1]}") for plan in self.plans]
         return not any(disk.is_directory(path) and has_records(disk, path) for disk, path in paths)
 
+    def keep_strays_aside(self, may_be_elsewhere: Callable[[TopicPartition], bool]) -> None:
+        """Do not restore the strays of partitions whose log may be in a directory that the scan has not seen."""
+        self._returning = [entry for entry in self._returning if not may_be_elsewhere(entry.key)]
+
     def drop_placeholders(self, keys: Container[TopicPartition]) -> None:
         """Mark the empty replacement logs of the partitions in `keys` for deletion by `prepare`. Raises OSError.
 

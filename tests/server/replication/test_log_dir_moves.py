@@ -309,3 +309,23 @@ async def test_the_move_of_a_busy_replica_ends(harness: ReplicationHarness) -> N
         await asyncio.sleep(0.005)
     await asyncio.gather(*sent)
     assert harness[1].log().log_end_offset == len(sent)
+
+
+async def test_a_copy_that_has_caught_up_is_not_throttled(harness: ReplicationHarness) -> None:
+    await harness.start(1, dirs=("/a", "/b"))
+    harness.create([1])
+    await harness[1].produced(batch(1, 200_000))
+    target = other(harness[1])
+    with mock.patch.object(ReplicationQuota, "is_exceeded", lambda _: harness[1].replicas.moves.futures()[0][1] == 0):
+        assert move(harness[1], target) == errors.NONE
+        await eventually(lambda: harness[1].log().log_dir.path == target)
+
+
+async def test_a_reassignment_deletes_both_logs(harness: ReplicationHarness) -> None:
+    await harness.start(2, dirs=("/a", "/b"))
+    harness.create([1, 2])
+    await held_up(harness)
+    harness.change(leader=2, isr=[2], replicas=[2], directories=[harness.partition().directory(2)])
+    names = [name for path in harness[1].dirs for name in harness[1].disk.list_directory(path)]
+    assert [name.endswith("-delete") for name in names if name.startswith("t-0")] == [True, True]
+    assert harness[1].replicas.moves.futures() == []
