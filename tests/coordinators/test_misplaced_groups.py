@@ -47,17 +47,17 @@ async def test_they_move_with_their_offsets_and_members(order: tuple[int, ...]) 
     assert harness.describe(NAME).group_state == "Empty", "its member has a session again"
 
 
-async def test_an_empty_target_serves_no_request_before_its_groups_have_arrived() -> None:
+async def test_an_empty_target_answers_no_offset_fetch_before_its_groups_have_arrived() -> None:
     harness = GroupHarness()
     harness.commit(NAME, 7)
     for offset in range(3000):
-        harness.commit("g1", offset)
+        harness.commit("g1", offset, partition=offset)
     harness.coordinator.close()
     harness.coordinator = coordinator(harness.clock)
     harness.coordinator.on_leadership(2, harness.partition)
     harness.coordinator.on_leadership(0, FakePartition())
     assert harness.coordinator.runtime.is_loading
-    assert harness.commit(NAME, 1) == errors.COORDINATOR_LOAD_IN_PROGRESS
+    assert harness.fetch(NAME).error_code == errors.COORDINATOR_LOAD_IN_PROGRESS
     harness.advance(0)
     assert harness.offsets(NAME) == {("t", 0): 7}
 

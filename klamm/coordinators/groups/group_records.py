@@ -5,7 +5,8 @@ Like Kafka, klamm writes OffsetCommitValue version 4, or version 1 if the commit
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import struct
+from collections.abc import Iterable, Iterator, Mapping
 from importlib import import_module
 from typing import Final
 
@@ -73,14 +74,29 @@ class _GroupRecordTypes(Mapping[int, tuple[type[Message], type[Message]]]):
 GROUP_RECORD_TYPES: Final[RecordTypes] = _GroupRecordTypes()
 """The record types of `__consumer_offsets` that klamm decodes. Records of other types are skipped."""
 
+_INT16: Final = struct.Struct(">h")
+_INT32: Final = struct.Struct(">i")
 _OFFSET_COMMIT_VERSION: Final = 4
 _OFFSET_COMMIT_VERSION_WITH_EXPIRY: Final = 1
 
 
 def offset_record(group_id: str, topic: str, partition: int, value: g.OffsetCommitValue) -> CoordinatorRecord:
-    version = _OFFSET_COMMIT_VERSION if value.expire_timestamp == -1 else _OFFSET_COMMIT_VERSION_WITH_EXPIRY
-    key = g.OffsetCommitKey(group=group_id, topic=topic, partition=partition)
-    return tuple.__new__(CoordinatorRecord, (key, value, version, None, None))  # faster than the constructor
+    (record,) = encoded_offset_records(group_id, topic, [(partition, value)])
+    return record
+
+
+def encoded_offset_records(
+    group_id: str, topic: str, values: Iterable[tuple[int, g.OffsetCommitValue]]
+) -> Iterator[CoordinatorRecord]:
+    """Yield an encoded record for each (partition, value). The start of the key, which they share, is encoded once."""
+    key_start = b""
+    for partition, value in values:
+        key = g.OffsetCommitKey(group=group_id, topic=topic, partition=partition)
+        if not key_start:
+            key_start = _INT16.pack(key.__schema__.key) + key.encode(0)[: -_INT32.size]
+        version = _OFFSET_COMMIT_VERSION if value.expire_timestamp == -1 else _OFFSET_COMMIT_VERSION_WITH_EXPIRY
+        as_bytes = key_start + _INT32.pack(partition), _INT16.pack(version) + value.encode(version)
+        yield tuple.__new__(CoordinatorRecord, (key, value, version, None, as_bytes))  # faster than the constructor
 
 
 def offset_tombstone(group_id: str, topic: str, partition: int) -> CoordinatorRecord:

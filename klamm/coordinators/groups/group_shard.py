@@ -64,6 +64,8 @@ class GroupShard:
     The `high_watermark` callback returns the high watermark of the shard's partition.
     """
 
+    overwritten_type = g.OffsetCommitKey.__schema__.key
+
     def __init__(
         self,
         settings: GroupSettings,

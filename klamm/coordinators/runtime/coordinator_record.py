@@ -42,9 +42,6 @@ class CoordinatorRecord(NamedTuple):
     as_bytes: tuple[bytes, bytes | None] | None = None
     """The encoded key and value, if they have been encoded already."""
 
-    def encoded(self) -> CoordinatorRecord:
-        return tuple.__new__(CoordinatorRecord, (*self[:-1], (self.encode_key(), self.encode_value())))
-
     def of_producer(self, producer: Producer) -> CoordinatorRecord:
         """Return a transactional copy. This is three times as fast as `_replace`."""
         return tuple.__new__(CoordinatorRecord, (self.key, self.value, self.version, producer, self.as_bytes))

@@ -40,6 +40,8 @@ S = TypeVar("S", bound=Shard)
 RETRY_MS: Final = 1000.0
 """The initial backoff after a shard fails to load. It doubles with each further failure."""
 RETRY_MS_MAX: Final = 300000.0
+LONG_LOAD_MS: Final = 1000.0
+"""The time after which a load is logged. It is logged again whenever its duration has doubled."""
 
 
 class ShardState(Enum):
@@ -164,10 +166,18 @@ class CoordinatorRuntime(Generic[S]):
         begun_ms = self._clock.monotonic_ms()
         shard = self._new_shard(led.index, led.partition)
         loading = load(shard, led.partition, self._settings)
+        name = f"{self._settings.topic}-{led.index}"
+        report_ms = LONG_LOAD_MS
         while self._is_led(led):
+            took_ms = self._clock.monotonic_ms() - begun_ms
+            if took_ms >= report_ms:
+                log.info("loading %s has taken %.0f s so far; its clients have to wait", name, took_ms / 1000)
+                report_ms = 2 * took_ms
             try:
                 next(loading)
             except StopIteration as done:
+                if took_ms >= LONG_LOAD_MS:
+                    log.info("loaded %s in %.1f s", name, took_ms / 1000)
                 led.loaded_ms = self._clock.monotonic_ms()
                 self.loads.append((led.loaded_ms, led.loaded_ms - begun_ms))
                 yield from self._activate(led, shard, done.value)
@@ -340,8 +350,7 @@ class CoordinatorRuntime(Generic[S]):
         led = self._led.get(index)
         if led is not None and led.active is not None:
             return led.active
-        # A shard that is still loading may have state that belongs in this one, such as a misplaced group.
-        if led is not None and led.state is ShardState.UNUSED and not self.is_loading:
+        if led is not None and led.state is ShardState.UNUSED:
             shard = self._new_shard(index, led.partition)
             run_to_completion(self._activate(led, shard, led.partition.log_start_offset))
             return self._active(index)

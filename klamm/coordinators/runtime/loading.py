@@ -6,6 +6,8 @@ from collections.abc import Generator
 from typing import TYPE_CHECKING, Final
 
 from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition, read_batches
+from klamm.coordinators.runtime.shard import OverwritingShard
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.shard import Shard, ShardSettings
@@ -16,6 +18,8 @@ READ_BYTES_MAX: Final = 262144
 
 The limit is needed because disk reads block the event loop.
 """
+SKIP_FROM_BYTES: Final = 16384
+"""The size from which a read is searched for overwritten batches. Small logs are not worth the import."""
 
 
 def load(shard: Shard, partition: CoordinatorPartition, settings: ShardSettings) -> Generator[None, None, int]:
@@ -26,6 +30,11 @@ def load(shard: Shard, partition: CoordinatorPartition, settings: ShardSettings)
     offset, count = partition.log_start_offset, 0
     buffer_bytes = min(settings.load_buffer_size_bytes, READ_BYTES_MAX)
     while data := partition.read(offset, buffer_bytes):
+        if len(data) >= SKIP_FROM_BYTES and isinstance(shard, OverwritingShard):
+            with importing():
+                from klamm.coordinators.runtime.overwritten import without_overwritten
+
+            data = without_overwritten(bytes(data), shard.overwritten_type, partition.high_watermark)
         for batch in read_batches(data, offset, settings.record_types):
             shard.begin_batch(batch.base_offset, batch.next_offset)
             for entry in batch.entries:

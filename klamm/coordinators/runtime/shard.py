@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, runtime_checkable
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry, RecordTypes
 from klamm.log.state_machine import Decision
@@ -60,6 +60,13 @@ class Shard(Protocol):
     def unloaded(self, code: int) -> None:
         """Fail all pending replies with `code`, because this broker lost the partition or is shutting down."""
         ...
+
+
+@runtime_checkable
+class OverwritingShard(Protocol):
+    """A shard that need not load the overwritten values of one record type (see `overwritten.py`)."""
+
+    overwritten_type: int
 
 
 class ShardSettings(NamedTuple):

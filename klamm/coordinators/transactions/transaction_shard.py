@@ -61,6 +61,8 @@ class ShardDependencies(NamedTuple):
 class TransactionShard:
     """The `Shard` implementation for transactions. Its commands raise KafkaError to reject a request."""
 
+    overwritten_type = TransactionLogKey.__schema__.key
+
     def __init__(self, deps: ShardDependencies, partition: CoordinatorPartition) -> None:
         self._deps, self._partition = deps, partition
         self._uncommitted = Uncommitted(lambda: partition.high_watermark)

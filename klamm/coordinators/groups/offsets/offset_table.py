@@ -58,7 +58,7 @@ class OffsetTable:
             for pending in self._pending.values():
                 _remove(pending, group, topic, partition)
             return
-        offset = CommittedOffset(
+        fields = (
             value.offset,
             value.leader_epoch,
             value.metadata,
@@ -67,6 +67,7 @@ class OffsetTable:
             value.topic_id,
             self._order,
         )
+        offset = tuple.__new__(CommittedOffset, fields)  # faster than the constructor
         table = self._committed if producer_id < 0 else self._pending.setdefault(producer_id, {})
         table.setdefault(group, {}).setdefault(topic, {})[partition] = offset
 

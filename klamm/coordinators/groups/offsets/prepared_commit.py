@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from klamm.coordinators.groups.group_records import offset_record
+from klamm.coordinators.groups.group_records import encoded_offset_records
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
 from klamm.kproto.formats.group_records import OffsetCommitValue
@@ -51,9 +51,7 @@ class PreparedCommit:
         for topic in self._request.topics:
             rows: list[CommitPartition] = []
             for part in in_parts(topic.partitions, PARTITIONS_PER_STEP):
-                first = len(self.records)
                 rows += self._add(topic, part)
-                self.records[first:] = [record.encoded() for record in self.records[first:]]
                 count += len(part)
                 if count >= PARTITIONS_PER_STEP:
                     count = 0
@@ -68,6 +66,7 @@ class PreparedCommit:
         retention_ms = request.retention_time_ms
         expires_ms = -1 if retention_ms == _NO_RETENTION else min(now_ms + retention_ms, _INT64_MAX)
         rows = []
+        values = []
         for partition in partitions:
             index, metadata = partition.partition_index, partition.committed_metadata or ""
             if (len(metadata) if metadata.isascii() else _utf16_length(metadata)) > self._bytes_max:
@@ -81,8 +80,9 @@ class PreparedCommit:
                 expire_timestamp=expires_ms,
                 topic_id=topic.topic_id,
             )
-            self.records.append(offset_record(request.group_id, topic.name, index, value))
+            values.append((index, value))
             rows.append(CommitPartition(partition_index=index, error_code=errors.NONE))
+        self.records += encoded_offset_records(request.group_id, topic.name, values)
         return rows
 
 
