@@ -31,6 +31,10 @@ _CLOSE_BYTES = 1 << 20
 
 The snapshot speeds up the next startup. This size is about 15,000 records.
 """
+EARLY_BYTES = 1 << 17
+"""The fewest new bytes for which `write_early` writes a snapshot."""
+_QUIET_GROWTH_BYTES = 4096
+"""The most that a quiet log grows between two calls of `write_early`. An idle quorum still logs NoOpRecords."""
 
 
 class SnapshotSettings(NamedTuple):
@@ -65,6 +69,9 @@ class MetadataSnapshots:
         self._last_ms = clock.monotonic_ms()
         self._is_writing = False
         self._is_closed = False
+        self._snapshot_bytes = 0
+        """The size of the last snapshot that this process has written, as an estimate of the live state."""
+        self._checked_bytes = 0
 
     def on_commit(self, image: MetadataImage) -> None:
         """Write a snapshot of the committed `image` if one is due."""
@@ -74,6 +81,24 @@ class MetadataSnapshots:
         by_size = self._unsnapshotted_bytes() >= settings.record_bytes
         by_time = settings.interval_ms > 0 and self._clock.monotonic_ms() - self._last_ms >= settings.interval_ms
         if by_size or by_time:
+            self.write(image)
+
+    def write_early(self, image: MetadataImage) -> None:
+        """Write a snapshot of the committed `image` if that shortens the next startup. Call this periodically.
+
+        The threshold grows with the live state, so that the total work stays linear. It is lower for a quiet log,
+        because a few short records may have deleted most of what the last snapshot holds.
+        """
+        new_bytes = self._unsnapshotted_bytes()
+        is_quiet = abs(self._log.size_bytes - self._checked_bytes) <= _QUIET_GROWTH_BYTES
+        self._checked_bytes = self._log.size_bytes
+        if is_quiet:
+            due_bytes = max(EARLY_BYTES, self._snapshot_bytes // 8)
+        else:
+            due_bytes = 4 * max(EARLY_BYTES, self._snapshot_bytes)
+        # While records are uncommitted, the image may still be that of the newest snapshot.
+        is_current = image.offset + 1 == self._log.next_offset
+        if new_bytes >= due_bytes and is_current and not self._is_writing:
             self.write(image)
 
     def on_replaced(self) -> None:
@@ -128,6 +153,7 @@ class MetadataSnapshots:
                 _logger.error("cannot write the metadata snapshot at offset %d: %s", image.offset, error)
                 return
             self._covered_bytes = covered_bytes
+            self._snapshot_bytes = sizes[0]
             if not self._is_closed:
                 from klamm.metadata.raft.replica_events import SnapshotTaken
 

@@ -1,4 +1,4 @@
-"""Schedules periodic log maintenance: checkpoints, retention, flushes and producer id expiration."""
+"""Schedules periodic log maintenance: checkpoints, retention, flushes, producer expiry and restart preparation."""
 
 from __future__ import annotations
 
@@ -6,14 +6,18 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from klamm.runtime.steps import Scope, Work
 from klamm.server.service import Service
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
     from klamm.server.broker import Broker
+    from klamm.server.restart_preparation import RestartPreparation
 
 log = logging.getLogger(__name__)
 
+PREPARATION_INTERVAL_MS: Final = 1000
 _DELAY: Final = "log.initial.task.delay.ms"
 _NEVER_MS: Final = 1 << 53
 
@@ -24,6 +28,8 @@ class PeriodicWork(Service):
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self._timers: dict[str, Timer] = {}
+        self._scope = Scope(broker.runtime.steps)
+        self._preparation: RestartPreparation | None = None
 
     async def open(self) -> None:
         log_dirs, every = self._broker.log_dirs, self._every
@@ -34,10 +40,33 @@ class PeriodicWork(Service):
         every(kafka, "log.retention.check.interval.ms", lambda: log_dirs.check_retention(kafka.time_ms()))
         every(kafka, "log.flush.scheduler.interval.ms", lambda: log_dirs.flush_due(kafka.time_ms()))
         every(kafka, "producer.id.expiration.check.interval.ms", lambda: expire_producers(self._broker))
+        self._schedule_preparation()
 
     async def stop(self) -> None:
+        self._scope.close()
         for timer in self._timers.values():
             timer.cancel()
+
+    def _schedule_preparation(self) -> None:
+        def begin() -> None:
+            self._scope.begin(self._prepare_restart())
+
+        self._timers["restart preparation"] = self._broker.clock.call_later(PREPARATION_INTERVAL_MS, begin)
+
+    def _prepare_restart(self) -> Work[None]:
+        broker = self._broker
+        try:
+            if self._preparation is None:
+                with importing():
+                    from klamm.server.restart_preparation import RestartPreparation
+
+                self._preparation = RestartPreparation(broker.log_dirs)
+            if not broker.config.is_set("metadata.log.max.record.bytes.between.snapshots"):
+                broker.metadata.snapshots.write_early(broker.metadata.image)
+            yield from self._preparation.check()
+        except Exception:
+            log.exception("preparing the logs for a quick restart failed")
+        self._schedule_preparation()
 
     def _every(self, clock: Clock, setting: str, work: Callable[[], None]) -> None:
         broker = self._broker

@@ -117,6 +117,17 @@ async def test_due_by_size(harness: Any) -> None:
     assert 1 <= len(made) <= size // 1500, "one after each 1500 bytes, never more"
 
 
+async def test_a_quiet_log_gets_one_early_snapshot(harness: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    running = await grown(harness, lambda: settings(NEVER), topics=12)
+    monkeypatch.setattr("klamm.metadata.snapshots.EARLY_BYTES", len(running.log_bytes()) // 2)
+    counts = []
+    for number in range(4):
+        running.node.snapshots.write_early(running.node.image)
+        await running.create(harness.topic(f"later{number}"))
+        counts.append(len([s for s in find_snapshots(harness.disk, DIRECTORY) if s.offset]))
+    assert counts == [0, 1, 1, 1]
+
+
 async def test_due_by_time(harness: Any) -> None:
     running = await harness.start(settings=settings(SnapshotSettings(interval_ms=3_600_000)))
     await running.create(harness.topic("a"))

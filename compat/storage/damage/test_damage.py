@@ -164,9 +164,9 @@ def test_unread_epochs_are_found(place: Place, monkeypatch: pytest.MonkeyPatch) 
     read_valid_part = segment_recovery.read_valid_part
 
     def forget(
-        segment: LogSegment, size: int, epochs: LeaderEpochs, producers: ProducerState
+        segment: LogSegment, epochs: LeaderEpochs, producers: ProducerState, known: segment_recovery.ValidPart | None
     ) -> segment_recovery.ValidPart:
-        return read_valid_part(segment, size, LeaderEpochs(), producers)
+        return read_valid_part(segment, LeaderEpochs(), producers, known)
 
     monkeypatch.setattr(segment_recovery, "read_valid_part", forget)
     deleted = DAMAGES[Kind("epochs", "deleted")]

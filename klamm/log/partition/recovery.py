@@ -1,9 +1,10 @@
 """Opens a log after a clean shutdown or a crash, like Kafka's LogLoader.
 
 After a clean shutdown the files are used as they are, and indexes are checked on first use. After a crash, everything
-below the recovery point is known to be synced, and everything from there on is read. The log is truncated at the first
-batch that is incomplete, damaged or out of order, and its indexes, epochs and producer state are rebuilt from the
-batches. The directory is synced before anything is appended, so that removed segments stay removed.
+below the recovery point is known to be synced, and everything from there on is read, starting at a segment's start or
+at its resume point (`resume_point.py`). The log is truncated at the first batch that is incomplete, damaged or out of
+order, and its indexes, epochs and producer state are rebuilt from the batches. The directory is synced before anything
+is appended, so that removed segments stay removed.
 docs/internals/recovery.md explains where Kafka handles damage differently, and why.
 """
 
@@ -197,7 +198,7 @@ def _load(
     if is_read:
         if config.preallocated_bytes and unread:
             _trim(segments[unread - 1], segments[unread].base_offset)
-        epochs.doubt_from(segments[unread].base_offset)
+        snapshots.keep_between(log_start_offset, max(recovery_point, segments[unread].base_offset))
         end_offset = _recover(disk, segments, unread, epochs, producers, snapshots, log_start_offset, now_ms)
         end_offset = _drop_lost_end(disk, segments, unread, end_offset, cleaned_offset)
         gap_offset = _first_gap(segments[unread:], max(cleaned_offset, log_start_offset))
@@ -371,9 +372,14 @@ def _recover(
     """
     from klamm.log.partition.segment_recovery import read_valid_part  # only needed after a crash
 
-    snapshots.keep_between(log_start_offset, segments[first].base_offset)
-    load_producers(producers, segments[:first], snapshots, log_start_offset, segments[first].base_offset)
     end_offset = segments[first].base_offset
+    known = _resume(segments[first:], epochs, producers, snapshots)
+    if known is None:
+        snapshots.keep_between(log_start_offset, end_offset)
+        load_producers(producers, segments[:first], snapshots, log_start_offset, end_offset)
+        epochs.doubt_from(end_offset)
+    else:
+        epochs.doubt_from(known.next_offset)
     index = first
     while index < len(segments):
         segment = segments[index]
@@ -381,10 +387,11 @@ def _recover(
             _logger.warning("%s overlaps the previous segment, which ends at offset %d", segment.path, end_offset)
             _remove_from(disk, segments, index)
             break
-        if segment.base_offset > log_start_offset and segment.base_offset not in snapshots:
+        if known is None and segment.base_offset > log_start_offset and segment.base_offset not in snapshots:
             snapshots.write(segment.base_offset, producers)
         size = segment.size
-        part = read_valid_part(segment, size, epochs, producers)
+        part = read_valid_part(segment, epochs, producers, known)
+        known = None
         if part.first_offset is not None and part.first_offset < segment.base_offset:
             reason = f"its first batch has offset {part.first_offset}, which is below the offset in the file name"
             raise MisplacedSegment(errno.EIO, reason, segment.path)
@@ -405,6 +412,26 @@ def _recover(
             continue
         index += 1
     return end_offset
+
+
+def _resume(
+    segments: list[LogSegment], epochs: LeaderEpochs, producers: ProducerState, snapshots: ProducerSnapshots
+) -> ValidPart | None:
+    """Load the producers at the first segment's resume point, and return the part before it, or None.
+
+    The snapshots above the recovery point must have been removed.
+    """
+    offset = snapshots.newest(0)
+    segment = segments[0]
+    is_of_next_segment = len(segments) > 1 and offset >= segments[1].base_offset  # see `_overlaps`
+    if offset <= segment.base_offset or is_of_next_segment:
+        return None
+    from klamm.log.partition.resume_point import synced_part
+
+    part = synced_part(segment, offset, epochs)
+    if part is None or snapshots.load(producers, offset, 0) != offset:
+        return None
+    return part
 
 
 def _overlaps(segment: LogSegment, previous_end: int) -> bool:

@@ -8,11 +8,14 @@ from __future__ import annotations
 
 import struct
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import groupby
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import records
-from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, NO_TIMESTAMP
+from klamm.kproto.records import ATTRIBUTES_AT, HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, NO_TIMESTAMP
+from klamm.log.producers.producer_entry import BATCHES_KEPT
 from klamm.log.producers.producer_replay import aborted_of, take_batch
 from klamm.log.segment.indexes import OffsetIndex, TimeIndex
 from klamm.log.segment.segment import LogSegment, ValidPart
@@ -32,80 +35,144 @@ _LEGACY_SIZE_MIN: Final = 14
 _SIZE_MIN: Final = HEADER_SIZE - LOG_OVERHEAD
 _WINDOW_BYTES: Final = 1 << 18
 """The read size. It is small enough that the data is still in the CPU cache when its CRC is computed."""
-_BATCH_IN_WINDOW_MAX: Final = 1 << 22
-"""The maximum size of a batch that is read at once. Larger batches are read and checked in pieces."""
+_COPIED_BYTES_MAX: Final = 512
+_LENGTH: Final = itemgetter(1)
+_WRITER: Final = itemgetter(5, 9, 10)
+"""Returns the attributes, producer id and producer epoch of a header."""
 _OFFSET_SPAN_MAX: Final = (1 << 31) - 1
 """The maximum distance of an offset from its segment's base offset. Segments store this distance as an int32."""
 
 
-def read_valid_part(segment: LogSegment, size: int, epochs: LeaderEpochs, producers: ProducerState) -> ValidPart:
-    """Validate the first `size` bytes of a segment, and return its valid prefix with rebuilt indexes.
+def read_valid_part(
+    segment: LogSegment, epochs: LeaderEpochs, producers: ProducerState, known: ValidPart | None = None
+) -> ValidPart:
+    """Validate a segment, and return its valid prefix with rebuilt indexes. Raises OSError.
 
-    `epochs` and `producers` hold the state before the segment, and are updated. Raises OSError.
+    `known` is a prefix that need not be read. `epochs` and `producers` hold the state before the first batch that is
+    read, and are updated.
     """
-    file, base_offset, interval = segment.file, segment.base_offset, segment.index_interval_bytes
-    offset_index, time_index = OffsetIndex(base_offset), TimeIndex(base_offset)
-    max_timestamp, max_timestamp_offset, first_timestamp = NO_TIMESTAMP, base_offset, None
-    aborted: list[AbortedTxn] = []
-    unpack, crc32c, latest_epoch = HEADER.unpack_from, _crc32c(), epochs.latest_epoch
-    expected, first_offset, overflows = base_offset, None, False
-    window, window_size, cursor, position, since_entry = memoryview(b""), 0, 0, 0, 0
-    # Kafka reads no batch whose magic would be the last byte of the file.
-    while position < size - records.MAGIC_AT - 1:
-        if window_size - cursor < HEADER_SIZE:
-            window = memoryview(file.pread(min(_WINDOW_BYTES, size - position), position))
-            window_size, cursor = len(window), 0
-        header: BatchHeader | None = unpack(window, cursor) if window_size - cursor >= HEADER_SIZE else None
-        if header is None or header[3] != MAGIC:
-            header = _legacy_header(file, window[cursor:], position, size)
-            if header is None:
-                break
-            total = header[1] + LOG_OVERHEAD
-        else:
-            total = header[1] + LOG_OVERHEAD
-            if total < HEADER_SIZE or total > size - position:
-                break
-            if total > window_size - cursor:
-                read_bytes = min(max(total, _WINDOW_BYTES), size - position, _BATCH_IN_WINDOW_MAX)
-                window = memoryview(file.pread(read_bytes, position))
-                window_size, cursor = len(window), 0
-            if (
-                crc32c(window[cursor + records.ATTRIBUTES_AT : cursor + total]) != header[4]
-                if total <= window_size - cursor
-                else _piecewise(file, position + records.ATTRIBUTES_AT, position + total, crc32c) != header[4]
-            ):
-                break
-        base, last_offset = header[0], header[0] + header[6]
-        if first_offset is None:
-            first_offset = base
-        if base < expected or last_offset < base:
+    part = known or _empty_part(segment.base_offset)
+    while headers := _intact_headers(segment.file, part.size, segment.size):
+        start = part.size
+        part, count = _extended(part, headers, segment, epochs)
+        part.aborted.extend(_apply_to_producers(headers[:count], segment.file, start, producers))
+        if count < len(headers):
             break
-        if last_offset - base_offset > _OFFSET_SPAN_MAX:
-            overflows = True
+    part.time_index.maybe_append(part.max_timestamp, part.max_timestamp_offset)
+    return part
+
+
+def _empty_part(offset: int) -> ValidPart:
+    return ValidPart(0, offset, OffsetIndex(offset), TimeIndex(offset), 0, NO_TIMESTAMP, offset, None, [], False, None)
+
+
+def _intact_headers(file: File, position: int, size: int) -> list[BatchHeader]:
+    """Return the headers of some batches from `position` on that are complete and have the right CRC.
+
+    The list is empty only if the first batch is damaged, or the file ends.
+    """
+    if position >= size - records.MAGIC_AT - 1:
+        return []  # Kafka reads no batch whose magic would be the last byte of the file
+    window = file.pread(min(_WINDOW_BYTES, size - position), position)
+    if len(window) < HEADER_SIZE or window[records.MAGIC_AT] != MAGIC:
+        return _legacy_headers(file, memoryview(window), position, size)
+    unpack = HEADER.unpack_from
+    crc32c = _crc32c()
+    # Copying a small batch is cheaper than creating a view of it.
+    data = window if unpack(window)[1] < _COPIED_BYTES_MAX else memoryview(window)
+    headers: list[BatchHeader] = []
+    window_size = len(window)
+    last_start = window_size - HEADER_SIZE
+    cursor = 0
+    while cursor <= last_start:
+        header = unpack(window, cursor)
+        length = header[1]
+        if header[3] != MAGIC or length < _SIZE_MIN:
+            break
+        end = cursor + length + LOG_OVERHEAD
+        crc = crc32c(data[cursor + ATTRIBUTES_AT : end])
+        if end > window_size:
+            if position + end > size:
+                break
+            crc = _piecewise(file, position + window_size, position + end, crc32c, crc)
+        if crc != header[4]:
+            break
+        headers.append(header)
+        cursor = end
+    return headers
+
+
+def _extended(
+    part: ValidPart, headers: list[BatchHeader], segment: LogSegment, epochs: LeaderEpochs
+) -> tuple[ValidPart, int]:
+    """Add batches to the part, its indexes and `epochs` while their offsets are in order. Also return how many."""
+    position = part.size
+    previous = part.next_offset - 1
+    max_timestamp = part.max_timestamp
+    max_timestamp_offset = part.max_timestamp_offset
+    interval = segment.index_interval_bytes
+    entry_due = position - part.bytes_since_index_entry + interval
+    offset_max = segment.base_offset + _OFFSET_SPAN_MAX
+    latest_epoch = epochs.latest_epoch
+    overflows = False
+    remaining = iter(headers)
+    count = len(headers)
+    for header in remaining:
+        base = header[0]
+        last_offset = base + header[6]
+        if not previous < base <= last_offset <= offset_max:
+            overflows = previous < base <= last_offset
+            count -= 1 + len(list(remaining))
             break
         if header[8] > max_timestamp:
-            max_timestamp, max_timestamp_offset = header[8], last_offset
-        if position == 0:
-            first_timestamp = header[8]
-        if since_entry > interval:
-            offset_index.append(last_offset, position)
-            time_index.maybe_append(max_timestamp, max_timestamp_offset)
-            since_entry = 0
-        since_entry += total
+            max_timestamp = header[8]
+            max_timestamp_offset = last_offset
+        if position > entry_due:
+            part.offset_index.append(last_offset, position)
+            part.time_index.maybe_append(max_timestamp, max_timestamp_offset)
+            entry_due = position + interval
         if header[2] > latest_epoch:
             latest_epoch = header[2]
-            epochs.confirm(latest_epoch, base, expected)
-        if header[9] >= 0:
-            completed = take_batch(producers, header, window[cursor : cursor + total])
-            if completed is not None and completed.is_aborted:
-                aborted.append(aborted_of(producers, completed))
-        position += total
-        cursor += total
-        expected = last_offset + 1
-    time_index.maybe_append(max_timestamp, max_timestamp_offset)
-    indexes = offset_index, time_index, since_entry
-    times = max_timestamp, max_timestamp_offset, first_timestamp
-    return ValidPart(position, expected, *indexes, *times, aborted, overflows, first_offset)
+            epochs.confirm(latest_epoch, base, previous + 1)
+        position += header[1] + LOG_OVERHEAD
+        previous = last_offset
+    if not part.size:
+        part = part._replace(first_offset=headers[0][0], first_timestamp=headers[0][8] if count else None)
+    part = part._replace(
+        size=position,
+        next_offset=previous + 1,
+        bytes_since_index_entry=position - entry_due + interval,
+        max_timestamp=max_timestamp,
+        max_timestamp_offset=max_timestamp_offset,
+        overflows=overflows,
+    )
+    return part, count
+
+
+def _apply_to_producers(
+    headers: list[BatchHeader], file: File, position: int, producers: ProducerState
+) -> Iterator[AbortedTxn]:
+    """Apply the batches that start at `position` to the producer state, and yield the aborted transactions."""
+    for (attributes, producer_id, _), group in groupby(headers, _WRITER):
+        run = list(group)
+        if producer_id >= 0 and attributes & records.CONTROL:
+            for header in run:
+                size = header[1] + LOG_OVERHEAD
+                completed = take_batch(producers, header, file.pread(min(size, _WINDOW_BYTES), position))
+                if completed is not None and completed.is_aborted:
+                    yield aborted_of(producers, completed)
+                position += size
+            continue
+        position += sum(map(_LENGTH, run)) + len(run) * LOG_OVERHEAD
+        if producer_id < 0:
+            continue
+        # Of a producer's consecutive batches, the first may open a transaction, and only the last five are remembered.
+        is_shortened = len(run) > BATCHES_KEPT + 1
+        del run[1:-BATCHES_KEPT]
+        for header in run:
+            take_batch(producers, header, b"")
+        if is_shortened:
+            producers.drop_undo_steps()
 
 
 def _crc32c() -> Callable[..., int]:
@@ -118,9 +185,8 @@ def _crc32c() -> Callable[..., int]:
     return records.crc32c
 
 
-def _piecewise(file: File, start: int, end: int, checksum: Callable[..., int]) -> int:
-    """Compute the checksum of the file's bytes from `start` to `end`, one chunk at a time."""
-    value = 0
+def _piecewise(file: File, start: int, end: int, checksum: Callable[..., int], value: int = 0) -> int:
+    """Continue the checksum `value` over the file's bytes from `start` to `end`, one chunk at a time."""
     while start < end:
         piece = file.pread(min(_WINDOW_BYTES, end - start), start)
         if not piece:
@@ -128,6 +194,18 @@ def _piecewise(file: File, start: int, end: int, checksum: Callable[..., int]) -
         value = checksum(piece, value)
         start += len(piece)
     return value
+
+
+def _legacy_headers(file: File, window: memoryview, position: int, size: int) -> list[BatchHeader]:
+    """Return headers for the valid messages in format 0 or 1 at the start of `window`."""
+    headers = []
+    while (header := _legacy_header(file, window, position, size)) is not None:
+        headers.append(header)
+        position += header[1] + LOG_OVERHEAD
+        window = window[header[1] + LOG_OVERHEAD :]
+        if len(window) < HEADER_SIZE:
+            break  # the window may end within the next header
+    return headers
 
 
 def _legacy_header(file: File, window: memoryview, position: int, size: int) -> BatchHeader | None:

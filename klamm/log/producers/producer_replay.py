@@ -61,14 +61,17 @@ class ProducerSnapshots:
 
     def keep_between(self, start: int, end: int) -> None:
         """Remove the snapshots at or below the log start offset `start`, and those above `end`."""
+        has_later = self.newest(end) > end
         for offset in [offset for offset in self._names if not start < offset <= end]:
             self._remove(offset)
+        if has_later:
+            # If a power cut brought one back after new appends, recovery would take it for a resume point.
+            self._disk.fsync_directory(self._directory)
 
     def remove_strays(self, base_offsets: set[int]) -> None:
         """Remove the snapshots whose offset is not the base offset of a segment.
 
-        The newest such snapshot is kept if its offset is in the last segment, because a clean shutdown writes a
-        snapshot at the log end.
+        The newest such snapshot is kept if its offset is in the last segment, because it is the log's resume point.
         """
         strays = sorted(offset for offset in self._names if offset not in base_offsets)
         if strays and strays[-1] >= max(base_offsets):
@@ -185,7 +188,7 @@ def check_txn_index(segments: list[LogSegment], place: int, snapshots: ProducerS
     """
     segment = segments[place]
     try:
-        is_sound = all(_matches_batches(segment, aborted) for aborted in segment.txn_index.entries)
+        is_sound = all(matches_batches(segment, aborted) for aborted in segment.txn_index.entries)
         lasts = [aborted.last_offset for aborted in segment.txn_index.entries]
         if is_sound and lasts == sorted(set(lasts)):
             return
@@ -209,7 +212,7 @@ def check_txn_index(segments: list[LogSegment], place: int, snapshots: ProducerS
     segment.txn_index.replace(rows)
 
 
-def _matches_batches(segment: LogSegment, aborted: AbortedTxn) -> bool:
+def matches_batches(segment: LogSegment, aborted: AbortedTxn) -> bool:
     """Return whether a transaction index entry matches the batches at its first and last offset.
 
     It is not a mismatch if such a batch is missing, because compaction may have removed it.

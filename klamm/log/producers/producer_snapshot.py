@@ -9,22 +9,25 @@ Each producer then takes 46 bytes:
 - coordinator epoch (int32)
 - first offset of its open transaction (int64), or -1 if there is none
 
-Of a producer's last five batches, only the newest is stored.
+Of a producer's last five batches, Kafka stores only the newest. The snapshot of a resume point repeats the producer's
+entry for each of them, oldest first, so that a retry after a crash is still recognized as a duplicate. A reader that
+expects one entry for each producer ends up with the last, which is the usual one.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from klamm.kproto import records
-from klamm.log.producers.producer_entry import ProducerStateEntry
+from klamm.log.producers.producer_entry import BATCHES_KEPT, ProducerStateEntry
 
 VERSION: Final = 1
 _HEAD: Final = struct.Struct(">hI")
 _COUNT: Final = struct.Struct(">i")
 _ENTRY: Final = struct.Struct(">qhiqiqiq")
+PRODUCER_BYTES_MAX: Final = BATCHES_KEPT * _ENTRY.size
 
 
 class CorruptSnapshot(Exception):
@@ -43,6 +46,14 @@ def row(entry: ProducerStateEntry) -> tuple[int, ...]:
         entry.coordinator_epoch,
         entry.current_txn_first_offset,
     )
+
+
+def for_each_batch(entries: Iterable[ProducerStateEntry]) -> Iterator[ProducerStateEntry]:
+    """Yield each entry after one entry for each of its older batches. `decode` merges them again."""
+    for entry in entries:
+        for batch in entry.rows[:-1]:
+            yield entry._replace(rows=(batch,), last_timestamp=batch[3])
+        yield entry
 
 
 def encode(entries: Iterable[ProducerStateEntry]) -> bytes:
@@ -66,7 +77,14 @@ def decode(data: bytes) -> list[ProducerStateEntry]:
     rows = checked[_COUNT.size :]
     if len(rows) != count * _ENTRY.size:
         raise CorruptSnapshot(f"the snapshot has {len(rows)} bytes for {count} producers")
-    return [_entry(*row) for row in _ENTRY.iter_unpack(rows)]
+    entries: list[ProducerStateEntry] = []
+    for fields in _ENTRY.iter_unpack(rows):
+        entry = _entry(*fields)
+        if entries and entries[-1].producer_id == entry.producer_id:
+            batches = entries.pop().rows + entry.rows
+            entry = entry._replace(rows=batches[-BATCHES_KEPT:])
+        entries.append(entry)
+    return entries
 
 
 def _entry(

@@ -443,6 +443,11 @@ class ProducerState:
             self._known_from = steps.popleft()[0] + 1
         self._prune_at = max(_STEPS_LOOKED_AT, min(2 * len(steps), STEPS_KEPT + _STEPS_LOOKED_AT))
 
+    def drop_undo_steps(self) -> None:
+        """Make `go_back` refuse the offsets so far, because some of their batches were not applied."""
+        self._steps.clear()
+        self._known_from = self.map_end_offset
+
     def go_back(self, offset: int, forget_before_ms: int) -> bool:
         """Rewind the state to what it was when the log ended at `offset`, and drop expired producers.
 

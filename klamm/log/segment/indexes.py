@@ -1,8 +1,8 @@
 """A segment's offset index and time index. Each is a sorted list of number pairs, held in memory as two arrays.
 
 The active segment's indexes grow only in memory. Their new entries (see `unwritten`) are written to the files when the
-segment is rolled or closed. After a crash an index is rebuilt from its segment, because the file may not match the
-synced data.
+segment is rolled or closed. A resume point also writes them. After a crash, the entries after the resume point are
+rebuilt from the segment, because the file may not match the synced data.
 """
 
 from __future__ import annotations
@@ -88,6 +88,16 @@ class IndexEntries:
         if count < len(self._keys):
             del self._keys[count:], self._values[count:]
             self._dirty_from = 0
+
+    def check_order(self) -> None:
+        """Raise CorruptIndex unless all entries are sorted."""
+        for numbers in (self._keys.tolist(), self._values.tolist()):
+            if numbers != sorted(numbers):
+                raise CorruptIndex("the entries of the index are not sorted")
+
+    def encode(self) -> bytes:
+        """Return the content of the index file."""
+        return self._encode(0)
 
     def clear(self) -> None:
         self._keep(0)

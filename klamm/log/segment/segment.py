@@ -210,12 +210,28 @@ class LogSegment(SegmentFile):
             offset_index.check(self.size)
             time_index = TimeIndex(self.base_offset, self._read_index(TIME_INDEX_SUFFIX))
             time_index.check()
-            self._offset_index, self._time_index = offset_index, time_index
+            self.use_indexes(offset_index, time_index)
             self._check_end(time_index)
         except CorruptIndex as error:
             if self.size:  # an empty segment has none yet
                 _logger.warning("%s: %s; rebuilding its indexes", self.path, error)
             self.rebuild_indexes()
+
+    def stored_indexes(self, end_offset: int) -> tuple[OffsetIndex, TimeIndex]:
+        """Read the index entries below `end_offset` from the files. Raises CorruptIndex."""
+        offset_index = OffsetIndex(self.base_offset, self._read_index(OFFSET_INDEX_SUFFIX))
+        time_index = TimeIndex(self.base_offset, self._read_index(TIME_INDEX_SUFFIX))
+        for index in (offset_index, time_index):
+            index.check_order()
+            index.truncate_to(end_offset)
+        offset_index.check(self.size)
+        time_index.check()
+        return offset_index, time_index
+
+    def use_indexes(self, offset_index: OffsetIndex, time_index: TimeIndex) -> None:
+        """Use these indexes for lookups, instead of loading the files."""
+        self._offset_index = offset_index
+        self._time_index = time_index
 
     def _check_end(self, time_index: TimeIndex) -> None:
         """Raise CorruptIndex if the last entry of the time index does not match the segment's last batches.
@@ -300,7 +316,7 @@ class LogSegment(SegmentFile):
             self.file.truncate(part.size)
             self.file.fsync()  # or a crash could restore the removed bytes
         self._view = self._end = None
-        self._offset_index, self._time_index = part.offset_index, part.time_index
+        self.use_indexes(part.offset_index, part.time_index)
         self._max_timestamp, self.max_timestamp_offset = part.max_timestamp, part.max_timestamp_offset
         self.rolling_timestamp = part.first_timestamp
         self.bytes_since_index_entry = part.bytes_since_index_entry
@@ -382,6 +398,14 @@ class LogSegment(SegmentFile):
         if self._time_index is not None and (rows := self._time_index.unwritten()) is not None:
             jobs.append((self._stem + TIME_INDEX_SUFFIX, *rows))
         return partial(_write_indexes, self._disk, self.path, jobs) if jobs else None
+
+    def index_copies(self) -> Callable[[], None]:
+        """Return a job that writes and syncs both indexes in full. Unlike `index_writes`, it needs no retry."""
+        jobs = [
+            (self._stem + OFFSET_INDEX_SUFFIX, 0, self.offset_index.encode()),
+            (self._stem + TIME_INDEX_SUFFIX, 0, self.time_index.encode()),
+        ]
+        return partial(_write_indexes, self._disk, self.path, jobs)
 
     def find(self, offset: int, end: int, *, is_read: bool = False) -> tuple[int, int, int] | None:
         """Look up `offset` in the index, and search from there with `find_from`."""
