@@ -83,7 +83,7 @@ figures only within a row.
 Unless a row says otherwise, there is one node, with data on disk and without fsync, TLS or ACLs.
 
 - **Startup.** Kafka's time includes starting the JVM, but not `kafka-storage format`. All files are in the page cache.
-  `Cluster()` keeps its data in memory.
+  `Cluster()` keeps its data in memory. [Restarts after a long history](startup.md#benchmark) have their own benchmark.
 - **Broker CPU.** librdkafka sends a JSON record of about 300 bytes and waits for the acknowledgement. When it only
   produces, it uses lz4. The time is the total for the server's threads, except for the JVM's compiler.
 - **Transactions.** Ten producers each send one record to every partition. Both servers have

@@ -1,0 +1,162 @@
+"""Measures the CPU time of a restart after a long history, on klamm and on Kafka. Linux only.
+
+python -m compat.bench.restarts --before ../klamm-0.3 --scale 1 10
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import re
+import shutil
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from textwrap import fill
+from typing import Final, NamedTuple
+
+from compat.bench import brokers, histories, measure
+from compat.bench.histories import HISTORIES
+from compat.harness.kafka_jars import ROOT
+from compat.harness.targets import ProcessTarget
+from klamm.kproto.release import KAFKA_VERSION
+
+PAGE: Final = ROOT / "docs" / "internals" / "startup.md"
+_RESULTS: Final = re.compile(r"(?<=<!-- results -->\n).*(?=<!-- end of results -->)", re.DOTALL)
+_COLUMNS: Final = {
+    "klamm restart": "klamm",
+    "kafka restart": f"Kafka {KAFKA_VERSION}",
+    "before restart": "earlier klamm",
+    "upgrade": "klamm on the earlier klamm's files",
+}
+_WRITE_COLUMNS: Final = {
+    "klamm write": "klamm",
+    "kafka write": f"Kafka {KAFKA_VERSION}",
+    "before write": "earlier klamm",
+}
+
+
+class Row(NamedTuple):
+    history: str
+    seconds: dict[str, float]
+
+
+def _cpu_s(pid: int) -> float:
+    """Return the CPU time of a process and its children, such as the log cleaner's."""
+    ended_ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
+    total = measure.cpu_s(pid) + sum(map(int, ended_ticks)) / os.sysconf("SC_CLK_TCK")
+    for children in Path(f"/proc/{pid}/task").glob("*/children"):
+        with suppress(OSError):  # the thread or its child has just ended
+            total += sum(measure.cpu_s(int(child)) for child in children.read_text().split())
+    return total
+
+
+@contextmanager
+def _started(make: brokers.Make) -> Iterator[ProcessTarget]:
+    target = make()
+    try:
+        target.start()
+        yield target
+    finally:
+        target.remove()
+
+
+def _restart_s(target: ProcessTarget, rounds: int) -> float:
+    """Return the median cost of a startup. Each round begins with the files that the kill has left."""
+    killed = target.directory / "killed"
+    if not killed.exists():
+        target.data_dir.rename(killed)
+    costs = []
+    for _ in range(rounds):
+        subprocess.run(["cp", "-a", killed, target.data_dir], check=True)  # unlike shutil, it keeps indexes sparse
+        target.start()
+        histories.use(target.bootstrap)
+        costs.append(_cpu_s(target.pid))
+        target.kill()
+        shutil.rmtree(target.data_dir)
+    return statistics.median(costs)
+
+
+def _measure(history: histories.History, size: int, side: str, options: argparse.Namespace) -> dict[str, float]:
+    with _started(brokers.makers(options.before)[side]) as target:
+        histories.prepare(target.bootstrap)
+        begun_s = _cpu_s(target.pid)
+        history.write(target.bootstrap, size)
+        seconds = {}
+        if size:
+            written_s = _cpu_s(target.pid)
+            time.sleep(options.idle)
+            seconds[f"{side} write"] = written_s - begun_s
+            seconds[f"{side} idle"] = _cpu_s(target.pid) - written_s
+        target.kill()
+        seconds[f"{side} restart"] = _restart_s(target, options.rounds if side == "klamm" else 1)
+        if side == "before":
+            assert isinstance(target, brokers.Klamm)
+            target.tree = ROOT
+            seconds["upgrade"] = _restart_s(target, options.rounds)
+    return seconds
+
+
+def _rows(options: argparse.Namespace) -> Iterator[Row]:
+    for scale in options.scale:
+        is_first = scale == options.scale[0]
+        for name in ["none", *options.histories] if is_first else options.histories:
+            history = HISTORIES[name]
+            size = round(history.size * scale)
+            row = Row(history.label.format(size), {})
+            for side in options.sides if is_first else ["klamm"]:
+                row.seconds.update(_measure(history, size, side, options))
+            print(json.dumps(row), file=sys.stderr, flush=True)
+            yield row
+
+
+def _table(title: str, columns: dict[str, str], rows: Sequence[Row]) -> Iterator[str]:
+    keys = [key for key in columns if any(key in row.seconds for row in rows)]
+    yield f"\n| {title} | {' | '.join(columns[key] for key in keys)} |"
+    yield "| --- |" + " ---: |" * len(keys)
+    for row in rows:
+        cells = [f"{row.seconds[key]:.2f} s" if key in row.seconds else "" for key in keys]
+        yield f"| {row.history} | {' | '.join(cells)} |"
+
+
+def report(rows: Sequence[Row], idle_s: float) -> str:
+    """Format the results as Markdown. The first row is the one without history."""
+    conditions = (
+        f"Measured on {time.strftime('%Y-%m-%d')}, on {os.cpu_count()} cores with a load average of "
+        f"{measure.load_average():.1f}. Each broker was idle for {idle_s:g} s before it was killed."
+    )
+    restarts = _table("CPU time of a restart, by history", _COLUMNS, rows)
+    writes = _table("CPU time to write the history", _WRITE_COLUMNS | {"klamm idle": "klamm while idle"}, rows[1:])
+    return "\n".join([fill(conditions, 120), *restarts, *writes]) + "\n"
+
+
+def main(arguments: Sequence[str] | None = None) -> None:
+    names = [name for name in HISTORIES if name != "none"]
+    parser = argparse.ArgumentParser(prog="python -m compat.bench.restarts", description=__doc__.partition("\n")[0])
+    add = parser.add_argument
+    add("--scale", type=float, nargs="+", default=[1], help="factors for the sizes; after the first, only klamm runs")
+    add("--histories", nargs="+", choices=names, default=names)
+    add("--sides", nargs="+", choices=["klamm", "kafka"], default=["klamm", "kafka"])
+    add("--before", type=Path, metavar="DIR", help="also measure this earlier checkout, and klamm on its files")
+    add("--idle", type=float, default=3, metavar="SECONDS", help="the pause before the kill (default: 3)")
+    add("--rounds", type=int, default=3, help="the restarts of this klamm; the slower servers restart once")
+    add("--publish", action="store_true", help=f"write the results to the manual's {PAGE.name}")
+    add("--append", action="store_true", help="with --publish: keep the results that the page has")
+    options = parser.parse_args(arguments)
+    if options.before:
+        options.sides.append("before")
+    text = report(list(_rows(options)), options.idle)
+    print(text)
+    if options.publish:
+        page = PAGE.read_text(encoding="utf-8")
+        page = _RESULTS.sub(lambda old: f"{old[0] if options.append else ''}{text}\n", page)
+        PAGE.write_text(page, encoding="utf-8")
+
+
+if __name__ == "__main__":
+    main()
