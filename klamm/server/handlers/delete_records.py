@@ -10,7 +10,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from klamm.kproto.request import RequestContext
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Pace, Work, waited
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
 from klamm.server.replication.partition import Partition
 from klamm.server.topic_listing import INTERNAL_TOPICS
@@ -68,7 +68,7 @@ def _sync(deleting: list[tuple[Result, Partition]]) -> Work[list[tuple[Result, P
     unreplicated = []
     for (result, partition), synced in zip(deleting, syncs, strict=True):
         try:
-            yield from waited(synced)
+            yield synced
         except KafkaError as error:
             result.error_code = error.code
             result.low_watermark = -1

@@ -73,6 +73,7 @@ async def test_deletion_waits_no_longer_for_a_broker_that_is_fenced(harness: Rep
     await asyncio.sleep(0)
     assert not answer.done()
     harness.fence(2)
+    harness.change(isr=[1])  # as the controller does when it fences a broker
     assert await deleted(answer) == (errors.NONE, 1)
 
 
