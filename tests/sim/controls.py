@@ -28,8 +28,8 @@ from tests.sim.faults import plans as sim_faults
 from tests.sim.groups import GROUP, GroupWorld
 from tests.sim.machines.cluster import SimCluster
 from tests.sim.machines.controlled import take_control
-from tests.sim.nodes import LAYOUTS
 from tests.sim.transactions import main
+from tests.sim.world import LAYOUTS
 
 STEADY = "steady"
 SPANS_MS = (0, 900, 70_000, RETENTION_MS // 3, 2 * RETENTION_MS)

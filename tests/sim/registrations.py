@@ -23,11 +23,11 @@ from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.registry.service import RegistryService
 from klamm.server.http_services import HttpPort
 from klamm.system.addresses import Address
-from tests.sim import nodes
 from tests.sim.checks.history import Violation
 from tests.sim.clients.client import Client, RetriableFailure
 from tests.sim.machines.loop import SimClock
 from tests.sim.transactions import main
+from tests.sim.world import LAYOUTS, SETTLED_MS, World
 
 if TYPE_CHECKING:
     from klamm.runtime.network import Network
@@ -117,11 +117,11 @@ class Registrar:
                 await self._client.rest()
 
 
-class RegistryWorld(nodes.World):
+class RegistryWorld(World):
     """One seed."""
 
     def __init__(self, seed: int, *, is_traced: bool = False) -> None:
-        super().__init__(seed, nodes.LAYOUTS["3"], is_traced=is_traced)
+        super().__init__(seed, LAYOUTS["3"], is_traced=is_traced)
         self.without_registry = 1 if seed % 2 else None
         self.cluster.optional_services = self._services
         self.cluster.controller_id = self._primary
@@ -176,7 +176,7 @@ class RegistryWorld(nodes.World):
         for host, _ in self.cluster.addresses:
             if host != f"n{self.without_registry}":
                 comparing = self._guarded(self._compare(judge, host))
-                await self._within(nodes.SETTLED_MS, f"{host} does not respond", comparing)
+                await self._within(SETTLED_MS, f"{host} does not respond", comparing)
         self.watch.compare_metadata()
         self._check()
 

@@ -27,8 +27,8 @@ from tests.sim.clients.client import Client
 from tests.sim.machines.cluster import SimCluster
 from tests.sim.machines.controlled import SimNode
 from tests.sim.machines.loop import SimClock, Stuck
-from tests.sim.nodes import LAYOUTS
 from tests.sim.transactions import main
+from tests.sim.world import LAYOUTS
 
 ROUNDS = 4
 TIMEOUT_S = 30

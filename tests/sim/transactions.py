@@ -19,13 +19,13 @@ from types import SimpleNamespace
 from typing import Any
 
 from compat.harness.counts import at_least_one
-from tests.sim import nodes
 from tests.sim.bugs.transactions import INJECTED_BUGS, injected_bug
 from tests.sim.checks.history import Key, Violation
 from tests.sim.clients.client import Client, RetriableFailure
 from tests.sim.clients.committed import CommittedReader, committed_rows
 from tests.sim.clients.session import ABORTED, COMMITTED, Transaction
 from tests.sim.clients.transactions import TransactionalProducer
+from tests.sim.world import LAYOUTS, SETTLED_MS, World
 
 NewWorld = Callable[..., "TransactionWorld"]
 
@@ -37,14 +37,14 @@ SETTINGS = {
 }
 
 
-class TransactionWorld(nodes.World):
+class TransactionWorld(World):
     """One seed."""
 
-    settled_ms = nodes.SETTLED_MS
+    settled_ms = SETTLED_MS
     producer_counts: tuple[int, ...] = (1, 2, 4)
 
     def __init__(self, seed: int, settings: Mapping[str, str] | None = None, *, is_traced: bool = False) -> None:
-        super().__init__(seed, nodes.LAYOUTS["3"], {**SETTINGS, **(settings or {})}, is_traced=is_traced)
+        super().__init__(seed, LAYOUTS["3"], {**SETTINGS, **(settings or {})}, is_traced=is_traced)
         self.readers: list[CommittedReader] = []
         self.transactional: list[TransactionalProducer] = []
         self.rows: dict[Key, dict[int, bytes]] = {}

@@ -24,7 +24,7 @@ from tests.sim.machines.loop import SimClock
 
 if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
-    from tests.sim.nodes import World
+    from tests.sim.world import World
 
 FIRST_SEED: Final = 100_000
 RESPONSE_S: Final = 40

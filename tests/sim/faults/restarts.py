@@ -20,7 +20,7 @@ from tests.sim.clients.client import Client
 from tests.sim.machines.cluster import CLUSTER_ID, CONTROLLER_PORT, DATA, MORE_DATA, Machine, SimCluster
 
 if TYPE_CHECKING:
-    from tests.sim.nodes import World
+    from tests.sim.world import World
 
 LEFT_OUT, UNMOUNTED, PARTITION, METADATA = "log.dirs", "a log directory", "a partition", "the metadata log"
 AWAY: Final = "/away"
