@@ -1,19 +1,22 @@
 """Simulates whole nodes in virtual time: `python -m tests.sim.nodes --seeds 1000 --from 0`.
 
-Each seed defines a cluster with its settings, links and disks, clients that produce, consume, commit and administer,
-and faults (`faults/plans.py`). Odd seeds also change the voters, and restart with missing directories
-(`faults/restarts.py`). Seeds from 100,000 on also have stalls and a power cut after a restart
-(`faults/disruptions.py`).
+Each seed defines a cluster with its settings, links and disks, its clients, and its faults. There are two workloads:
 
-The clients' guarantees are checked during the run and at its end. Once the faults stop, the cluster must work again
-within WRITABLE_MS, and all replicas must be equal. A failing seed is printed; add it to `seeds.toml`.
+- In the mixed one (`mixed/world.py`), a seed enables a random subset of all APIs, controls, settings and faults.
+- In the steady one (`world.py`), pipelining producers, consumers and an administrator work all the time. Odd seeds also
+  change the voters, and restart with missing directories (`faults/restarts.py`). Seeds from 100,000 on also have stalls
+  and a power cut after a restart (`faults/disruptions.py`).
+
+A failing seed is printed with the end of its history, and `--trace` prints all of it.
 """
 
 from __future__ import annotations
 
 import argparse
 import gc
+import itertools
 import logging
+import re
 import sys
 import time
 import traceback
@@ -27,7 +30,12 @@ from tests.sim.checks.history import Violation
 from tests.sim.machines.cluster import (
     Layout,
 )
+from tests.sim.mixed.coverage import Coverage
+from tests.sim.mixed.faults import KINDS
+from tests.sim.mixed.world import MixedWorld
 from tests.sim.world import LAYOUTS, SNAPSHOTS, RestartWorld, World
+
+HISTORY_LINES = 25
 
 
 def run(
@@ -35,20 +43,40 @@ def run(
     layout: Layout | None = None,
     more_settings: Mapping[str, str] | None = None,
     *,
+    is_mixed: bool = False,
     is_traced: bool = False,
     is_busy: bool = False,
 ) -> World:
-    """One history; without a layout, that of an odd seed has restarts. Raises Violation."""
+    """Run one seed. Raises Violation, with a short history as its note."""
+    if is_mixed:
+        kind = MixedWorld
+    else:
+        kind = RestartWorld if layout is None and seed % 2 else World
     was_enabled = gc.isenabled()
     gc.disable()  # when what is collected must not follow from what ran before
     try:
-        kind = RestartWorld if layout is None and seed % 2 else World
         world = kind(seed, layout, more_settings, is_traced=is_traced, is_busy=is_busy)
         world.run()
         return world
+    except Violation as violation:
+        violation.add_note(_short_history(world.cluster.log, str(violation)))
+        raise
     finally:
         if was_enabled:
             gc.enable()
+
+
+def _short_history(log: list[str], failure: str) -> str:
+    """Return the last events, without failed attempts and without the partitions that the failure does not name."""
+    partition = re.compile(r"\b[a-z_]+-\d\b")
+    named = set(partition.findall(failure))
+    lines = []
+    for line in log[1:]:
+        mentioned = set(partition.findall(line))
+        is_unrelated = named and mentioned and not named & mentioned
+        if not is_unrelated and " fails: " not in line and " begins " not in line:
+            lines.append(line)
+    return "\n".join(f"    {line:.160}" for line in [*log[:1], *lines[-HISTORY_LINES:]])
 
 
 def failing(
@@ -68,6 +96,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.nodes", description="simulate whole nodes")
     parser.add_argument("--seeds", type=at_least_one, default=20)
     parser.add_argument("--from", type=int, default=0, dest="first")
+    parser.add_argument("--minutes", type=float, help="run for this long, instead of a number of seeds")
+    parser.add_argument("--workload", choices=("mixed", "steady"), default="mixed")
     parser.add_argument("--layout", choices=LAYOUTS, help="these nodes, whatever the seed says")
     parser.add_argument(
         "--plant", choices=sorted(INJECTED_BUGS), help="break the nodes on purpose: it must be found out"
@@ -79,34 +109,51 @@ def main() -> int:
     logging.basicConfig(format="%(name)s %(message)s", level=logging.INFO if options.trace else logging.CRITICAL + 1)
     if not options.trace:
         logging.getLogger("klamm").propagate = False
-    began = time.perf_counter()
     with injected_bug(options.plant) if options.plant else nullcontext():
         failed = _run_all(options)
-    took = time.perf_counter() - began
-    print(f"{options.seeds} seeds in {took:.1f} s ({options.seeds / took:.2f} a second), {failed} failed")
     return 1 if failed else 0
 
 
+def _seeds(options: argparse.Namespace) -> Iterable[int]:
+    if options.minutes is None:
+        return range(options.first, options.first + options.seeds)
+    deadline = time.monotonic() + 60 * options.minutes
+    more = itertools.takewhile(lambda _: time.monotonic() < deadline, itertools.count(options.first + 1))
+    return itertools.chain([options.first], more)
+
+
 def _run_all(options: argparse.Namespace) -> int:
-    """Run the seeds that are asked for, and print what happened in them; how many have failed."""
-    failed, virtual_ms = 0, 0.0
+    """Run the requested seeds, print what happened in them, and return how many have failed."""
+    began = time.perf_counter()
+    is_mixed = options.workload == "mixed"
+    layout = LAYOUTS.get(options.layout)
+    settings = SNAPSHOTS if options.snapshots else {}
+    seeds = 0
+    failed = 0
     counts: Counter[str] = Counter()
-    for seed in range(options.first, options.first + options.seeds):
+    coverage = Coverage()
+    for seed in _seeds(options):
+        seeds += 1
+        gc.collect()
         try:
-            settings = SNAPSHOTS if options.snapshots else {}
-            world = run(seed, LAYOUTS.get(options.layout), settings, is_traced=options.trace, is_busy=options.busy)
+            world = run(seed, layout, settings, is_mixed=is_mixed, is_traced=options.trace, is_busy=options.busy)
         except Exception as error:
             failed += 1
             print(f"seed {seed}: {type(error).__name__}: {error}", flush=True)
-            if options.trace or not isinstance(error, Violation):
+            if not isinstance(error, Violation):
                 traceback.print_exc()
+            elif not options.trace:
+                print(*error.__notes__, flush=True)
             continue
         counts += world.history.counts
-        virtual_ms += world.cluster.loop.now_ms
-        gc.collect()
+        counts["seconds of the nodes' own time"] += round(world.cluster.loop.time())
+        if is_mixed:
+            coverage.add(world.coverage)
     for what, count in sorted(counts.items()):
         print(f"{count:8}  {what}")
-    print(f"{virtual_ms / 1000:.0f} s of the nodes' own time")
+    if is_mixed:
+        print(*coverage.report(KINDS), sep="\n")
+    print(f"{seeds} seeds in {time.perf_counter() - began:.1f} s, {failed} failed")
     return failed
 
 

@@ -12,68 +12,24 @@ import random
 import sys
 from collections import Counter
 
-from klamm.control.call import ControlledCluster
 from klamm.control.dispatch import run_control
 from klamm.control.errors import ControlError
 from klamm.control.seed import NewTopic, Seed
 from klamm.control.topic_data.seeding import create_seed
 from klamm.launch.control_setup import start_observing
-from klamm.log.disk.memory_disk import MemoryDisk
-from klamm.server.network.injected_fault import hold_clients
 from tests.sim.checks.history import History, Violation
 from tests.sim.checks.nodes import tracebacks_fail
 from tests.sim.clients.busy_producers import IdempotentProducer, TransactionalProducer
 from tests.sim.clients.client import Client
 from tests.sim.machines.cluster import SimCluster
-from tests.sim.machines.controlled import SimNode
-from tests.sim.machines.loop import SimClock, Stuck
+from tests.sim.machines.controlled import take_control
+from tests.sim.machines.loop import Stuck
 from tests.sim.transactions import main
 from tests.sim.world import LAYOUTS
 
 ROUNDS = 4
 TIMEOUT_S = 30
 SETTINGS = {"transaction.state.log.num.partitions": "1", "offsets.topic.num.partitions": "1"}
-
-
-class _Disk(MemoryDisk):
-    """The disk of `--memory`, with what a simulated machine needs of it."""
-
-    delay_ms = 0.2
-
-    def process_kill(self):
-        self._locked.clear()
-
-
-class _Node(SimNode):
-    """A node that only controls start and stop, and whose disk a restore can replace."""
-
-    def __init__(self, machine):
-        super().__init__(machine, lambda _: None)
-        machine.clock = SimClock(machine.cluster.loop)
-        self.disk = MemoryDisk(machine.clock)
-
-    @property
-    def node(self):
-        return self._machine.node
-
-    @property
-    def disk(self):
-        return self._machine.disk
-
-    @disk.setter
-    def disk(self, disk):
-        disk.__class__ = _Disk
-        self._machine.disk = disk
-
-    async def start(self):
-        self._machine.start()
-        while not self.is_ready:
-            await asyncio.sleep(0.005)
-
-    async def kill(self):
-        node = self.node
-        await super().kill()
-        self._machine.node = node  # a restore reads its last metadata, as in one process
 
 
 class ResetWorld:
@@ -90,7 +46,7 @@ class ResetWorld:
         }
         self.cluster, self.history = SimCluster(seed, layout, SETTINGS | replication), History()
         self.cluster.is_traced = is_traced
-        self.controlled = ControlledCluster(map(_Node, self.cluster.machines.values()), SimClock(self.cluster.loop))
+        self.controlled = take_control(self.cluster, is_in_memory=True)
         clients = [Client(self.cluster, self.history, f"c{number}") for number in range(3)]
         self.producers = [
             IdempotentProducer(clients[0], "pipelined", 5),
@@ -123,7 +79,7 @@ class ResetWorld:
         controlled = self.controlled
         await asyncio.gather(*(node.start() for node in controlled.nodes.values()))
         await start_observing(controlled)
-        controlled.holds_restarted, self.cluster.optional_services = True, self._hold_clients
+        controlled.holds_restarted = True
         config = {"cleanup.policy": "compact"}
         topics = [
             NewTopic(each.topic, 1, self.replicas, config if each.topic == "single" else {}) for each in self.producers
@@ -132,12 +88,6 @@ class ResetWorld:
         await create_seed(controlled.seed, controlled.new_call(TIMEOUT_S))
         for producer in self.producers:
             producer.client.owner.spawn(self._guarded(producer.run()))
-
-    @staticmethod
-    def _hold_clients(broker, _):
-        if "broker" in broker.config.roles:
-            hold_clients(broker)
-        return []
 
     async def _guarded(self, work):
         try:

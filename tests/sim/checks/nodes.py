@@ -53,6 +53,11 @@ class NodeChecker:
 
     def __init__(self, cluster: SimCluster) -> None:
         self.cluster = cluster
+        self.in_sync = IsrChecker(cluster)
+        self.forget()
+
+    def forget(self) -> None:
+        """Begin a new history, as after a restore."""
         self.controllers: dict[int, int] = {}
         """Raft epoch to its leader."""
         self.leaders: dict[tuple[bytes, int, int], int] = {}
@@ -63,7 +68,6 @@ class NodeChecker:
         self.snapshots_fetched = 0
         """How often a node has put a snapshot of the leader's in the place of its metadata log."""
         self._images: dict[int, tuple[str, MetadataImage]] = {}
-        self.in_sync = IsrChecker(cluster)
 
     @contextmanager
     def quorum(self) -> Iterator[None]:

@@ -17,6 +17,7 @@ from tests.sim.checks.history import History, Key
 from tests.sim.machines.loop import Owner, SimClock
 
 if TYPE_CHECKING:
+    from klamm.client.sasl_login import Login
     from klamm.metadata.image.image import MetadataImage
     from tests.sim.machines.cluster import SimCluster
 
@@ -33,7 +34,7 @@ class RetriableFailure(Exception):
 class Client:
     """A process on a host of its own. `ask` raises KafkaError for what the connection does to a request."""
 
-    def __init__(self, cluster: SimCluster, history: History, name: str) -> None:
+    def __init__(self, cluster: SimCluster, history: History, name: str, login: Login | None = None) -> None:
         self.cluster, self.history, self.name = cluster, history, name
         self.random = SeededEntropy(cluster.seed * 7919 + sum(name.encode()))
         self.slowness = 1.0
@@ -41,7 +42,7 @@ class Client:
         self.owner = Owner(cluster.loop, name)
         host = cluster.network.host(name)
         host.owner = self.owner
-        self._channels = Channels(cluster.network.of(name), SimClock(cluster.loop))
+        self._channels = Channels(cluster.network.of(name), SimClock(cluster.loop), login)
         self._open: dict[tuple[Address, object], Channel] = {}
         self._brokers: dict[int, Address] = {}
         self._leaders: dict[Key, int] = {}

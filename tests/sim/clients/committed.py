@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 from klamm.kproto.records import CONTROL_COMMIT, Batch, batches, control_type, iter_records
@@ -39,19 +40,26 @@ class CommittedReader:
     async def read(self) -> Any:
         """Read on. Raises RetriableFailure."""
         found = await _fetch(self.client, self.key, self.offset, 1, self.max_wait_ms)
-        starts = sorted((a.first_offset, a.producer_id) for a in found.aborted_transactions or ())
-        aborted: set[int] = set()
-        for batch in batches(memoryview(found.records or b"")):
-            while starts and starts[0][0] <= batch.last_offset:
-                aborted.add(starts.pop(0)[1])
-            if batch.is_control:
-                if _marker(batch) != CONTROL_COMMIT:
-                    aborted.discard(batch.producer_id)
-            elif not (batch.is_transactional and batch.producer_id in aborted):
+        for batch, is_aborted in data_batches(found):
+            if not is_aborted:
                 rows = [(record.offset, record.value or b"") for record in iter_records(batch)]
                 self.rows.update(row for row in rows if row[0] >= self.offset)
-            self.offset = max(self.offset, batch.last_offset + 1)
+        for batch in batches(memoryview(found.records or b"")):
+            self.offset = max(self.offset, batch.next_offset)
         return found
+
+
+def data_batches(found: Any) -> Iterator[tuple[Batch, bool]]:
+    """Yield the data batches of a partition in a Fetch response, and whether the response marks each as aborted."""
+    starts = sorted((a.first_offset, a.producer_id) for a in found.aborted_transactions or ())
+    aborted: set[int] = set()
+    for batch in batches(memoryview(found.records or b"")):
+        while starts and starts[0][0] <= batch.last_offset:
+            aborted.add(starts.pop(0)[1])
+        if not batch.is_control:
+            yield batch, batch.is_transactional and batch.producer_id in aborted
+        elif batch.count and _marker(batch) != CONTROL_COMMIT:  # compaction can leave a marker's batch empty
+            aborted.discard(batch.producer_id)
 
 
 async def committed_rows(client: Client, key: Key) -> dict[int, bytes] | None:

@@ -191,13 +191,15 @@ class Member:
             members = sorted(member.member_id for member in joined.members)
             for index, member in enumerate(members):
                 mine = [key for n, key in enumerate(self.keys) if n % len(members) == index]
-                rows.append(SyncGroupRequest.SyncGroupRequestAssignment(member_id=member, assignment=_assignment(mine)))
+                rows.append(
+                    SyncGroupRequest.SyncGroupRequestAssignment(member_id=member, assignment=encode_assignment(mine))
+                )
         request = SyncGroupRequest(
             group_id=self.group, generation_id=self._generation, member_id=self._member_id, assignments=rows
         )
         synced = await self._ask(address, request, 3)
         self._check(synced.error_code)
-        keys = _assigned(synced.assignment)
+        keys = decode_assignment(synced.assignment)
         self.client.history.counts["group joins"] += 1
         return keys
 
@@ -265,13 +267,13 @@ class Member:
             history.counts["commits"] += 1
 
 
-def _assignment(keys: list[Key]) -> bytes:
+def encode_assignment(keys: list[Key]) -> bytes:
     row = ConsumerProtocolAssignment.TopicPartition
     topics = [row(topic=topic, partitions=[index]) for topic, index in keys]
     return b"\x00\x00" + ConsumerProtocolAssignment(assigned_partitions=topics).encode(0)
 
 
-def _assigned(data: bytes) -> list[Key]:
+def decode_assignment(data: bytes) -> list[Key]:
     if not data:
         return []
     assignment = ConsumerProtocolAssignment.decode(memoryview(data)[2:], 0)

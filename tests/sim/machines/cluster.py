@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import asyncio
 import random
+import threading
 import traceback
 import typing
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
+from unittest import mock
 
 from klamm.kproto.errors import KafkaError
 from klamm.log.disk.disk_faults import Operation
@@ -99,6 +102,9 @@ class Machine:
         overrides = {**self._settings, **changes}
         self.config = BrokerConfig.load(profile=TEST, overrides=overrides, environ={"CLUSTER_ID": CLUSTER_ID})
 
+    def add_listener(self, listener: str) -> None:
+        self.configure({"listeners": f"{self._settings['listeners']},{listener}"})
+
     @property
     def is_running(self) -> bool:
         return self.owner is not None
@@ -112,7 +118,7 @@ class Machine:
     def is_frozen(self) -> bool:
         return self.owner is not None and self.owner.is_frozen
 
-    def _new_io(self, _name: str, _threads: int) -> IoThread:
+    def new_io(self, _name: str, _threads: int) -> IoThread:
         assert self.owner is not None
         return SimIo(self.cluster.loop, self.owner, lambda: self.disk.delay_ms)
 
@@ -136,13 +142,13 @@ class Machine:
             kafka_clock=self.kafka_clock,
             network=cluster.network.of(self.name),
             entropy=SeededEntropy(cluster.seed * 1009 + self.node_id * 101 + self.lives),
-            new_io=self._new_io,
+            new_io=None if cluster.has_default_io else self.new_io,
             optional_services=cluster.optional_services,
         )
         try:
             await node.start()
         except Exception as error:
-            if self.may_refuse and isinstance(error, StorageError):
+            if (self.may_refuse or self.is_disk_failed) and isinstance(error, StorageError):
                 cluster.note("refuses", self.name, error)
                 self.has_refused = True
                 self.kill()
@@ -185,6 +191,15 @@ class Machine:
             self._end()
             self.disk.power_cut()
             self.cluster.network.machine_stopped(self.host)
+
+    def crash_inside_call(self, *, is_power_cut: bool) -> None:
+        """Crash in the middle of the node's current callback. The rest of that callback cannot use the disk."""
+        if is_power_cut:
+            self.cut_power()
+        else:
+            self.kill()
+        self.disk.cut_power_after(0)
+        self.cluster.loop.harness.call(self.disk.cut_power_after, -1)
 
     def fail_disk(self) -> None:
         """MORE_DATA fails from now on, whatever is done there."""
@@ -252,6 +267,8 @@ class SimCluster:
         self.network = SimNetwork(self.loop)
         self.log: list[str] = []
         self.is_traced = False
+        self.has_default_io = False
+        """Whether the nodes choose which work runs on threads. See `default_io`."""
         self.optional_services: Callable[[Broker, Network], list[Service]] | None = None
         """Those of each node."""
         self.failures: list[str] = []
@@ -276,6 +293,32 @@ class SimCluster:
             format_directories(
                 machine.config, machine.disk, cluster_id=CLUSTER_ID, initial_voters=voters, entropy=entropy
             )
+
+    @property
+    def current_machine(self) -> Machine | None:
+        """The machine whose node runs the current callback."""
+        owner = self.loop.current_owner
+        return next((machine for machine in self.machines.values() if machine.owner is owner), None)
+
+    @contextmanager
+    def default_io(self) -> Iterator[None]:
+        """Let nodes in memory do their disk work on the event loop, as real ones do. Fail if a node sleeps there."""
+
+        def new_io(name: str, threads: int) -> IoThread:
+            return self.current_machine.new_io(name, threads)
+
+        def wait(event: threading.Event, seconds: float | None = None) -> bool:
+            if threading.current_thread() is not own_thread:
+                return usual_wait(event, seconds)
+            if not SimIo.is_in_job:
+                self.fail(f"{self.loop.current_owner.name} sleeps on its event loop for {seconds} s")
+            return event.is_set()
+
+        own_thread = threading.current_thread()
+        usual_wait = threading.Event.wait
+        self.has_default_io = True
+        with mock.patch("klamm.server.node.new_thread_io", new_io), mock.patch.object(threading.Event, "wait", wait):
+            yield
 
     def new_owner(self, name: str) -> Owner:
         return Owner(self.loop, name)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from types import SimpleNamespace
 from typing import Any
@@ -11,12 +12,15 @@ from klamm.control.call import ControlledCluster
 from klamm.control.node_context import NodeContext
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.server.network.injected_fault import hold_clients
+from klamm.server.network.request_log import BrokerRecorder
 from tests.sim.machines.cluster import Machine, SimCluster
+from tests.sim.machines.disk import SimMemoryDisk
 from tests.sim.machines.loop import SimClock
 
 
 class SimNode:
-    """A `klamm.control.call.ControlledNode`. `on_serving` is called after each start, whatever has caused it."""
+    """A `klamm.control.call.ControlledNode`. `on_serving` is called after each start that no control has made."""
 
     def __init__(self, machine: Machine, on_serving: Callable[[SimNode], None]) -> None:
         self.serving = SimpleNamespace(
@@ -28,7 +32,19 @@ class SimNode:
         self._machine, self._on_serving = machine, on_serving
         self._context: NodeContext | None = None
         self._pending: dict[asyncio.Future[Any], None] = {}
+        self._is_starting = False
+        self.node = None
+        """The node that served last. A restore reads its metadata after it has killed it."""
         machine.on_change = self._changed
+
+    @property
+    def disk(self):
+        return self._machine.disk
+
+    @disk.setter
+    def disk(self, disk):
+        disk.__class__ = SimMemoryDisk
+        self._machine.disk = disk
 
     @property
     def is_ready(self) -> bool:
@@ -40,13 +56,21 @@ class SimNode:
             if not result.done():
                 result.set_result(self._not_running())
         if self._machine.is_serving:
-            self._on_serving(self)
+            self.node = self._machine.node
+            if not self._is_starting:
+                self._on_serving(self)
 
     def _not_running(self) -> KafkaError:
         return KafkaError(errors.BROKER_NOT_AVAILABLE, f"node {self.serving.node_id} is not running")
 
     async def start(self) -> None:
-        """The faults start machines."""
+        self._is_starting = True
+        try:
+            while not self.is_ready:
+                self._machine.start()
+                await asyncio.sleep(0.005)
+        finally:
+            self._is_starting = False
 
     async def stop(self) -> None:
         await self._machine.stop()
@@ -74,7 +98,7 @@ class SimNode:
         return value
 
 
-def take_control(cluster: SimCluster) -> ControlledCluster:
+def take_control(cluster: SimCluster, *, is_in_memory: bool = False, logs_requests: bool = False) -> ControlledCluster:
     """Before the machines start. They get the same time, as nodes under control share a computer."""
     harness = cluster.loop.harness
 
@@ -82,8 +106,19 @@ def take_control(cluster: SimCluster) -> ControlledCluster:
         if node.serving.is_broker:
             harness.spawn(controlled.prepare_restarted(node))
 
+    def prepare_broker(broker, _):
+        if logs_requests:
+            recorders[broker.node_id].attach(broker)
+        if controlled.holds_restarted:
+            hold_clients(broker)
+        return []
+
+    recorders = defaultdict(BrokerRecorder)
+    cluster.optional_services = prepare_broker
     for machine in cluster.machines.values():
         machine.clock = SimClock(cluster.loop)
+        if is_in_memory:
+            machine.disk = SimMemoryDisk(machine.clock)
     nodes = [SimNode(machine, started) for machine in cluster.machines.values()]
     controlled = ControlledCluster(nodes, SimClock(cluster.loop))
     return controlled

@@ -13,6 +13,7 @@ from posixpath import dirname
 from unittest import mock
 
 from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.partition import partition_log
 from klamm.metadata.raft import election_state
 from klamm.runtime.io_thread import Done, InlineIo, Work
@@ -38,6 +39,13 @@ class SimDisk(FaultyDisk):
         self.on_sync_after_removal: Callable[[], None] | None = None
         """Kills the process when it has removed a segment, before it syncs that. The disk then fails until `heal`."""
         self._removed_from: str | None = None
+        self.before_operation: Callable[[str, str], None] | None = None
+        """Called with the name and the path of each operation."""
+
+    def enter(self, operation, path: str) -> None:
+        if self.before_operation is not None:
+            self.before_operation(operation, path)
+        super().enter(operation, path)
 
     def rename(self, source: str, target: str, *, wait: bool = True) -> None:
         super().rename(source, target, wait=wait)
@@ -64,8 +72,26 @@ class SimDisk(FaultyDisk):
             self.on_second_vote(f"for {voted_id} and {candidate_id} in epoch {epoch}")
 
 
+class SimMemoryDisk(MemoryDisk):
+    """The disk of `--memory`, with what a simulated machine needs of it."""
+
+    delay_ms = 0.2
+
+    def process_kill(self) -> None:
+        self._locked.clear()
+
+    def heal(self) -> None:
+        """Do nothing, because memory has no faults."""
+
+    def voted(self, epoch: int, candidate_id: int) -> None:
+        """Ignore a vote, because a restore repeats the quorum's epochs."""
+
+
 class SimIo:
     """`IoThread` in virtual time. Its jobs are its owner's: they die and stand still with it."""
+
+    is_in_job = False
+    """Whether the current code would run on a thread, where it may block."""
 
     def __init__(self, loop: SimLoop, owner: Owner, delay_ms: Callable[[], float]) -> None:
         self._loop, self._owner, self._delay_ms = loop, owner, delay_ms
@@ -99,7 +125,11 @@ class SimIo:
         work, done = jobs.popleft()
         if not jobs:
             del self._lanes[lane]
-        InlineIo().submit(work, lambda error: self._ended.append((done, error)))
+        SimIo.is_in_job = True
+        try:
+            InlineIo().submit(work, lambda error: self._ended.append((done, error)))
+        finally:
+            SimIo.is_in_job = False
 
     def _deliver(self) -> None:
         while self._ended:

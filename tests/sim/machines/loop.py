@@ -104,6 +104,10 @@ class SimLoop(asyncio.BaseEventLoop):
     def now_ms(self) -> float:
         return self._now * 1000
 
+    @property
+    def current_owner(self) -> Owner:
+        return self._owner_of(None)
+
     def time(self) -> float:
         return self._now
 

@@ -1,0 +1,87 @@
+"""Checks what clients cannot see of the brokers' storage."""
+
+import logging
+from contextlib import contextmanager
+from unittest import mock
+
+from klamm.log.partition import swap
+from tests.sim.mixed.operations.table import all_partitions
+
+_DAMAGE_LOGGERS = ("klamm.log.partition", "klamm.log.segment", "klamm.log.producers", "klamm.log.cleaner")
+
+
+class StorageChecker(logging.Handler):
+    def __init__(self, world):
+        super().__init__(logging.WARNING)
+        self._world = world
+        self.damaged = set()
+        """The ids of the nodes whose files may be incomplete, for example after a power cut."""
+        self.swaps = 0
+        """How often a compacted segment has replaced others."""
+
+    def emit(self, record):
+        """Fail if a node reports damaged files although nothing has damaged them."""
+        cluster = self._world.cluster
+        machine = cluster.current_machine
+        if machine is None:
+            return
+        cluster.log.append(f"@{cluster.loop.time():.3f} {machine.name} warns: {record.getMessage()}")
+        if machine.node_id not in self.damaged:
+            self._world.history.counts[f"warning: {record.name} {record.msg}"] += 1
+
+    @contextmanager
+    def watching(self):
+        usual_swap = swap.swap_in
+
+        def swap_in(log, *arguments):
+            self.swaps += 1
+            if not log.config.is_compact:
+                self._world.cluster.fail(f"{log.directory} is compacted, although its policy no longer allows that")
+            return usual_swap(log, *arguments)
+
+        logger = logging.getLogger("klamm")
+        usual_level = logger.level
+        logger.setLevel(min(logger.getEffectiveLevel(), logging.WARNING))
+        logger.addHandler(self)
+        try:
+            with mock.patch.object(swap, "swap_in", swap_in):
+                yield
+        finally:
+            logger.removeHandler(self)
+            logger.setLevel(usual_level)
+
+    def unfinished_work(self):
+        """Return what keeps the cluster from being settled, or None."""
+        world = self._world
+        for machine in world.cluster.machines.values():
+            if not machine.is_serving or machine.is_stopping:
+                return f"{machine.name} does not serve"
+            if machine.is_broker and machine.node_id not in world.image.cluster.unfenced:
+                return f"{machine.name} is fenced"
+            if machine.node.log_dirs.futures:
+                return f"{machine.name} is moving {min(machine.node.log_dirs.futures)} to another directory"
+        return next(filter(None, map(self._unfinished_in, all_partitions(world))), None)
+
+    def _unfinished_in(self, partition):
+        state = self._world.state(partition)
+        if not state.has_leader:
+            return f"{partition} has no leader"
+        if set(state.isr) != set(state.replicas):
+            return f"the ISR of {partition} is {state.isr}, but its replicas are {state.replicas}"
+        if state.adding_replicas or state.removing_replicas:
+            return f"{partition} is being reassigned"
+        nodes = {node_id: self._world.cluster.machines[node_id].node for node_id in state.replicas}
+        logs = {node_id: node.log_dirs.get(partition.topic, partition.index) for node_id, node in nodes.items()}
+        if None in logs.values():
+            return f"a replica of {partition} has no log"
+        leader = logs[state.leader]
+        for node_id, log in logs.items():
+            if not log.log_end_offset == log.high_watermark == leader.log_end_offset:
+                ends = f"{log.high_watermark} of {log.log_end_offset}"
+                return f"n{node_id} has committed {ends} of {partition}, whose leader ends at {leader.log_end_offset}"
+            if log.log_start_offset < leader.log_start_offset:
+                return f"n{node_id} does not know that {partition} starts at {leader.log_start_offset}"
+            actual = nodes[node_id].log_dirs.directory_id_of(partition.topic, partition.index)
+            if self._world.has_two_disks and state.directory(node_id) != actual:
+                return f"the metadata has the wrong directory for {partition} on n{node_id}"
+        return None
