@@ -52,9 +52,16 @@ class Candidates:
         self._checked_ms = -INT64_MAX
 
     def is_cleanable(self, key: TopicPartition, log: PartitionLog) -> bool:
-        """Return whether a log is compacted, still on this node, not being cleaned, and not marked as uncleanable."""
-        is_free = key not in self._in_progress and key not in self.uncleanable
+        """Return whether a log is compacted, still on this node, not busy, and not marked as uncleanable."""
+        is_free = not self._is_busy(key) and key not in self.uncleanable
         return log.config.is_compact and is_free and self._log_dirs.logs.get(key) is log
+
+    def _is_busy(self, key: TopicPartition) -> bool:
+        """Return whether a log is being cleaned, or is moving to another directory.
+
+        As in Kafka, a move pauses compaction. The copy could otherwise get a record, but not its tombstone.
+        """
+        return key in self._in_progress or key in self._log_dirs.futures
 
     def dirtiest(
         self, now_ms: int, backoff_ms: float
@@ -81,7 +88,7 @@ class Candidates:
 
         If the log has nothing to clean, the request for the forced pass is dropped.
         """
-        if key in self._in_progress:
+        if self._is_busy(key):
             return None
         log = self._log_dirs.logs.get(key)
         if log is not None and self.is_cleanable(key, log):

@@ -503,8 +503,9 @@ class LogCleaner:
         return self._log_dirs.logs.get(cleaning.key) is log and log.log_dir.failure is None
 
     def _is_valid(self, cleaning: RunningPass) -> bool:
-        """Return whether the log is still on this node and has not changed since its pass was planned."""
-        return self._is_current(cleaning) and cleaning.is_as_planned()
+        """Return whether the log is still on this node, is not moving, and is as its pass was planned."""
+        is_moving = cleaning.key in self._log_dirs.futures
+        return self._is_current(cleaning) and not is_moving and cleaning.is_as_planned()
 
     def _on_thread(self, worker: CleanerWorker, work: Callable[[], object]) -> None:
         """Run `work` on the worker's thread, or inline if the worker has stopped. Errors are ignored."""
