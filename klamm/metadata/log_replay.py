@@ -139,11 +139,12 @@ def replay_log(log: PartitionLog, disk: Disk, history: QuorumHistory, node_id: i
     replay = LogReplay()
     remove_unfinished(disk, log.directory)
     names = find_snapshots(disk, log.directory)
+    path = f"{log.directory}/{file_name(names[-1])}" if names else ""
+    newest = decode_snapshot(disk.read(path), path) if names else None
+    # Only a snapshot that has proved readable may replace the log.
     if names and _ends_after(names[-1], log):
         log.truncate_fully(names[-1].offset)
         names = names[-1:]
-    path = f"{log.directory}/{file_name(names[-1])}" if names else ""
-    newest = decode_snapshot(disk.read(path), path) if names else None
     if newest is not None:
         replay.load_snapshot(names[-1], newest)
         if newest.voters is not None:

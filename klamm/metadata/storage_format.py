@@ -167,6 +167,8 @@ def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options:
     for directory in log_dirs.healthy:
         if directory.path not in ids and (names := partitions_in(directory)):
             raise StorageError(_not_formatted(directory, names))
+    if metadata_dir.path not in ids and has_metadata(metadata_dir):
+        raise StorageError(_not_formatted(metadata_dir, [METADATA_PARTITION_DIR]))
     now = [metadata_dir] if existing is not None and options.is_adding_later else log_dirs.healthy
     new_ids = {d.path: log_dirs.entropy.uuid() for d in now if d.path not in ids}
     if metadata_dir.path in new_ids:
