@@ -336,6 +336,7 @@ class Node:
             loading.stop()  # in case startup was cancelled
             io.close()
         log_dirs.finish_load(loading)
+        self.broker.replicas.loaded_image = image
 
     # --- events for the services
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
@@ -57,6 +57,8 @@ class Replicas(ReplicaIndex):
         self._leadership = Leadership(node_id, settings, self._context)
         self._lane = Lane(log_dirs.runtime.steps)
         self._applied_offset = -1
+        self.loaded_image: MetadataImage | None = None
+        """The metadata with which the logs were loaded. It can change before `start`, while the broker registers."""
         self._listeners: list[Callable[[Partition, bool], None]] = []
         self._unopened: set[TopicIdPartition] = set()
         """The partitions whose log cannot be opened yet, because too many files are open or a file is in use."""
@@ -120,12 +122,29 @@ class Replicas(ReplicaIndex):
 
     def _start_all(self, image: MetadataImage) -> Iterator[Reply[None] | None]:
         self._leadership.on_metadata_change()
+        yield from self._update_loaded_logs(image)
         for topic in image.topics.by_id.values():
             for index, registration in topic.partitions.items():
                 if self._node_id in registration.replicas:
                     yield from self._update(image, TopicIdPartition(topic.name, topic.topic_id, index), registration)
         self.moves.resume()
         self._applied_offset = image.offset
+
+    def _update_loaded_logs(self, image: MetadataImage) -> Iterator[None]:
+        """Apply the settings, deletions and reassignments that have arrived since the logs were loaded."""
+        loaded = self.loaded_image or image
+        self.loaded_image = None
+        if loaded.configs != image.configs:  # in one step, because the cleaner starts next
+            config_of = cache(partial(self._settings.log_config, image))
+            for each in self._log_dirs.logs.values():
+                each.configure(config_of(each.topic))
+        for topic in loaded.topics.by_id.values():
+            for index, before in topic.partitions.items():
+                now = image.topics.partition(topic.topic_id, index)
+                is_assigned = now is not None and self._node_id in now.replicas
+                if self._node_id in before.replicas and not is_assigned:
+                    self._guarded(f"{topic.name}-{index}", partial(self._delete, topic.name, topic.topic_id, index))
+                    yield None
 
     def applied_offset(self, last_offset: int) -> int:
         """Return the metadata offset that the replicas have fully applied.
@@ -390,10 +409,11 @@ class Replicas(ReplicaIndex):
         if partition is not None:
             self._led_by_name.pop((topic, index), None)
             self._notify(partition, False)
-        elif followed is None and (
-            (existing := self._log_dirs.get(topic, index)) is None or existing.topic_id != topic_id
-        ):
-            return
+        elif followed is None:
+            existing = self._log_dirs.get(topic, index)
+            # Startup matches a log without a topic id by its name.
+            if existing is None or existing.topic_id not in (topic_id, None):
+                return
         try:
             self._log_dirs.delete(topic, index)
         except KafkaError as error:
