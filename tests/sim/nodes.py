@@ -151,7 +151,7 @@ def _run_all(options: argparse.Namespace) -> int:
             coverage.add(world.coverage)
     for what, count in sorted(counts.items()):
         print(f"{count:8}  {what}")
-    if is_mixed:
+    if is_mixed and not options.trace:
         print(*coverage.report(KINDS), sep="\n")
     print(f"{seeds} seeds in {time.perf_counter() - began:.1f} s, {failed} failed")
     return failed

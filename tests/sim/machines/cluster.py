@@ -74,7 +74,9 @@ class Machine:
         self.is_broker, self.is_controller = BROKER in roles, CONTROLLER in roles
         draw = cluster.random
         self.disk = SimDisk(
-            cluster.seed * 31 + node_id, is_ordered=draw.random() < 0.5, delay_ms=draw.choice((0.2, 2.0, 20.0))
+            cluster.seed * 31 + node_id,
+            is_ordered=draw.random() < 0.5 or cluster.has_ordered_disks,
+            delay_ms=draw.choice((0.2, 2.0, 20.0)),
         )
         self.disk.on_second_vote = lambda votes: cluster.fail(f"I9: {self.name} has voted {votes}")
         self.clock = SimClock(cluster.loop, skew_ms=draw.choice((0, 0, -70_000, 5_000)), speed=draw.uniform(0.99, 1.01))
@@ -259,8 +261,15 @@ class SimCluster:
     """The machines of a layout on one loop. `log` is what happened, for people; it follows from the seed."""
 
     def __init__(
-        self, seed: int, layout: Layout, settings: Mapping[str, str] | None = None, *, has_dynamic_voters: bool = False
+        self,
+        seed: int,
+        layout: Layout,
+        settings: Mapping[str, str] | None = None,
+        *,
+        has_dynamic_voters: bool = False,
+        has_ordered_disks: bool = False,
     ) -> None:
+        self.has_ordered_disks = has_ordered_disks
         self.seed = seed
         self.loop = SimLoop(seed)
         self.random = random.Random(seed ^ 0x5EED)

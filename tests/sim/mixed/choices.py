@@ -98,8 +98,10 @@ class Choices:
         self.session_ms = draw.choice((3000, 45_000))
         self.advances_ms = _some(draw, (0, 900, 70_000, 2 * 86_400_000, 8 * 86_400_000))
         self.duration_ms = draw.choice((3000, 8000, 15_000))
-        self.worker_count = draw.choice((2, 4, 6))
-        self.pause_ms = self.duration_ms * self.worker_count / draw.choice((100, 400, 1000))
+        self.pause_ms = self.duration_ms / draw.choice((60, 250, 700))
+        """The mean time between the beginnings of two operations."""
+        self.early_work_bytes = draw.choice((None, 500, 2000))
+        """The size at which logs are compacted early or get a resume point, or None for the real sizes."""
         self.is_slow = draw.random() < 0.3
         """Whether long work yields to the event loop after each step, as on a slow machine."""
         self._choose_operations(operations)
@@ -139,4 +141,4 @@ class Choices:
         return {key: value for key, value in settings.items() if value is not None}
 
     def fault_kinds(self, possible):
-        return _some(self._draw, possible)
+        return self._draw.sample(possible, min(self._draw.choice((1, 2, 3, 5, 20)), len(possible)))

@@ -26,8 +26,9 @@ class StorageChecker(logging.Handler):
         if machine is None:
             return
         cluster.log.append(f"@{cluster.loop.time():.3f} {machine.name} warns: {record.getMessage()}")
-        if machine.node_id not in self.damaged:
-            self._world.history.counts[f"warning: {record.name} {record.msg}"] += 1
+        reports_damage = record.name.startswith(_DAMAGE_LOGGERS) or "has a gap" in record.msg
+        if reports_damage and machine.node_id not in self.damaged:
+            cluster.fail(f"{machine.name} reports damage without a cause: {record.getMessage()}")
 
     @contextmanager
     def watching(self):

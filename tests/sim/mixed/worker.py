@@ -65,17 +65,20 @@ class Worker:
         self.world.cluster.note(self.name, *what)
 
     def any_broker(self):
-        return self.draw.choice(self.world.cluster.brokers).node_id
+        brokers = self.world.cluster.brokers
+        serving = [machine for machine in brokers if machine.is_serving]
+        return self.draw.choice(serving or brokers).node_id
 
-    async def ask(self, node_id, message, *, refusals=(), expected=(), own=None):
+    async def ask(self, node_id, message, *, refusals=(), expected=(), transient=()):
         """Send the result of `request`, and return the response, which may have the errors in `expected`.
 
-        Raises Refused for the errors in `refusals`, RetriableFailure for retriable ones, and otherwise Violation.
+        Raises Refused for the errors in `refusals`, RetriableFailure for those that are retriable or in `transient`,
+        and otherwise Violation.
         """
         api, body, version = message
         with self.world.coverage.operation(api):
             try:
-                response = await self.client.ask((f"n{node_id}", self._port), body, version, own)
+                response = await self.client.ask((f"n{node_id}", self._port), body, version)
             except KafkaError as error:
                 raise RetriableFailure(f"{api} to n{node_id}: {error}") from None
             for name, _, explanation in errors_in(response, TopicNames()):
@@ -84,7 +87,7 @@ class Worker:
                     continue
                 if name in refusals:
                     raise Refused(text)
-                if _is_retriable(name):
+                if name in transient or _is_retriable(name):
                     raise RetriableFailure(text)
                 raise Violation(f"unexpected error: {text}")
         return response

@@ -10,7 +10,7 @@
 import asyncio
 import itertools
 from collections import defaultdict
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from unittest import mock
 
@@ -40,6 +40,7 @@ from tests.sim.mixed.worker import Worker
 from tests.sim.world import SETTLED_MS, STARTED_MS, World
 
 OPERATIONS = all_operations()
+_WORKERS = 16
 _WHOLE_RUN_MS = 1_000_000
 
 
@@ -51,7 +52,7 @@ class MixedWorld(World):
         self.coverage = Coverage()
         self.storage = StorageChecker(self)
         self.faults = MixedFaults(self)
-        self.workers = [Worker(self, f"w{number}") for number in range(choices.worker_count)]
+        self.workers = [Worker(self, f"w{number}") for number in range(_WORKERS)]
         self.logged_in = Worker(self, "login", SaslLogin("PLAIN", USER, PASSWORD), SASL_PORT)
         self.judge = Worker(self, "judge")
         self.watch.in_sync.ignored = {*choices.topics, *INTERNAL_TOPICS}
@@ -67,8 +68,6 @@ class MixedWorld(World):
         self.new_number = itertools.count(1).__next__
         self._topic_ids = defaultdict(set)
         self._first_disk = self.cluster.machines[1].disk
-        self._running_count = 0
-        self._admission = asyncio.Lock()
         self.begin_with(Model())
 
     def begin_with(self, model):
@@ -80,7 +79,10 @@ class MixedWorld(World):
         self.left_members = set()
 
     def _new_cluster(self, settings):
-        cluster = SimCluster(self.seed, self.layout, settings, has_dynamic_voters=self.choices.has_dynamic_voters)
+        # As in Kafka, compaction relies on a file system that keeps the order of renames.
+        cluster = SimCluster(
+            self.seed, self.layout, settings, has_dynamic_voters=self.choices.has_dynamic_voters, has_ordered_disks=True
+        )
         if "security" in self.choices.families:
             for machine in cluster.brokers:
                 machine.add_listener(f"LOGIN://{machine.name}:{SASL_PORT}")
@@ -99,6 +101,9 @@ class MixedWorld(World):
             stack.enter_context(self.storage.watching())
             if self.choices.is_slow:
                 stack.enter_context(mock.patch.multiple(steps, MS_PER_TURN=0, LANE_STEPS=1))
+            if (size := self.choices.early_work_bytes) is not None:
+                stack.enter_context(mock.patch("klamm.server.restart_preparation.QUIET_BYTES", size))
+                stack.enter_context(mock.patch("klamm.log.partition.resume_point.SKIPPED_BYTES_MIN", 0))
             super().run()
 
     # -- the metadata --
@@ -148,28 +153,33 @@ class MixedWorld(World):
         finally:
             self.busy.remove(key)
 
-    async def _work(self, worker, until_ms):
-        while True:
-            await worker.client.rest(self.choices.pause_ms)
-            (operation,) = worker.draw.choices(self.choices.operations, self.choices.weights)
-            async with self._admission:
-                if self.cluster.loop.now_ms > until_ms:
-                    return
-                if operation.is_alone and operation.targets(self):
-                    await until(lambda: not self._running_count)
-                    await self._try(worker, operation)
-                    continue
-            await self._try(worker, operation)
+    async def _work(self, until_ms):
+        """Begin operations at a steady rate, so that those which a fault blocks do not hold up the others."""
+        tasks = {}
 
-    async def _try(self, worker, operation):
-        if not (targets := operation.targets(self)):
-            return
-        self._running_count += 1
-        try:
-            await self._perform(worker, operation, worker.draw.choice(targets))
-        except RetriableFailure:
-            pass
-        self._running_count -= 1
+        def idle_workers():
+            return [worker for worker in self.workers if worker not in tasks or tasks[worker].done()]
+
+        async def drain():
+            await until(lambda: idle_workers() == self.workers)
+
+        while self.cluster.loop.now_ms < until_ms:
+            await asyncio.sleep(self.random.expovariate(1000 / self.choices.pause_ms))
+            (operation,) = self.random.choices(self.choices.operations, self.choices.weights)
+            targets = operation.targets(self)
+            if not targets or not idle_workers():
+                continue
+            if operation.is_alone:
+                await drain()
+            worker = idle_workers()[0]
+            tasks[worker] = self._spawn(worker.client, self._try(worker, operation, self.random.choice(targets)))
+            if operation.is_alone:
+                await drain()
+        await drain()
+
+    async def _try(self, worker, operation, target):
+        with suppress(RetriableFailure):
+            await self._perform(worker, operation, target)
 
     async def _perform(self, worker, operation, target):
         if target not in operation.targets(self):
@@ -226,15 +236,15 @@ class MixedWorld(World):
         now_ms = self.cluster.loop.now_ms
         duration_ms = self.choices.duration_ms
         kinds = self.choices.fault_kinds(possible_kinds(self))
-        plan = self._plan([worker.name for worker in self.workers], kinds, duration_ms)
+        plan = self._plan([worker.name for worker in self.workers[:3]], kinds, duration_ms)
         faults = asyncio.ensure_future(self.faults.run([each._replace(at_ms=now_ms + each.at_ms) for each in plan]))
         until_ms = now_ms + duration_ms - self.random.choice((0, 0, 1500))  # so that a fault can be the last event
-        tasks = [self._spawn(worker.client, self._work(worker, until_ms)) for worker in self.workers]
+        work = asyncio.ensure_future(self._guarded(self._work(until_ms)))
         await asyncio.sleep(duration_ms / 1000)
         faults.cancel()
         await self.faults.heal()
         self._supervisor = asyncio.ensure_future(self._guarded(self._restart_stopped()))
-        await asyncio.wait(tasks)
+        await work
 
     async def _restart_stopped(self):
         """Start the nodes that a failed control has left stopped, and restart the brokers that were unregistered."""
@@ -271,7 +281,8 @@ class MixedWorld(World):
 
     async def _remove_limits(self):
         """Remove fault rules and throttles, which may delay work for any length of time."""
-        await self.insist(self.judge, partial(self.judge.control, "clear"))
+        if "rules" in self.choices.families:
+            await self.insist(self.judge, partial(self.judge.control, "clear"))
         for node_id in brokers(self):
             if settings := self.image.config(BROKER_RESOURCE, str(node_id)):
                 changes = dict.fromkeys(settings)

@@ -217,7 +217,8 @@ async def search_by_time(worker, partition):
     wanted = worker.draw.choice([MAX_TIMESTAMP, *(sent.timestamp for sent in known.values())])
     found = await list_offset(worker, partition, wanted)
     log = worker.model.partition(partition)
-    if 0 <= found.offset < deleted_before:
+    # In Kafka, deleted records count for the maximum until their segment is removed.
+    if wanted != MAX_TIMESTAMP and 0 <= found.offset < deleted_before:
         log.fail(f"the search for time {wanted} returns the deleted offset {found.offset}")
     if found.offset in known and known[found.offset].timestamp != found.timestamp:
         log.fail(f"the search for time {wanted} returns a wrong timestamp for offset {found.offset}")

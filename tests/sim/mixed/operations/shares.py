@@ -3,6 +3,7 @@
 from klamm.kproto.records import batches, iter_records
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.image import GROUP_RESOURCE
+from tests.sim.clients.client import RetriableFailure
 from tests.sim.mixed.operations.offsets import GROUP_ERRORS
 from tests.sim.mixed.operations.records import check_record
 from tests.sim.mixed.operations.settings import alter
@@ -12,6 +13,8 @@ from tests.sim.mixed.worker import OFFSETS, SHARE_STATE, request
 READING, PARKED = "shares", "parked"
 """Nobody consumes with the second group, so only requests change its offsets."""
 _ACCEPT, _RELEASE, _REJECT = 1, 2, 3
+_UNINITIALIZED = ["UNKNOWN_SERVER_ERROR"]
+"""Kafka's error for a partition whose share state is deleted or not initialized yet."""
 
 
 def _offset_key(group, partition):
@@ -24,14 +27,25 @@ async def consume(worker, partition):
     if not worker.world.image.config(GROUP_RESOURCE, READING):
         await alter(worker, GROUP_RESOURCE, READING, {"share.auto.offset.reset": "earliest"})
     member = {"group_id": READING, "member_id": uuid_text(worker.client.random.uuid())}
-    join = request("ShareGroupHeartbeat", member_epoch=0, subscribed_topic_names=[partition.topic], **member)
-    await worker.ask_coordinator(OFFSETS, READING, join, refusals=GROUP_ERRORS)
+    await _join(worker, partition, member)
     began = worker.model.tick()
     acquired = await _acquire(worker, partition, member, began)
     if acquired and worker.chance(0.9):
         await _acknowledge(worker, partition, member, acquired, began)
     leave = request("ShareGroupHeartbeat", member_epoch=-1, **member)
     await worker.ask_coordinator(OFFSETS, READING, leave, refusals=GROUP_ERRORS)
+
+
+async def _join(worker, partition, member):
+    epoch = 0
+    for _ in range(5):
+        message = request("ShareGroupHeartbeat", member_epoch=epoch, subscribed_topic_names=[partition.topic], **member)
+        response = await worker.ask_coordinator(OFFSETS, READING, message, refusals=GROUP_ERRORS)
+        if response.assignment is not None and response.assignment.topic_partitions:
+            return
+        epoch = response.member_epoch
+        await worker.client.rest()
+    raise RetriableFailure(f"the share group has not assigned {partition}")
 
 
 def _topics(partition, acknowledgements):
@@ -53,7 +67,7 @@ async def _acquire(worker, partition, member, began):
         forgotten_topics_data=[],
         **member,
     )
-    response = await worker.ask_leader(partition, message, is_read=True)
+    response = await worker.ask_leader(partition, message, is_read=True, transient=_UNINITIALIZED)
     rows = [row for topic in response.responses for row in topic.partitions]
     acquired = [range(each.first_offset, each.last_offset + 1) for row in rows for each in row.acquired_records]
     worker.note("acquires", partition, acquired)
@@ -75,7 +89,7 @@ async def _acknowledge(worker, partition, member, acquired, began):
     kind = worker.draw.choice((_ACCEPT, _ACCEPT, _ACCEPT, _RELEASE, _REJECT))
     rows = [{"first_offset": each[0], "last_offset": each[-1], "acknowledge_types": [kind]} for each in acquired]
     message = request("ShareAcknowledge", share_session_epoch=1, topics=_topics(partition, rows), **member)
-    await worker.ask_leader(partition, message, refusals=["INVALID_RECORD_STATE"])
+    await worker.ask_leader(partition, message, refusals=["INVALID_RECORD_STATE"], transient=_UNINITIALIZED)
     worker.note("acknowledges", partition, acquired, "with type", kind)
     if kind != _RELEASE:
         ticks = began, worker.model.tick()
