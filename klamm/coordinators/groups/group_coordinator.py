@@ -416,7 +416,7 @@ class GroupCoordinator:
         """Serve ListGroups from all partitions that this broker leads."""
         if self.runtime.is_closed:
             return ListGroupsResponse(error_code=errors.COORDINATOR_NOT_AVAILABLE, groups=[])
-        if self.runtime.is_loading:
+        if not self.runtime.can_list:
             return ListGroupsResponse(error_code=errors.COORDINATOR_LOAD_IN_PROGRESS, groups=[])
         results: list[ListedGroup] = []
         matches = group_filter(states, types)
@@ -434,7 +434,10 @@ class GroupCoordinator:
         """
 
         def is_share_group(group_id: str) -> bool:
-            group = self.runtime.read(group_id, lambda shard: shard.groups.get(group_id), lambda _: None)
+            try:
+                group = self.runtime.shard(group_id).groups.get(group_id)
+            except KafkaError:
+                return False
             return group is not None and group.type_name == "share"
 
         share_ids = list(filter(is_share_group, group_ids))

@@ -86,6 +86,10 @@ class _LedPartition(Generic[S]):
         self.timer: Timer | None = None
         """The timer for the next load attempt or cleanup."""
 
+    @property
+    def is_behind(self) -> bool:
+        return self.active is not None and self.partition.high_watermark < self.active.end_offset
+
 
 class CoordinatorRuntime(Generic[S]):
     """Manages one coordinator's shards on this broker. `new_shard(index, partition)` creates an empty shard."""
@@ -327,7 +331,12 @@ class CoordinatorRuntime(Generic[S]):
         driver.run(partial(command, shard))
 
     def read(self, key: str, query: Callable[[S], R], failed: Callable[[int], R]) -> R:
-        """Run `query` on the shard of `key` without waiting. The query must read only committed state."""
+        """Run `query` on the shard of `key` without waiting. The query must read only committed state.
+
+        While that state may be outdated (see `is_behind`), the result is `failed(COORDINATOR_LOAD_IN_PROGRESS)`.
+        """
+        if self.is_behind(key):
+            return failed(errors.COORDINATOR_LOAD_IN_PROGRESS)
         try:
             return query(self.shard(key))
         except KafkaError as error:
@@ -341,7 +350,12 @@ class CoordinatorRuntime(Generic[S]):
         only once the followers have fetched.
         """
         led = self._led.get(partition_for(key, self._partition_count)) if self._led else None
-        return led is not None and led.active is not None and led.partition.high_watermark < led.active.end_offset
+        return led is not None and led.is_behind
+
+    @property
+    def can_list(self) -> bool:
+        """Whether `shards` has all committed state, because no shard is loading or behind (see `is_behind`)."""
+        return not self.is_loading and not any(led.is_behind for led in self._led.values())
 
     def _find(self, key: str) -> ActiveShard[S]:
         return self._active(partition_for(key, self._partition_count) if self._led else -1)

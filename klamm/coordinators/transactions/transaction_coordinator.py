@@ -263,7 +263,7 @@ class TransactionCoordinator:
 
         if self.runtime.is_closed:
             return _not_listed(errors.COORDINATOR_NOT_AVAILABLE)
-        if self.runtime.is_loading:
+        if not self.runtime.can_list:
             return _not_listed(errors.COORDINATOR_LOAD_IN_PROGRESS)
         matches, unknown_states = transaction_filter(request, self._kafka_clock.age_ms)
         text = request.transactional_id_pattern

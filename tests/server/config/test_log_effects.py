@@ -145,7 +145,7 @@ def test_checkpoints(setting: str, name: str, interval_ms: int) -> None:
         await world.create_topic("t", flush_messages="1")
         await world.until(lambda: ("t", 0) in _checkpoint(world, checkpoint.HIGH_WATERMARK))  # soon after the creation
         await world.produce("t", b"1", b"2", b"3")
-        await delete_records(world, "t", 2)
+        world.node().broker.replicas.get("t", 0).delete_records(2)  # the request would write the checkpoint at once
         return await world.until(lambda: _checkpoint(world, name).get(("t", 0), 0) > 0)
 
     took_ms = run(scenario, {setting: str(interval_ms)})
