@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import socket
+import struct
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 from compat.harness.connection import COMMITTED, OF_GROUP, OF_TRANSACTION, TIMEOUT_S, Connection, create_topic
 from compat.harness.fitting import fit
 from compat.harness.waiting import wait_until
+from klamm.client.offsets import LATEST
 from klamm.client.wire_client import WireClient
-from klamm.kproto import errors
+from klamm.kproto import apis, errors, records
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
 from klamm.kproto.messages.end_txn import EndTxnRequest, EndTxnResponse
+from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
@@ -26,6 +30,7 @@ NAME: Final = "history"
 _PARTITIONS: Final = 20
 _IN_FLIGHT: Final = 200
 _TOPICS_AT_ONCE: Final = 100
+_SEQUENCE_AT: Final = 53
 _OFFSET: Final = 7
 _COMMIT: Final = [
     {
@@ -101,10 +106,30 @@ def _run_transactions(bootstrap: str, count: int) -> None:
 def _produce_batches(bootstrap: str, count: int) -> None:
     with Connection(bootstrap) as connection:
         producer_id = connection.producer_id()
-    with WireClient(bootstrap, TIMEOUT_S) as wire:
-        for part in in_parts(range(count), _IN_FLIGHT):
-            for sent in [wire.send(_produce_request(producer_id, 0, sequence, None), 12) for sequence in part]:
-                assert not wire.receive(ProduceResponse, 12, sent).responses[0].partition_responses[0].error_code
+        first_offset = connection.offset(NAME, 0, LATEST).offset
+        host, port = bootstrap.rsplit(":", 1)
+        with socket.create_connection((host, int(port)), TIMEOUT_S) as raw, raw.makefile("rb") as responses:
+            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            for frames in in_parts(_produce_frames(producer_id, count), _IN_FLIGHT):
+                raw.sendall(b"".join(frames))
+                for _ in frames:
+                    responses.read(int.from_bytes(responses.read(4), "big"))
+        assert connection.offset(NAME, 0, LATEST).offset >= first_offset + count
+
+
+def _produce_frames(producer_id: int, count: int) -> Iterator[bytes]:
+    """Yield copies of one request with rising sequence numbers. Encoding each would take longer than serving it."""
+    request = _produce_request(producer_id, 0, 0, None)
+    header = RequestHeader(request_api_key=apis.PRODUCE, request_api_version=12, correlation_id=0, client_id=NAME)
+    body = header.encode(2) + request.encode(12)
+    frame = bytearray(len(body).to_bytes(4, "big") + body)
+    first_batch = bytes(request.topic_data[0].partition_data[0].records or b"")
+    start = frame.index(first_batch)
+    batch = memoryview(frame)[start : start + len(first_batch)]
+    for sequence in range(count):
+        struct.pack_into(">i", batch, _SEQUENCE_AT, sequence)
+        struct.pack_into(">I", batch, records.CRC_AT, records.crc32c(batch[records.ATTRIBUTES_AT :]))
+        yield bytes(frame)
 
 
 def _create_and_delete_topics(bootstrap: str, count: int) -> None:

@@ -15,7 +15,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from textwrap import fill
 from typing import Final, NamedTuple
@@ -56,21 +56,8 @@ def _cpu_s(pid: int) -> float:
     return total
 
 
-@contextmanager
-def _started(make: brokers.Make) -> Iterator[ProcessTarget]:
-    target = make()
-    try:
-        target.start()
-        yield target
-    finally:
-        target.remove()
-
-
-def _restart_s(target: ProcessTarget, rounds: int) -> float:
-    """Return the median cost of a startup. Each round begins with the files that the kill has left."""
-    killed = target.directory / "killed"
-    if not killed.exists():
-        target.data_dir.rename(killed)
+def _restart_s(target: ProcessTarget, killed: Path, rounds: int) -> float:
+    """Return the median cost of a startup. Each round begins with a copy of the directory `killed`."""
     costs = []
     for _ in range(rounds):
         subprocess.run(["cp", "-a", killed, target.data_dir], check=True)  # unlike shutil, it keeps indexes sparse
@@ -82,24 +69,36 @@ def _restart_s(target: ProcessTarget, rounds: int) -> float:
     return statistics.median(costs)
 
 
-def _measure(history: histories.History, size: int, side: str, options: argparse.Namespace) -> dict[str, float]:
-    with _started(brokers.makers(options.before)[side]) as target:
-        histories.prepare(target.bootstrap)
-        begun_s = _cpu_s(target.pid)
-        history.write(target.bootstrap, size)
+def _write(target: ProcessTarget, history: histories.History, size: int, idle_s: float) -> dict[str, float]:
+    """Start a broker, write the history, and kill the broker. Return the CPU time for writing and for idling."""
+    target.start()
+    histories.prepare(target.bootstrap)
+    begun_s = _cpu_s(target.pid)
+    history.write(target.bootstrap, size)
+    written_s = _cpu_s(target.pid)
+    time.sleep(idle_s if size else 0)
+    seconds = {f"{target.name} write": written_s - begun_s, f"{target.name} idle": _cpu_s(target.pid) - written_s}
+    target.kill()
+    return seconds
+
+
+def _measure(name: str, size: int, side: str, options: argparse.Namespace, keep: Path | None) -> dict[str, float]:
+    target = brokers.makers(options.before)[side]()
+    try:
+        killed = (keep or target.directory) / f"{name}-{size}-idle-{options.idle:g}"
         seconds = {}
-        if size:
-            written_s = _cpu_s(target.pid)
-            time.sleep(options.idle)
-            seconds[f"{side} write"] = written_s - begun_s
-            seconds[f"{side} idle"] = _cpu_s(target.pid) - written_s
-        target.kill()
-        seconds[f"{side} restart"] = _restart_s(target, options.rounds if side == "klamm" else 1)
+        if not killed.exists():
+            seconds = _write(target, HISTORIES[name], size, options.idle)
+            killed.parent.mkdir(parents=True, exist_ok=True)
+            shutil.move(target.data_dir, killed)
+        seconds[f"{side} restart"] = _restart_s(target, killed, options.rounds if side == "klamm" else 1)
         if side == "before":
             assert isinstance(target, brokers.Klamm)
             target.tree = ROOT
-            seconds["upgrade"] = _restart_s(target, options.rounds)
-    return seconds
+            seconds["upgrade"] = _restart_s(target, killed, options.rounds)
+        return seconds
+    finally:
+        target.remove()
 
 
 def _rows(options: argparse.Namespace) -> Iterator[Row]:
@@ -110,7 +109,7 @@ def _rows(options: argparse.Namespace) -> Iterator[Row]:
             size = round(history.size * scale)
             row = Row(history.label.format(size), {})
             for side in options.sides if is_first else ["klamm"]:
-                row.seconds.update(_measure(history, size, side, options))
+                row.seconds.update(_measure(name, size, side, options, None if is_first else options.keep))
             print(json.dumps(row), file=sys.stderr, flush=True)
             yield row
 
@@ -121,7 +120,8 @@ def _table(title: str, columns: dict[str, str], rows: Sequence[Row]) -> Iterator
     yield "| --- |" + " ---: |" * len(keys)
     for row in rows:
         cells = [f"{row.seconds[key]:.2f} s" if key in row.seconds else "" for key in keys]
-        yield f"| {row.history} | {' | '.join(cells)} |"
+        if any(cells):
+            yield f"| {row.history} | {' | '.join(cells)} |"
 
 
 def report(rows: Sequence[Row], idle_s: float) -> str:
@@ -146,7 +146,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     add("--idle", type=float, default=3, metavar="SECONDS", help="the pause before the kill (default: 3)")
     add("--rounds", type=int, default=3, help="the restarts of this klamm; the slower servers restart once")
     add("--publish", action="store_true", help=f"write the results to the manual's {PAGE.name}")
-    add("--append", action="store_true", help="with --publish: keep the results that the page has")
+    add("--keep", type=Path, metavar="DIR", help="keep the histories of the further scales here, and reuse them")
     options = parser.parse_args(arguments)
     if options.before:
         options.sides.append("before")
@@ -154,7 +154,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     print(text)
     if options.publish:
         page = PAGE.read_text(encoding="utf-8")
-        page = _RESULTS.sub(lambda old: f"{old[0] if options.append else ''}{text}\n", page)
+        page = _RESULTS.sub(text + "\n", page)
         PAGE.write_text(page, encoding="utf-8")
 
 
