@@ -173,3 +173,15 @@ def test_a_marker_that_cannot_be_read_is_refused_whole(harness: Any, value: byte
     log.append_as_follower(good + fetched(harness, (1, 0)))
     log.advance_high_watermark()
     assert found(log) == [0, 1]
+
+
+@pytest.mark.parametrize("offsets", [[0, 10, 20, 30], [0, 10, 2 * GAP, 2 * GAP + 10]])
+def test_a_killed_follower_does_not_take_its_leaders_gaps_for_lost_records(harness: Any, offsets: list[int]) -> None:
+    log = harness.open({"internal.segment.bytes": 100})
+    log.append_as_follower(fetched(harness, *[(offset, 0) for offset in offsets]))
+    assert len(log.segments) == 4
+    killed = harness.open()
+    killed.advance_high_watermark()
+    assert (found(killed), killed.take_gap()) == (offsets, None)
+    harness.disk.open(log.segments[0].path).truncate(0)
+    assert harness.open().take_gap() == 0

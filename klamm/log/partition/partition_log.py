@@ -64,6 +64,11 @@ SEGMENTS_AT_ONCE: Final = 32
 
 Renaming their files blocks the event loop for a few milliseconds.
 """
+GAP_OFFSETS_MAX: Final = 1 << 30
+"""The largest gap with which a follower's segment begins, so that half of its int32 range is left for records.
+
+A larger gap stays between two segments. Recovery accepts it there, because no power cut loses that many records.
+"""
 _INT32_MAX: Final = (1 << 31) - 1
 _PACK_OFFSET: Final = struct.Struct(">q").pack_into
 _PACK_EPOCH: Final = struct.Struct(">i").pack_into
@@ -393,7 +398,10 @@ class PartitionLog:
                     if counted > begin:
                         written = self._write(segment, position, data[begin:counted], counted - begin, end_offset)
                         begin, position, first_offset = counted, segment.size, end_offset  # the roll may fail
-                    segment = self.roll(batch.base_offset)
+                    # A gap from compaction goes inside the new segment if it fits, because recovery takes a gap between
+                    # segments for lost records.
+                    fits = last_offset - end_offset <= GAP_OFFSETS_MAX
+                    segment = self.roll(end_offset if fits else batch.base_offset)
                     position, first_offset = segment.size, batch.base_offset
                 if batch.partition_leader_epoch != self.epochs.latest_epoch:
                     self.epochs.assign(batch.partition_leader_epoch, max(batch.base_offset, self.log_start_offset))

@@ -19,7 +19,7 @@ from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import remove_unless_busy
 from klamm.log.partition import epoch_checkpoint, partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
-from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.partition.partition_log import GAP_OFFSETS_MAX, PartitionLog
 from klamm.log.partition.swap import finish_swaps
 from klamm.log.producers.producer_replay import ProducerSnapshots, check_txn_index, load_producers
 from klamm.log.producers.producer_state import ProducerState
@@ -473,7 +473,8 @@ def _drop_lost_end(disk: Disk, segments: list[LogSegment], first: int, end_offse
 def _first_gap(segments: list[LogSegment], from_offset: int) -> int | None:
     """Return the first offset from `from_offset` on that is missing between two segments, or None."""
     for segment, following in pairwise(segments):
-        if (offset := max(segment.next_offset(), from_offset)) < following.base_offset:
+        offset = max(segment.next_offset(), from_offset)
+        if 0 < following.base_offset - offset <= GAP_OFFSETS_MAX:
             return offset
     return None
 
