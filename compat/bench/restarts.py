@@ -23,10 +23,11 @@ from typing import Final, NamedTuple
 from compat.bench import brokers, histories, measure
 from compat.bench.histories import HISTORIES
 from compat.harness.kafka_jars import ROOT
-from compat.harness.targets import ProcessTarget
+from compat.harness.targets import KafkaTarget, ProcessTarget
 from klamm.kproto.release import KAFKA_VERSION
 
 PAGE: Final = ROOT / "docs" / "internals" / "startup.md"
+_DELETE_DELAY: Final = "log.segment.delete.delay.ms"
 _RESULTS: Final = re.compile(r"(?<=<!-- results -->\n).*(?=<!-- end of results -->)", re.DOTALL)
 _COLUMNS: Final = {
     "klamm restart": "klamm",
@@ -84,6 +85,11 @@ def _write(target: ProcessTarget, history: histories.History, size: int, idle_s:
 
 def _measure(name: str, size: int, side: str, options: argparse.Namespace, keep: Path | None) -> dict[str, float]:
     target = brokers.makers(options.before)[side]()
+    # The other benchmarks shorten this delay, which hides what the directories of deleted topics cost a startup.
+    if isinstance(target, KafkaTarget):
+        del target.properties[_DELETE_DELAY]
+    elif isinstance(target, brokers.Klamm):
+        del target.overrides[_DELETE_DELAY]
     try:
         killed = (keep or target.directory) / f"{name}-{size}-idle-{options.idle:g}"
         seconds = {}

@@ -160,7 +160,8 @@ class MetadataSnapshots:
                 self._metadata_log.step(SnapshotTaken(snapshot_id, sizes[0]))
                 self.clean()
 
-        log.log_dir.flusher.submit(work, done)
+        # In the default lane, it could wait behind the files of thousands of deleted partitions.
+        log.log_dir.flusher.submit(work, done, lane=self)
 
     def clean(self) -> None:
         """Delete the snapshots that exceed the retention, and the segments below the oldest remaining one."""
