@@ -89,16 +89,16 @@ def _new_replicas(context: NodeContext, partition: TopicPartition, to: int | Non
     """Return the partition's new replica list.
 
     The new leader comes first, because otherwise the preferred leader election would move the leadership back. If the
-    new leader is not a replica yet, it replaces the current leader.
+    new leader is not a replica yet, it replaces the current leader. A running reassignment keeps its other targets.
     """
     live, _ = yield from _broker_ids(context)
     placement = yield from _placement(context, partition)
+    replicas = [each for each in placement.replicas if each not in placement.removing_replicas]
     if to is None:
-        to = next(
-            each for each in (*placement.isr, *placement.replicas, *live) if each != placement.leader and each in live
-        )
-    replaced = to if to in placement.replicas else placement.leader if placement.leader >= 0 else placement.replicas[0]
-    return [to, *(each for each in placement.replicas if each != replaced)]
+        in_sync = [each for each in placement.isr if each in replicas]
+        to = next(each for each in (*in_sync, *replicas, *live) if each != placement.leader and each in live)
+    replaced = next(each for each in (to, placement.leader, replicas[0]) if each in replicas)
+    return [to, *(each for each in replicas if each != replaced)]
 
 
 def _lead(context: NodeContext, partition: TopicPartition, replicas: list[int]) -> Work[None]:

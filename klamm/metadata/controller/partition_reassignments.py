@@ -156,8 +156,9 @@ class ReassignmentControl:
             message = f"The replication factor is changed from {factor} to {len(replicas)}"
             raise KafkaError(errors.INVALID_REPLICATION_FACTOR, message)
         new = reassign(partition.replicas, replicas)
-        # As in Kafka, an empty list does not replace the removing and adding replicas of a previous reassignment.
-        target = PartitionTarget(replicas=new.replicas, removing=new.removing or None, adding=new.adding or None)
+        # The new replicas of an unfinished reassignment still have to catch up, and a cancellation removes them too.
+        adding = sorted({*partition.adding_replicas, *new.adding})
+        target = PartitionTarget(replicas=new.replicas, removing=new.removing, adding=adding)
         rules = self._leadership.rules_of(topic)(partition)._replace(election=Election.ONLINE)
         return change_partition(partition, topic.topic_id, partition_id, rules, target)
 

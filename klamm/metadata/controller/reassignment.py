@@ -61,7 +61,10 @@ def completed(
     in_sync = tuple(broker for broker in isr if broker not in removing)
     if removing and (not left or not in_sync):
         return None
-    if not set(adding) <= set(in_sync) or (len(adding) < len(removing) and not set(left) <= set(in_sync)):
+    is_shrinking = len(adding) < len(removing)
+    # A replica is both added and removed if a later reassignment has dropped it before it caught up.
+    awaited = set(left) if is_shrinking else set(adding) - set(removing)
+    if not awaited <= set(in_sync):
         return None
     return left, in_sync
 
