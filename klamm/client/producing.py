@@ -222,8 +222,13 @@ class Producer:
             encoded[partition] = encode() if batch.size <= _BATCH_BYTES else (yield Offload(encode))
             yield
         topic = ProduceRequest.TopicProduceData
+
+        def row(partition: TopicPartition) -> ProduceRequest.TopicProduceData.PartitionProduceData:
+            # Each attempt needs its own copy, because a broker in this process writes the base offset into it.
+            return topic.PartitionProduceData(index=partition[1], records=memoryview(bytearray(encoded[partition])))
+
         plan = LeaderRequest(
-            lambda partition: topic.PartitionProduceData(index=partition[1], records=encoded[partition]),
+            row,
             lambda rows: ProduceRequest(
                 transactional_id=None if self._transaction is None else self._transaction.transactional_id,
                 acks=self._acks,
@@ -236,12 +241,8 @@ class Producer:
         retried = LEADER_MOVED | NO_RESPONSE if is_idempotent else LEADER_MOVED
         return (yield from send_to_leaders(batches, plan, retried))
 
-    def _encode(self, rows: list[Record], sequence: int) -> memoryview:
-        """Encode a batch into a writable buffer.
-
-        The buffer must be writable because a broker in the same process writes the base offset into it.
-        """
-        batch = build_batch(
+    def _encode(self, rows: list[Record], sequence: int) -> bytes:
+        return build_batch(
             rows,
             compression=self._compression,
             producer_id=self._producer_id,
@@ -249,7 +250,6 @@ class Producer:
             base_sequence=sequence,
             transactional=self._transaction is not None,
         )
-        return memoryview(bytearray(batch))
 
 
 def _size(record: Record) -> int:

@@ -101,7 +101,10 @@ async def produce(
     name = "" if transaction is None else call.cluster.singleton(_TransactionalIds).new()
     call.waits_for(f"topic {topic} has not acknowledged all records: they may or may not be written")
     broker = call.brokers[0]  # the write is not retried, because a second attempt could duplicate records
-    written, placed = await call.run_on(broker, _write, broker.serving.node_id, topic, encoded, name, transaction)
+    is_replicated = len(call.cluster.brokers) > 1
+    written, placed = await call.run_on(
+        broker, _write, broker.serving.node_id, topic, encoded, name, transaction, is_replicated
+    )
     keep_writes(call, placed)
     return {"topic": topic, "records": written, "transactional_id": name}
 
@@ -233,14 +236,17 @@ def _write(
     records: Sequence[NewRecord],
     transactional_id: str,
     state: TransactionState | None,
+    is_replicated: bool,
 ) -> Work[tuple[list[results.WrittenRecord], list[Write]]]:
     transaction = None
     if transactional_id:  # an open transaction stays open for as long as the cluster allows
         timeout_ms = int((yield from context.run(_broker_settings(node_id)))[_TIMEOUT_MAX])
         transaction = yield from context.run(transactions.new_producer(transactional_id, timeout_ms))
-    outcomes = yield from context.run(
-        Producer(topic, 0, transaction=transaction).produce(records, context.clock.time_ms())
-    )
+    producer = Producer(topic, 0, transaction=transaction)
+    # A leader that is replaced while it waits for its followers reports an error, although they may have the records.
+    if transaction is None and is_replicated:
+        yield from context.run(producer.make_idempotent())
+    outcomes = yield from context.run(producer.produce(records, context.clock.time_ms()))
     written: list[results.WrittenRecord] = []
     for number, each in enumerate(outcomes, 1):
         if not isinstance(each, KafkaError):
