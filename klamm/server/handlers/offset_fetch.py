@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from klamm.coordinators.groups.offsets.group_offsets import OffsetReader, fetched, no_offset
+from klamm.coordinators.groups.offsets.group_offsets import OffsetReader, drop_deleted, fetched, no_offset
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from klamm.kproto.request import RequestContext
@@ -55,6 +55,7 @@ def handle(broker: Broker, context: RequestContext, request: OffsetFetchRequest)
     groups = []
     for number, lookup in enumerate(lookups):
         offsets = (yield lookup) if isinstance(lookup, Reply) else lookup
+        yield from drop_deleted(offsets.topics, broker.metadata.image.topics.by_id)
         response = yield from fetched(requested[number], offsets)
         if version >= _TOPIC_IDS_SINCE and not response.error_code:
             if requested[number].topics is None:

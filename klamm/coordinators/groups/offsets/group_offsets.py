@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Container, Iterable, Mapping, Set
 from typing import Final
 
 from klamm.coordinators.groups.offsets.offset_table import CommittedOffset, TopicOffsets, has_topic_id
@@ -61,6 +61,22 @@ def with_changes(topics: TopicOffsets, changes: Mapping[Key, CommittedOffset | N
             if not topics[name]:
                 del topics[name]
     return topics
+
+
+def drop_deleted(offsets: TopicOffsets, topic_ids: Container[bytes]) -> Work[None]:
+    """Remove the offsets of deleted topics from a snapshot. `topic_ids` has the existing topics.
+
+    A coordinator writes tombstones when it sees a deletion, but they are missing if it is replaced at that moment or
+    cannot write. A consumer would then start a new topic of the same name at an old offset.
+    """
+    for number, (name, partitions) in enumerate(list(offsets.items()), 1):
+        for index, offset in list(partitions.items()):
+            if offset.topic_id not in topic_ids and offset.topic_id != ZERO_UUID:
+                del partitions[index]
+        if not partitions:
+            del offsets[name]
+        if number % PARTITIONS_PER_STEP == 0 or len(partitions) >= PARTITIONS_PER_STEP:
+            yield
 
 
 def fetched(request: FetchRequest, known: GroupOffsets) -> Work[FetchGroup]:
