@@ -16,6 +16,7 @@ from klamm.server.service import Service
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
     from klamm.log.cleaner.child import CleanerChild
+    from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.clock import Clock
     from klamm.runtime.io_thread import IoThread
@@ -132,6 +133,12 @@ class CleanerService(Service):
     async def start(self, image: MetadataImage) -> None:
         log_dirs, settings = self._broker.log_dirs, cleaner_settings(self._broker.settings, image)
         self._cleaner = log_dirs.cleaner = LogCleaner(log_dirs, settings, self._new_thread, new_child=self._new_child)
+        self._cleaner.has_lagging_replica = self._has_lagging_replica
+
+    def _has_lagging_replica(self, partition_log: PartitionLog) -> bool:
+        topic = self._broker.metadata.image.topics.by_name.get(partition_log.topic)
+        state = None if topic is None else topic.partitions.get(partition_log.partition)
+        return state is not None and len(state.isr) < len(state.replicas)
 
     async def open(self) -> None:
         assert self._cleaner is not None

@@ -103,8 +103,10 @@ class BatchCleaner:
         delete_retention_ms: int,
         now_ms: int,
         advances: Advances,
+        keeps_tombstones: bool,
         stats: CleaningStats,
     ) -> None:
+        self._keeps_tombstones = keeps_tombstones
         self._lookup = offset_map.lookup
         self._latest_offset = offset_map.latest_offset
         self.transactions = transactions
@@ -181,7 +183,7 @@ class BatchCleaner:
         elif attributes & TRANSACTIONAL:
             is_discardable = self.transactions.is_aborted(header[9], last_offset)
         horizon_ms = header[7] if attributes & DELETE_HORIZON else None
-        is_past_horizon = horizon_ms is not None and self._has_passed(horizon_ms)
+        is_past_horizon = horizon_ms is not None and not self._keeps_tombstones and self._has_passed(horizon_ms)
         drops_all = is_discardable and (not is_control or is_past_horizon)
         stays_empty = last_offset == self._last_offset or (
             header[9] in self._producers and self._is_last_of_producer(header)

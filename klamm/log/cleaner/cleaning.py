@@ -101,6 +101,7 @@ class CleaningPass:
                 delete_retention_ms=plan.delete_retention_ms,
                 now_ms=plan.now_ms,
                 advances=plan.advances,
+                keeps_tombstones=plan.keeps_tombstones,
                 stats=stats,
             )
             legacy_horizon_ms = self._legacy_horizon_ms()
@@ -195,7 +196,7 @@ class CleaningPass:
             modified_ms = 0
             for segment in group:
                 modified_ms = self._modified_ms(segment)
-                cleaner.keeps_legacy_tombstones = modified_ms > legacy_horizon_ms
+                cleaner.keeps_legacy_tombstones = self._plan.keeps_tombstones or modified_ms > legacy_horizon_ms
 
                 def use(data: bytes) -> int:
                     before = cleaned.size

@@ -184,6 +184,8 @@ class LogCleaner:
         self.settings = settings
         self._new_thread = new_thread
         self._new_child = new_child
+        self.has_lagging_replica: Callable[[PartitionLog], bool] = lambda _: False
+        """Returns whether a replica of the log is out of sync, and so may not have its tombstones yet."""
         self._throttle = Throttle(settings.io_bytes_per_second_max, self._clock.monotonic_ms)
         self._workers: list[CleanerWorker] = []
         self._is_running = False
@@ -397,7 +399,7 @@ class LogCleaner:
                 raise CleaningAborted
 
         try:
-            make = prepare_plan(log, dirt, self._kafka_clock.time_ms())
+            make = prepare_plan(log, dirt, self._kafka_clock.time_ms(), keeps_tombstones=self.has_lagging_replica(log))
         except Exception as error:
             self._ended(worker, cleaning, error)
             return

@@ -102,6 +102,8 @@ class CleaningPlan(NamedTuple):
     delete_retention_ms: int
     now_ms: int
     advances: Advances = Advances()
+    keeps_tombstones: bool = False
+    """Whether tombstones and transaction markers stay after their delete horizon, because a replica may lack them."""
 
 
 class Dirtiness(NamedTuple):
@@ -191,7 +193,9 @@ def pass_settings(config: LogConfig) -> tuple[float, ...]:
     )
 
 
-def prepare_plan(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[], CleaningPlan]:
+def prepare_plan(
+    log: PartitionLog, dirt: Dirtiness, now_ms: int, *, keeps_tombstones: bool = False
+) -> Callable[[], CleaningPlan]:
     """Capture the log's state, and return a function that builds the plan from it.
 
     Call that function off the event loop, because it reads files and may copy a lot of data. It raises OSError or
@@ -222,6 +226,7 @@ def prepare_plan(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[]
             delete_retention_ms=config.delete_retention_ms,
             now_ms=now_ms,
             advances=advances,
+            keeps_tombstones=keeps_tombstones,
         )
 
     return make
