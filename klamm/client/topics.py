@@ -275,15 +275,19 @@ def empty_topic(name: str) -> Operation[None]:
 def truncate(name: str, offsets: Mapping[TopicPartition, int]) -> Operation[dict[TopicPartition, int]]:
     """Run `delete_records` on partitions of the topic `name`, whatever its cleanup policy is.
 
-    DeleteRecords is refused for a topic that is only compacted, so such a topic temporarily gets the cleanup policy
-    `compact,delete`.
+    klamm's brokers allow that for the controls. Any other broker refuses it for a topic that is only compacted, so the
+    topic temporarily gets the cleanup policy `compact,delete`. Retention is turned off meanwhile.
     """
-    settings = (yield from describe_configs(TOPIC, [name])).get(name, [])
-    policy = next((row for row in settings if row.name == _POLICY), None)
-    if policy is None or "delete" in (policy.value or ""):
+    try:
         return (yield from delete_records(offsets))
-    restored = [(_POLICY, policy.value if policy.config_source == TOPIC_SOURCE else None)]
-    yield from alter_configs(TOPIC, name, [(_POLICY, "compact,delete")])
+    except KafkaError as error:
+        if error.code != errors.POLICY_VIOLATION:
+            raise
+    temporary = {_POLICY: "compact,delete", "retention.ms": "-1", "retention.bytes": "-1"}
+    settings = (yield from describe_configs(TOPIC, [name])).get(name, [])
+    own = {row.name: row.value for row in settings if row.config_source == TOPIC_SOURCE}
+    restored = [(key, own.get(key)) for key in temporary]
+    yield from alter_configs(TOPIC, name, list(temporary.items()))
     try:
         # Brokers respond with POLICY_VIOLATION until they see the new policy.
         starts = yield from delete_records(offsets, LEADER_MOVED | NO_RESPONSE | {errors.POLICY_VIOLATION})

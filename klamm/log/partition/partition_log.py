@@ -920,13 +920,13 @@ class PartitionLog:
             _logger.info("%s-%d: deleted %d segments up to base offset %d", self.topic, self.partition, count, last)
         return count
 
-    def delete_records(self, offset: int) -> int:
+    def delete_records(self, offset: int, *, ignores_policy: bool = False) -> int:
         """Raise the log start offset to `offset`, for DeleteRecords, and return the new log start offset.
 
         If `offset` is -1, the high watermark is used. The segments below the new start are deleted by the next
         retention check. Raises KafkaError: OFFSET_OUT_OF_RANGE, POLICY_VIOLATION.
         """
-        if not self.config.is_delete:
+        if not self.config.is_delete and not ignores_policy:
             raise KafkaError(errors.POLICY_VIOLATION, f"cleanup.policy of {self.topic} does not contain delete")
         if not -1 <= offset <= self.high_watermark:
             reason = f"offset {offset} is not within [0, {self.high_watermark}], the high watermark"

@@ -12,6 +12,7 @@ from klamm.kproto.request import RequestContext
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
+from klamm.server.network.request_counts import is_node
 from klamm.server.replication.partition import Partition
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
@@ -34,6 +35,7 @@ def handle(
             if pace.is_over():
                 yield
             offsets_by_topic.setdefault(topic.name, {})[requested.partition_index] = requested.offset
+    is_control = is_node(context.client_id)  # the delete_records control also works on compacted topics
     response = DeleteRecordsResponse(topics=[])
     deleting: list[tuple[Result, Partition]] = []
     for name, offsets in offsets_by_topic.items():
@@ -48,7 +50,7 @@ def handle(
                 if name in INTERNAL_TOPICS and _exists(broker, name, index):
                     raise KafkaError(errors.INVALID_TOPIC_EXCEPTION, "records of internal topics cannot be deleted")
                 partition = broker.replicas.get(name, index)
-                result.low_watermark = partition.delete_records(offset)
+                result.low_watermark = partition.delete_records(offset, ignores_policy=is_control)
                 deleting.append((result, partition))
             except KafkaError as error:
                 result.error_code = error.code

@@ -199,15 +199,13 @@ class Replication:
         return lowest
 
     def low_watermark(self, log_start_offset: int, is_alive: Callable[[int], bool]) -> int:
-        """Return the lowest log start offset among the replicas that are alive (KIP-107) or can be elected.
+        """Return the lowest log start offset among the replicas that are alive (KIP-107) or in sync.
 
-        Kafka counts only the live replicas, so deleted records come back if another one is elected. That can be a
-        fenced member of `maximal_isr`. Below `min_isr`, it can also be a replica that has left the ISR (KIP-966).
+        Kafka counts only the live replicas, but a fenced member of `maximal_isr` can be elected too.
         """
         lowest = log_start_offset
         for replica_id, follower in self.followers.items():
-            may_be_elected = replica_id in self.maximal_isr or self.is_under_min_isr
-            if may_be_elected or is_alive(replica_id):
+            if replica_id in self.maximal_isr or is_alive(replica_id):
                 lowest = min(lowest, follower.log_start_offset)
         return lowest
 

@@ -313,7 +313,6 @@ class Partition(Replica):
         if self.replication is not None and self.replication.min_isr != count:
             self.replication.min_isr = count
             self.advance()
-            self.check_low_watermark()
 
     def check_follower(self, replica_id: int, leader_epoch: int) -> None:
         """Raise KafkaError if this broker's metadata does not list `replica_id` as a follower.
@@ -392,12 +391,12 @@ class Partition(Replica):
 
     # -- deleting records --
 
-    def delete_records(self, offset: int) -> int:
+    def delete_records(self, offset: int, *, ignores_policy: bool = False) -> int:
         """Delete the records below `offset`, and return the new log start offset. Raises KafkaError.
 
         An `offset` of -1 means the high watermark.
         """
-        start = self.log.delete_records(offset)
+        start = self.log.delete_records(offset, ignores_policy=ignores_policy)
         for follower in self.followers.values():
             follower.on_append()  # respond now: DeleteRecords waits until followers have deleted, too
         return start
@@ -425,7 +424,7 @@ class Partition(Replica):
 
     @property
     def low_watermark(self) -> int:
-        """The lowest log start offset among the replicas that are alive or can be elected."""
+        """The lowest log start offset among the replicas that are alive or in sync."""
         if self.replication is None or self._context is None:
             return self.log.log_start_offset
         return self.replication.low_watermark(self.log.log_start_offset, self._context.is_alive)

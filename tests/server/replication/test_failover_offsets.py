@@ -97,16 +97,14 @@ async def test_a_follower_joins_the_isr_after_it_has_deleted_too(harness: Replic
     assert offsets(harness[2]) == (5, 10)
 
 
-async def test_a_deletion_waits_for_an_eligible_leader_replica(harness: ReplicationHarness) -> None:
+async def test_a_deletion_does_not_wait_for_a_stopped_replica(harness: ReplicationHarness) -> None:
     await harness.start(2)
     harness.create([1, 2], min_insync_replicas="2")
     await harness[1].produced(batch(10))
     await harness[2].stop()
     harness.fence(2)
     harness.change(isr=[1], eligible_leader_replicas=[2])
-    assert await delete(harness[1], 5, timeout_ms=0) == errors.REQUEST_TIMED_OUT
-    await harness.start_broker(harness[2])
-    assert await delete(harness[1], 5) == errors.NONE
+    assert await delete(harness[1], 5, timeout_ms=0) == errors.NONE
 
 
 async def test_a_follower_gets_the_offsets_after_it_has_truncated(harness: ReplicationHarness) -> None:

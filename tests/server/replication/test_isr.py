@@ -220,9 +220,6 @@ def test_low_watermark_of_those_alive() -> None:
         replication.followers[replica_id].fetched(100, start, 100, 0, 1)
     assert replication.low_watermark(50, lambda _: True) == 20
     assert replication.low_watermark(50, lambda _: False) == 20  # they are still in the ISR
-    replication.min_isr = 2
     replication.lead([1, 2, 3], [1], replication.leader_epoch, replication.partition_epoch + 1, 100, 0)
-    assert replication.low_watermark(50, lambda _: False) == 20  # they may be eligible leader replicas
-    replication.min_isr = 1
     assert replication.low_watermark(50, lambda i: i != 3) == 30
     assert replication.low_watermark(50, lambda _: False) == 50

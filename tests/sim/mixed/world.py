@@ -104,6 +104,7 @@ class MixedWorld(World):
             if (size := self.choices.early_work_bytes) is not None:
                 stack.enter_context(mock.patch("klamm.server.restart_preparation.QUIET_BYTES", size))
                 stack.enter_context(mock.patch("klamm.log.partition.resume_point.SKIPPED_BYTES_MIN", 0))
+                stack.enter_context(mock.patch("klamm.metadata.snapshots.EARLY_BYTES", size))
             super().run()
 
     # -- the metadata --

@@ -5,7 +5,7 @@ from tests.sim.mixed.model.partition import DAY_MS
 from tests.sim.mixed.operations.table import all_partitions, operation, partitions
 from tests.sim.mixed.worker import TIMEOUT_MS, request
 
-_NOT_DELETABLE = ("POLICY_VIOLATION", "OFFSET_OUT_OF_RANGE")
+_NOT_DELETABLE = ("POLICY_VIOLATION", "OFFSET_OUT_OF_RANGE", "before cannot be")
 
 
 @operation("DeleteRecords", "delete_records", on=partitions, weight=2)
@@ -15,6 +15,7 @@ async def delete_records(worker, partition):
     before = worker.draw.randint(worker.draw.choice((log.start, max(log.start, log.end - 3))), log.end)
     pending = worker.model.pending_deletions[partition.topic, partition.index]
     pending.append(before)
+    eligible = worker.world.state(partition).elr
     worker.note("deletes", partition, "before", before)
     if worker.chance(0.3):
         await worker.control_on(
@@ -24,6 +25,8 @@ async def delete_records(worker, partition):
         topics = [{"name": partition.topic, "partitions": [{"partition_index": partition.index, "offset": before}]}]
         message = request("DeleteRecords", topics=topics, timeout_ms=TIMEOUT_MS)
         await worker.ask_leader(partition, message, refusals=_NOT_DELETABLE)
+    if eligible or worker.world.state(partition).elr:
+        return  # a stopped replica that has missed the deletion can still be elected
     pending.remove(before)
     log.start = max(log.start, before)
 
