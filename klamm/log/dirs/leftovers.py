@@ -16,7 +16,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
-    from klamm.log.disk.log_dir import LogDir
+    from klamm.log.disk.log_dir import LogDir, Pending
     from klamm.runtime.entropy import Entropy
 
 _logger = logging.getLogger(__name__)
@@ -66,11 +66,20 @@ def topic_id_of(disk: Disk, path: str) -> bytes | None:
         raise OSError(str(error)) from None
 
 
-def begin_delete(directory: LogDir, name: str, topic: str, index: int, delay_ms: int, *, wait: bool = True) -> None:
-    """Rename a partition directory now, and delete its files after `delay_ms`. Raises OSError."""
+def begin_delete(
+    directory: LogDir,
+    name: str,
+    topic: str,
+    index: int,
+    delay_ms: int,
+    *,
+    wait: bool = True,
+    pending: Pending | None = None,
+) -> None:
+    """Rename a partition directory now, and delete its files after `delay_ms` and `pending`. Raises OSError."""
     target = f"{directory.path}/{suffixed_name(topic, index, DELETE_SUFFIX, directory.entropy)}"
     directory.disk.rename(f"{directory.path}/{name}", target, wait=wait)
-    directory.delete_later([target], delay_ms)
+    directory.delete_later([target], delay_ms, pending)
 
 
 def make_stray(directory: LogDir, name: str, topic: str, index: int, reason: str, *, wait: bool = True) -> None:

@@ -483,7 +483,9 @@ class LogDirs(Directories):
 
         def rename() -> None:
             log.close_files()  # on every retry, because a waiting read may have reopened a file
-            begin_delete(directory, name, *key, log.config.file_delete_delay_ms, wait=False)
+            # Without the `-delete` directory, startup would take a remaining checkpoint entry for lost data.
+            pending = partial(self._deleted.settling, key)
+            begin_delete(directory, name, *key, log.config.file_delete_delay_ms, wait=False, pending=pending)
 
         try:
             self._deleted.retire(directory, key, rename)

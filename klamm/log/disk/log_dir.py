@@ -43,6 +43,9 @@ _REFUSED_FILES_MAX: Final = 1000
 _OF_LOGS: Final = (checkpoint.RECOVERY_POINT, checkpoint.HIGH_WATERMARK, checkpoint.LOG_START_OFFSET)
 """The names of the checkpoint files whose offsets come from the logs themselves, not from the cleaner."""
 
+Pending = Callable[[], Reply[None] | None]
+"""Returns a reply to wait for, or None if there is nothing left to wait for."""
+
 
 class LogDirError(Exception):
     """A log directory that cannot be used. The message is for the user who starts the node."""
@@ -276,12 +279,19 @@ class LogDir:
         """Call `work` after RETRY_MS, unless the directory has been released by then."""
         self._call_later(self.retry_clock, RETRY_MS, work)
 
-    def delete_later(self, paths: list[str], delay_ms: int) -> None:
+    def delete_later(self, paths: list[str], delay_ms: int, pending: Pending | None = None) -> None:
         """Remove renamed files or directories after `delay_ms` (`file.delete.delay.ms`).
 
-        The delay is needed because reads may still use them.
+        The delay is needed because reads may still use them. After it, the removal also waits for `pending()`.
         """
-        self._call_later(self.clock, delay_ms, lambda: self._delete(paths))
+        self._call_later(self.clock, delay_ms, lambda: self._delete_after(pending, paths))
+
+    def _delete_after(self, pending: Pending | None, paths: list[str]) -> None:
+        reply = None if pending is None else pending()
+        if reply is None:
+            self._delete(paths)
+        else:
+            reply.then(lambda error: self.delete_later(paths, 0 if error is None else _DELETE_RETRY_MS, pending))
 
     def _call_later(self, clock: Clock, delay_ms: int, work: Callable[[], None]) -> None:
         def call() -> None:

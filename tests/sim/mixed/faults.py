@@ -138,6 +138,8 @@ class MixedFaults(Faults):
                 disk.before_operation = None
                 self.cluster.note(machine.name, "crashes before", operation, path)
                 self._world.storage.damaged.add(machine.node_id)
+                if "__cluster_metadata" in path and disk.votes:
+                    del disk.votes[max(disk.votes)]  # the node may neither have stored nor sent its last vote
                 machine.crash_inside_call(is_power_cut=is_power_cut)
                 crashed.set_result(None)
 
