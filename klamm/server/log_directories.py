@@ -50,6 +50,7 @@ class LogDirectories(Service):
             give_up=self._fail,
         )
         broker.replicas.report_directory = self._reports.assign
+        broker.log_dirs.pending_report = self._reports.pending
         self._cordon(image)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:

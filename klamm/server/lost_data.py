@@ -82,7 +82,7 @@ class LostData:
             scan.keep_strays_aside(lambda key: self._is_directory_gone(by_key[key]))
         present = scan.present
         missing = [r for r in replicas if r.key not in present and not self._is_moved(r, scan)]
-        self._had_records = {r.key for r in missing if self._is_directory_gone(r) or scan.had_records(r.key)}
+        self._had_records = {r.key for r in missing if self._had_log(r, scan)}
         if not self._markers:
             self._check_case(scan)
             self._check_metadata(scan)
@@ -172,6 +172,12 @@ class LostData:
         # klamm 0.3 could be killed after deleting the old log, and before renaming the future log.
         assigned = self._log_dirs.online_directory(replica.partition.directory(self._node_id))
         return assigned in scan.futures.get(replica.key, ()) and not self._is_any_directory_gone()
+
+    def _had_log(self, replica: _Replica, scan: DirectoryScan) -> bool:
+        """Return whether a missing replica is known to have had a log."""
+        # After a cancelled move, the metadata may still name the target, although the log is in the source.
+        is_source_gone = replica.key in scan.moved and self._is_any_directory_gone()
+        return is_source_gone or self._is_directory_gone(replica) or scan.had_records(replica.key)
 
     def _online_ids(self) -> set[bytes]:
         ids = self._log_dirs.directory_ids

@@ -155,6 +155,8 @@ class LogDirs(Directories):
         """The log cleaner, which is closed together with the logs."""
         self.on_offline: Callable[[LogDir, bytes | None, list[PartitionLog]], None] | None = None
         """Called with a directory that has failed, its id, and the logs that were in it."""
+        self.pending_report: Callable[[bytes, int], Reply[None] | None] = lambda _topic_id, _partition: None
+        """Returns a reply to wait for while the controller has yet to accept a report of a replica's directory."""
         self._is_loaded = False
 
     # -- startup --
@@ -483,14 +485,24 @@ class LogDirs(Directories):
 
         def rename() -> None:
             log.close_files()  # on every retry, because a waiting read may have reopened a file
-            # Without the `-delete` directory, startup would take a remaining checkpoint entry for lost data.
-            pending = partial(self._deleted.settling, key)
+            pending = partial(self._before_removal, key, log.topic_id)
             begin_delete(directory, name, *key, log.config.file_delete_delay_ms, wait=False, pending=pending)
 
         try:
             self._deleted.retire(directory, key, rename)
         except OSError as error:
             raise directory.fail(error) from error
+
+    def _before_removal(self, key: TopicPartition, topic_id: bytes | None) -> Reply[None] | None:
+        """Return a reply to wait for while the next startup would still need a `-delete` directory, or None.
+
+        Without that directory, startup would take a remaining checkpoint entry for lost data. And if the metadata still
+        names the target of a cancelled move, startup could create an empty log there.
+        """
+        settling = self._deleted.settling(key)
+        if settling is not None or topic_id is None:
+            return settling
+        return self.pending_report(topic_id, key[1])
 
     def settle_now(self, directory: LogDir, topic: str, partition: int) -> None:
         """Block until a deleted partition is cleaned up, so that its name can be reused. Raises OSError."""

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import uuid_text
+from klamm.runtime.reply import Reply
 from klamm.runtime.tasks import spawn
 from klamm.system.descriptors import importing
 
@@ -95,6 +96,8 @@ class DirectoryReports:
         self._give_up = give_up
         self._unassigned: dict[tuple[bytes, int], bytes] = {}
         """The directory ids still to be reported, by (topic id, partition)."""
+        self._acceptances: dict[tuple[bytes, int], Reply[None]] = {}
+        """A reply for each replica whose report is queued or in flight."""
         self._sending = asyncio.Lock()
         """Held while assignments are sent, so that an older report cannot overtake a newer one."""
         self._backoff_ms = _BATCHING_MS
@@ -123,7 +126,12 @@ class DirectoryReports:
         Call this if the metadata has a different directory for the replica.
         """
         self._unassigned[topic_id, index] = directory_id
+        self._acceptances.setdefault((topic_id, index), Reply())
         self._schedule_assignments()
+
+    def pending(self, topic_id: bytes, index: int) -> Reply[None] | None:
+        """Return a reply that resolves when the controller has accepted the replica's reports, or None if it has."""
+        return self._acceptances.get((topic_id, index))
 
     def _schedule_assignments(self) -> None:
         if self._assign_timer is None and self._unassigned and not self._is_closed:
@@ -155,6 +163,9 @@ class DirectoryReports:
         self._unassigned = {**failed, **self._unassigned}
         self._assign_timer = None
         self._schedule_assignments()
+        for key in sent:
+            if key not in self._unassigned:
+                self._acceptances.pop(key).resolve(None)
 
     # -- failed directories --
 
@@ -176,10 +187,10 @@ class DirectoryReports:
             return
         # Assignments go first. If the failed directory was the target of a move, the controller would otherwise take
         # the healthy replica offline, and not elect it again.
-        queued = set(self._unassigned)
+        queued = set(self._acceptances)
         await self.assign_all()
         try:
-            if not queued.isdisjoint(self._unassigned):
+            if not queued.isdisjoint(self._acceptances):
                 raise KafkaError(errors.REQUEST_TIMED_OUT, "the directories of replicas must be reported first")
             await self._lifecycle.report_offline(failed)
         except KafkaError as error:

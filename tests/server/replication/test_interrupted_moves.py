@@ -14,16 +14,19 @@ import pytest
 
 from compat.harness.waiting import eventually
 from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.log.dirs import future_log
 from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import FileInUse
 from klamm.metadata.storage_format import StorageError
 from klamm.server.node import Node
+from klamm.server.replication import directory_reports
 from tests.server.replication.test_log_dir_failure import append, create, in_directory, partition, start
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix("a path in memory would get a drive")]
 
 SETTINGS = {"metadata.log.dir": "/metadata"}
+NO_DELAY = {"log.segment.delete.delay.ms": "0"}
 SOURCE = "/first"
 TARGET = "/second"
 
@@ -41,8 +44,8 @@ def left_by_release() -> Any:
 
 
 @asynccontextmanager
-async def running(disk: Any) -> AsyncIterator[Node]:
-    node = await start(disk, **SETTINGS)
+async def running(disk: Any, **settings: str) -> AsyncIterator[Node]:
+    node = await start(disk, **SETTINGS, **settings)
     try:
         yield node
     finally:
@@ -115,6 +118,49 @@ async def test_a_cancelled_move_restores_the_metadata_and_can_be_repeated(is_rep
             assert await end_in(node, SOURCE) == 2
         assert node.broker.replicas.move("t", 0, TARGET) == errors.NONE
         assert await end_in(node, TARGET) == 2
+
+
+async def cancel_without_a_report(node: Node) -> None:
+    await move_until_registered(node)
+    with mock.patch.object(directory_reports, "send_assignments") as send:
+        send.side_effect = KafkaError(errors.REQUEST_TIMED_OUT)
+        assert node.broker.replicas.move("t", 0, SOURCE) == errors.NONE
+        await eventually(lambda: send.call_count >= 2)
+
+
+async def left_by_an_unreported_cancellation() -> FaultyDisk:
+    disk = FaultyDisk()
+    async with running(disk, **NO_DELAY) as node:
+        await cancel_without_a_report(node)
+        with mock.patch.object(directory_reports, "send_assignments", side_effect=KafkaError(errors.REQUEST_TIMED_OUT)):
+            await node.stop()
+    return disk
+
+
+async def test_the_source_is_offline_after_an_unreported_cancellation() -> None:
+    disk = await left_by_an_unreported_cancellation()
+    disk.fail("list", path=SOURCE, times=None)
+    async with running(disk) as node:
+        assert node.log_dirs.get("t", 0) is None
+    disk.heal()
+    async with running(disk) as node:
+        assert await end_in(node, SOURCE) == 2
+
+
+async def test_the_source_is_unmounted_after_an_unreported_cancellation() -> None:
+    disk = await left_by_an_unreported_cancellation()
+    disk.remove_tree(SOURCE)
+    with pytest.raises(StorageError, match=r"t-0: not found.*mount or restore"):
+        async with running(disk):
+            pass
+
+
+async def test_a_cancelled_copy_is_removed_once_the_report_is_accepted() -> None:
+    disk = FaultyDisk()
+    async with running(disk, **NO_DELAY) as node:
+        await cancel_without_a_report(node)
+        await eventually(lambda: not any(name.startswith("t-0") for name in disk.list_directory(TARGET)))
+        assert await end_in(node, SOURCE) == 2
 
 
 async def test_the_source_fails() -> None:
