@@ -111,12 +111,15 @@ class Choices:
         draw = self._draw
         families = sorted({each.family for each in operations})
         self.families = [name for name in families if draw.random() < _FAMILY_SHARES.get(name, _USUAL_SHARE)]
+        if draw.random() < 0.4 and len(self.families) > 2:
+            self.families = draw.sample(self.families, 2)
         self.operations = []
         for each in operations:
             is_offered = each.family in self.families or each.family == "records"
             if each.run.__name__ in _ALWAYS or (is_offered and (each.is_read or draw.random() < 0.8)):
                 self.operations.append(each)
-        self.weights = [each.weight * draw.choice((0.3, 1, 3)) for each in self.operations]
+        factors = {name: draw.choice((0.2, 1, 3)) for name in families}
+        self.weights = [each.weight * factors[each.family] * draw.choice((0.3, 1, 3)) for each in self.operations]
 
     def _node_settings(self, factor):
         settings = {name: self._draw.choice(values) for name, values in _NODE_SETTINGS.items()} | _FIXED_SETTINGS

@@ -68,7 +68,7 @@ class MixedFaults(Faults):
         elif not self.is_losing_data and machine.is_running:
             with self.ending_nodes():
                 await self._end_for_a_while(fault, machine)
-            if self._draw.random() < 0.3:
+            if self._draw.random() < 0.5:
                 await until(lambda: machine.is_serving)
                 await self._make_leader(machine)
 

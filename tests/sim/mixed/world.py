@@ -258,7 +258,7 @@ class MixedWorld(World):
             await asyncio.sleep(1)
 
     async def _judge(self):
-        await self._settle()
+        await self.settle()
         self.is_calm = True
         self.faults.is_losing_data = False
         await self._read_everything()
@@ -268,7 +268,7 @@ class MixedWorld(World):
             await end(self.cluster.machines.values(), is_clean=self.random.random() < 0.5)
             for machine in self.cluster.machines.values():
                 machine.start()
-            await self._settle()
+            await self.settle()
         for node_id in brokers(self):
             await self._lead_with(node_id)
             await self._read_everything()
@@ -277,7 +277,7 @@ class MixedWorld(World):
             if not operation.is_read and (targets := operation.targets(self)):
                 target = self.random.choice(targets)
                 await self.insist(self.judge, partial(self._perform, self.judge, operation, target))
-                await self._settle()
+                await self.settle()
         self.watch.compare_metadata()
 
     async def _remove_limits(self):
@@ -289,7 +289,7 @@ class MixedWorld(World):
                 changes = dict.fromkeys(settings)
                 await self.insist(self.judge, partial(alter, self.judge, BROKER_RESOURCE, str(node_id), changes))
 
-    async def _settle(self):
+    async def settle(self):
         async def check():
             await self._remove_limits()
             if reason := self.storage.unfinished_work():

@@ -15,7 +15,7 @@ def _replicas_key(partition):
     return "replicas", partition.topic, partition.index
 
 
-async def _alter_reassignment(worker, partition, replicas):
+async def alter_reassignment(worker, partition, replicas):
     topics = [{"name": partition.topic, "partitions": [{"partition_index": partition.index, "replicas": replicas}]}]
     message = request("AlterPartitionReassignments", timeout_ms=TIMEOUT_MS, topics=topics)
     await worker.ask_any(message, refusals=["NO_REASSIGNMENT_IN_PROGRESS", "INVALID_REPLICA_ASSIGNMENT"])
@@ -27,7 +27,7 @@ async def reassign(worker, partition):
     replicas = worker.draw.sample(brokers(world), worker.draw.choice(world.choices.replication_factors))
     worker.note("assigns", partition, "to", replicas)
     with worker.model.writing({_replicas_key(partition): (partition.topic_id, replicas)}):
-        await _alter_reassignment(worker, partition, replicas)
+        await alter_reassignment(worker, partition, replicas)
 
 
 def reassigned_partitions(world):
@@ -38,7 +38,7 @@ def reassigned_partitions(world):
 @operation("AlterPartitionReassignments", on=reassigned_partitions)
 async def cancel_reassignment(worker, partition):
     with worker.model.writing({_replicas_key(partition): ANY}):
-        await _alter_reassignment(worker, partition, None)
+        await alter_reassignment(worker, partition, None)
 
 
 @operation("ListPartitionReassignments", is_read=True)

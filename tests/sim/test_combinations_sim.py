@@ -1,0 +1,203 @@
+"""Scenarios for faults that the mixed workload has found. A seed would lose its history with any change to klamm."""
+
+import asyncio
+from functools import partial
+from unittest import mock
+
+import pytest
+
+from klamm.metadata.image.image import TOPIC_RESOURCE
+from klamm.server.node import Node
+from tests.sim.faults.restarts import until
+from tests.sim.mixed.operations import offsets, placement, settings
+from tests.sim.mixed.operations.table import all_partitions
+from tests.sim.mixed.worker import OFFSETS, request
+from tests.sim.mixed.world import MixedWorld
+from tests.sim.world import LAYOUTS
+
+pytestmark = pytest.mark.slow
+
+SETTINGS = {
+    "min.insync.replicas": "2",
+    "offsets.topic.num.partitions": "1",
+    "transaction.state.log.num.partitions": "1",
+    "auto.leader.rebalance.enable": "false",
+    "controlled.shutdown.enable": "true",
+    "replica.lag.time.max.ms": "10000",
+    "log.retention.check.interval.ms": "10000",
+}
+COMPACTED = {"cleanup.policy": "compact"}
+
+
+class Scenario(MixedWorld):
+    """By default a controller and the brokers 2, 3 and 4, which run `steps` instead of random operations."""
+
+    def __init__(self, steps, layout="1+3"):
+        super().__init__(1, LAYOUTS[layout], SETTINGS)
+        self.choices.topics = []
+        self.choices.broker_keys = []
+        self.watch.in_sync.ignored.add("t")
+        self.is_calm = True
+        self.machines = self.cluster.machines
+        self.control = self.judge.control
+        self._disturb = partial(steps, self)
+        self._judge = self.settle
+
+    async def create(self, replication_factor=3, **config):
+        await self.control("create_topic", topic="t", replication_factor=replication_factor, config=config)
+        return self.partition("t")
+
+    def partition(self, topic):
+        return next(each for each in all_partitions(self) if each.topic == topic)
+
+    async def values(self):
+        return [record.value for record in await self.control("records", topic="t")]
+
+
+def scenario(steps):
+    def test():
+        Scenario(steps).run()
+
+    return test
+
+
+async def restart_during(world, change):
+    """Restart broker 4, and run `change` between the recovery of its logs and its registration."""
+    register = Node._register
+
+    async def register_later(node, lost):
+        await world.cluster.loop.harness.spawn(change())
+        await register(node, lost)
+
+    await world.machines[4].stop()
+    with mock.patch.object(Node, "_register", register_later):
+        await world.control("node", id=4, do="start")
+    await world.settle()
+    return world.machines[4].node.log_dirs.get("t", 0)
+
+
+@scenario
+async def test_a_topic_is_created_again_while_a_broker_registers(world):
+    async def create_again():
+        await world.control("delete_topic", topic="t")
+        await world.create()
+
+    await world.create()
+    await world.control("produce", topic="t", value="old")
+    log = await restart_during(world, create_again)
+    assert (log.topic_id, log.log_end_offset) == (world.partition("t").topic_id, 0)
+
+
+@scenario
+async def test_a_setting_changes_while_a_broker_registers(world):
+    await world.create()
+    log = await restart_during(world, partial(settings.alter, world.judge, TOPIC_RESOURCE, "t", COMPACTED))
+    assert not log.config.is_delete
+
+
+@pytest.mark.parametrize("second", [[2, 3, 4], [3], [3, 2]], ids=str)
+def test_a_reassignment_replaces_an_unfinished_one(second):
+    async def steps(world):
+        partition = await world.create()
+        await placement.alter_reassignment(world.judge, partition, [2, 3])
+        await world.machines[4].stop()
+        await placement.alter_reassignment(world.judge, partition, [3, 4])
+        await placement.alter_reassignment(world.judge, partition, second)
+        world.machines[4].start()
+        await world.settle()
+        assert list(world.state(partition).replicas) == second
+
+    Scenario(steps).run()
+
+
+@scenario
+async def test_a_leader_move_keeps_the_targets_of_a_reassignment(world):
+    partition = await world.create()
+    await placement.alter_reassignment(world.judge, partition, [2, 3])
+    await world.machines[4].stop()
+    await placement.alter_reassignment(world.judge, partition, [3, 4])
+    moving = asyncio.ensure_future(world.control("move", topic="t", to=3))
+    await asyncio.sleep(1)
+    world.machines[4].start()
+    await moving
+    assert world.state(partition).replicas == (3, 4)
+
+
+@scenario
+async def test_the_produce_control_writes_once_although_the_leader_changes(world):
+    await world.create()
+    await world.control("move", topic="t", to=2)  # the broker that runs controls
+    await world.control("produce", topic="t", value="first")
+    world.cluster.network.cut.add(("n4", "n2"))
+    producing = asyncio.ensure_future(world.control("produce", topic="t", value="second"))
+    await until(lambda: world.machines[3].node.log_dirs.get("t", 0).log_end_offset == 2)
+    await world.control("move", topic="t", to=3)
+    world.cluster.network.cut.clear()
+    await producing
+    assert await world.values() == [b"first", b"second"]
+
+
+@scenario
+async def test_a_new_topic_has_no_offsets_although_the_coordinator_missed_the_deletion(world):
+    await world.insist(world.judge, partial(offsets.commit, world.judge, "g", await world.create()))
+    await world.control("move", group="g", to=4)
+    world.machines[4].freeze()
+    await world.judge.ask(2, request("DeleteTopics", topics=[{"name": "t"}], timeout_ms=1000))
+    await until(lambda: world.state(world.partition(OFFSETS)).leader != 4)
+    world.machines[4].thaw()
+    await world.create()
+    await world.settle()
+    message = request("OffsetFetch", 7, group_id="g", topics=[{"name": "t", "partition_indexes": [0]}])
+    response = await world.insist(world.judge, partial(world.judge.ask_coordinator, OFFSETS, "g", message))
+    assert response.topics[0].partitions[0].committed_offset == -1
+
+
+@scenario
+async def test_deleting_records_leaves_the_policy_of_a_compacted_topic_alone(world):
+    partition = await world.create(**COMPACTED)
+    await world.control("produce", topic="t", records=[{"key": each, "value": each} for each in "ab"])
+    await world.control("delete_records", topic="t", before=1)
+    assert world.image.config(TOPIC_RESOURCE, "t") == COMPACTED
+    assert world.model.cleanups[partition.topic_id].retention_ms == float("inf")
+    assert await world.values() == [b"b"]
+
+
+@scenario
+async def test_compaction_keeps_tombstones_and_markers_for_a_stopped_replica(world):
+    async def compact_for_days():
+        for _ in range(3):
+            await world.control("produce", topic="t", key="other", value="kept")
+            await world.control("compact", topic="t")
+            await world.control("advance", by="2d")
+
+    await world.create(**COMPACTED)
+    await world.control("produce", topic="t", key="a", value="deleted")
+    opened = await world.control("produce", topic="t", key="b", value="aborted", transaction="open")
+    await world.machines[4].stop()
+    await world.control("end_transaction", transactional_id=opened["transactional_id"], commit=False)
+    await world.control("produce", topic="t", key="a")
+    await compact_for_days()
+    world.machines[4].start()
+    await world.settle()
+    await world.control("move", topic="t", to=4)
+    assert (await world.values())[-2:] == [None, b"kept"]
+    await compact_for_days()
+    assert await world.values() == [b"kept"]
+
+
+def test_a_crash_after_a_topic_is_created_again_is_no_data_loss():
+    async def steps(world):
+        machine = world.machines[1]
+        await world.create(1, **{"file.delete.delay.ms": 0})
+        await world.control("produce", topic="t", value="old")
+        await asyncio.sleep(2.1)  # the next checkpoint is almost two seconds away
+        await world.control("delete_topic", topic="t")
+        await asyncio.sleep(0.3)
+        with mock.patch.object(machine.node.broker.replicas, "publish", lambda *_: machine.kill()):
+            row = {"name": "t", "num_partitions": 1, "replication_factor": 1, "assignments": [], "configs": []}
+            creating = world.judge.ask(1, request("CreateTopics", topics=[row]))
+            await asyncio.gather(creating, return_exceptions=True)
+        await world.control("node", id=1, do="start")
+        assert await world.values() == []
+
+    Scenario(steps, "1").run()

@@ -1,0 +1,52 @@
+"""Runs fixed seeds of the whole-node simulation's mixed workload, and checks that it covers every API and control."""
+
+import logging
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.sim import nodes
+from tests.sim.bugs.mixed import BUGS
+from tests.sim.checks.history import Violation
+from tests.sim.mixed.coverage import NOT_SENT, required_names
+from tests.sim.mixed.world import OPERATIONS
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix("a path in memory would get a drive")]
+
+SEEDS = 150
+SEEDS_PER_TEST = 5
+
+
+@pytest.fixture(autouse=True)
+def _quiet(monkeypatch):
+    monkeypatch.setattr(logging.getLogger("klamm"), "propagate", False)
+
+
+def test_every_api_and_control_has_an_operation():
+    declared = {name for operation in OPERATIONS for name in operation.names}
+    assert declared == required_names(), f"add an operation in tests/sim/mixed/operations, or a reason to {NOT_SENT=}"
+
+
+@pytest.mark.parametrize("first", range(0, SEEDS, SEEDS_PER_TEST))
+def test_fixed_seeds(first):
+    for seed in range(first, first + SEEDS_PER_TEST):
+        assert nodes.run(seed, is_mixed=True).coverage.successes["Produce"]
+
+
+@pytest.mark.soak("takes long: it tries seeds until it finds the bug")
+@pytest.mark.parametrize("name", BUGS)
+def test_an_injected_bug_is_found(name):
+    inject, symptom = BUGS[name]
+    with inject(), pytest.raises(Violation, match=symptom):
+        for seed in range(300):
+            nodes.run(seed, is_mixed=True)
+
+
+def test_seeds_are_deterministic():
+    code = "from tests.sim import nodes; print([nodes.run(seed, is_mixed=True).digest for seed in (3, 2, 1)][::-1])"
+    environment = {**os.environ, "PYTHONHASHSEED": "1"}
+    other = subprocess.check_output([sys.executable, "-c", code], cwd=Path(__file__).parents[2], env=environment)
+    assert other.decode().strip() == str([nodes.run(seed, is_mixed=True).digest for seed in (1, 2, 3)])
