@@ -13,6 +13,7 @@ from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import resume_point, validation
 from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.producers import producer_snapshot
 from klamm.log.producers.producer_replay import replay
 from klamm.log.producers.producer_state import ProducerState
 from tests.counting import bytecodes
@@ -136,3 +137,13 @@ def test_a_damaged_file_is_rebuilt_from_the_batches(harness: LogHarness, suffix:
     (name,) = (name for name in harness.disk.list_directory("/data/t-0") if name.endswith(suffix))
     harness.disk.write_atomic(f"/data/t-0/{name}", content)
     check_against_the_batches(harness, start(harness)[1])
+
+
+def test_no_older_snapshot_entry_outlives_the_last(harness: LogHarness) -> None:
+    """Kafka and klamm 0.3 drop each expired entry on its own, and would then expect an old sequence number."""
+    _, log = start(harness)
+    now_ms = harness.clock.time_ms()
+    for sequence, timestamp in enumerate([now_ms, now_ms - 1000]):
+        harness.append(log, harness.batch(timestamp=timestamp, producer_id=1, producer_epoch=0, base_sequence=sequence))
+    older, last = producer_snapshot.for_each_batch(log.producers.producers.values())
+    assert older.is_alive(now_ms - 500) == last.is_alive(now_ms - 500)

@@ -52,7 +52,9 @@ def for_each_batch(entries: Iterable[ProducerStateEntry]) -> Iterator[ProducerSt
     """Yield each entry after one entry for each of its older batches. `decode` merges them again."""
     for entry in entries:
         for batch in entry.rows[:-1]:
-            yield entry._replace(rows=(batch,), last_timestamp=batch[3])
+            # Kafka expires each entry on its own. One that outlived the last would restore an old sequence number.
+            timestamp = min(batch[3], entry.last_timestamp)
+            yield entry._replace(rows=(batch,), last_timestamp=timestamp)
         yield entry
 
 
