@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.records import LOG_OVERHEAD
 from klamm.log.dirs.leftovers import (
+    DELETE_SUFFIX,
     FUTURE_SUFFIX,
     STRAY_SUFFIX,
     PartitionName,
@@ -27,6 +28,7 @@ from klamm.log.disk.checkpoint import METADATA_TOPIC
 from klamm.log.disk.log_dir import LogDir, LogDirError
 from klamm.log.partition.swap import SWAP_SUFFIX
 from klamm.log.segment.segment_file import DELETED_SUFFIX, LOG_SUFFIX, file_stem
+from klamm.runtime.steps import in_parts
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -110,6 +112,8 @@ class DirectoryScan:
         """The partition directories whose segment files were deleted by something other than the broker."""
         self._dropped: list[_PartitionDir] = []
         self._others: list[_PartitionDir] = []
+        self._garbage: dict[LogDir, list[str]] = {}
+        """The paths of the `-delete` directories whose partitions this node no longer has."""
         for directory, is_clean in directories.items():
             try:
                 if directory.failure is None:
@@ -141,6 +145,9 @@ class DirectoryScan:
         self.plans.append(plan)
         for name in disk.list_directory(directory.path):
             path = f"{directory.path}/{name}"
+            if self._is_garbage(name):
+                self._garbage.setdefault(directory, []).append(path)
+                continue
             if name in _NOT_OURS or not disk.is_directory(path):
                 continue
             parsed = parse_name(name)
@@ -155,6 +162,13 @@ class DirectoryScan:
                 self._emptied.setdefault(key, []).append(_PartitionDir(plan, name, parsed))
             else:
                 plan.names.append((name, parsed))
+
+    def _is_garbage(self, name: str) -> bool:
+        """Decide by the name alone, because tests may have deleted thousands of topics just before a restart."""
+        if self.assigned_directory is None or not name.endswith(DELETE_SUFFIX):
+            return False
+        parsed = parse_name(name)
+        return parsed is not None and self.assigned_directory(parsed.topic, parsed.partition, None) is None
 
     def _add_suffixed(self, entry: _PartitionDir) -> None:
         directory, suffix = entry.plan.directory, entry.parsed.suffix
@@ -229,6 +243,9 @@ class DirectoryScan:
 
         This finishes interrupted deletions, and restores the `-stray` directories that are needed again.
         """
+        for directory, paths in self._garbage.items():
+            for part in in_parts(paths, 100):
+                directory.delete_later(part, delete_delay_ms)
         returning = {entry.path for entry in self._returning}
         for entry in self._others:
             if entry.path not in returning:
