@@ -10,7 +10,7 @@ in the metadata is no such proof, because the current log takes writes until it 
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -21,14 +21,25 @@ from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.log_dirs import LogDirs
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
 
 _logger = logging.getLogger(__name__)
 
 
-def create(log_dirs: LogDirs, current: PartitionLog, target: LogDir) -> PartitionLog:
+class NodeLogs(Protocol):
+    """The part of `LogDirs` that a move uses. It is a protocol in order to avoid an import cycle."""
+
+    def settle_now(self, directory: LogDir, topic: str, partition: int) -> None: ...
+
+    def add_future(self, log: PartitionLog) -> None: ...
+
+    def add_promoted(self, log: PartitionLog) -> None: ...
+
+    def discard(self, log: PartitionLog) -> None: ...
+
+
+def create(log_dirs: NodeLogs, current: PartitionLog, target: LogDir) -> PartitionLog:
     """Create an empty log in `target` for the replica of `current`. Raises KafkaError (KAFKA_STORAGE_ERROR)."""
     key = current.topic, current.partition
     name = suffixed_name(*key, FUTURE_SUFFIX, target.entropy)
@@ -52,7 +63,7 @@ def create(log_dirs: LogDirs, current: PartitionLog, target: LogDir) -> Partitio
     return future
 
 
-def recover(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog, *, is_clean: bool) -> None:
+def recover(log_dirs: NodeLogs, current: PartitionLog, future: PartitionLog, *, is_clean: bool) -> None:
     """Prepare an interrupted move at startup, or finish it if `future` has records that `current` has lost.
 
     `is_clean` says whether the directory of `current` was shut down cleanly. Raises KafkaError.
@@ -69,10 +80,10 @@ def recover(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog, *, i
         _logger.warning("%s replaces %s, which has lost its last records", future.directory, current.directory)
         _replace(log_dirs, current, future)
         return
+    _align(current, future)
     if current.config.is_compact and future.log_end_offset < current.log_end_offset:
         # While the target was offline, the cleaner may have removed the tombstones of records that were copied.
         future.truncate_fully(current.log_start_offset)
-    _align(current, future)
 
 
 def copy_some(current: PartitionLog, future: PartitionLog, max_bytes: int) -> int:
@@ -134,7 +145,7 @@ def catch_up(current: PartitionLog, future: PartitionLog, max_bytes: int) -> int
     return copied
 
 
-def take_place(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog) -> PartitionLog:
+def take_place(log_dirs: NodeLogs, current: PartitionLog, future: PartitionLog) -> PartitionLog:
     """Replace `current` with `future`, and return the new log, which now has the partition's normal directory name.
 
     The replacement is quick, because `future` is already synced except for its last records. If it fails with
@@ -148,7 +159,7 @@ def take_place(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog) -
     return _replace(log_dirs, current, future)
 
 
-def _replace(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog) -> PartitionLog:
+def _replace(log_dirs: NodeLogs, current: PartitionLog, future: PartitionLog) -> PartitionLog:
     key = current.topic, current.partition
     future.increment_log_start_offset(current.log_start_offset)
     future.update_high_watermark(current.high_watermark)
@@ -162,9 +173,8 @@ def _replace(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog) -> 
     return log
 
 
-def promote(log_dirs: LogDirs, future: PartitionLog) -> PartitionLog:
+def promote(log_dirs: NodeLogs, future: PartitionLog) -> PartitionLog:
     """Sync `future`, give it the partition's directory name, and serve it. Return the new log. Raises KafkaError."""
-    key = future.topic, future.partition
     directory = future.log_dir
     _finish_jobs(future)
     try:
@@ -177,10 +187,7 @@ def promote(log_dirs: LogDirs, future: PartitionLog) -> PartitionLog:
         raise directory.fail(error) from error
     finally:
         future.active_segment.unseal()  # after a transient error, the move goes on
-    if log_dirs.cleaner is not None:
-        log_dirs.cleaner.forget(key)
-    del log_dirs.futures[key]
-    log_dirs.add(log)
+    log_dirs.add_promoted(log)
     return log
 
 

@@ -351,6 +351,14 @@ class LogDirs(Directories):
         key = log.topic, log.partition
         self.futures[key] = self.logs_in[log.log_dir][key] = log
 
+    def add_promoted(self, log: PartitionLog) -> None:
+        """Serve a log that was its partition's future log."""
+        key = log.topic, log.partition
+        if self.cleaner is not None:
+            self.cleaner.forget(key)
+        del self.futures[key]
+        self.add(log)
+
     def get(self, topic: str, partition: int) -> PartitionLog | None:
         """Return the log of a partition, or None if it is not on this node."""
         return self.logs.get((topic, partition))
