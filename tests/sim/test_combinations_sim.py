@@ -201,3 +201,15 @@ def test_a_crash_after_a_topic_is_created_again_is_no_data_loss():
         assert await world.values() == []
 
     Scenario(steps, "1").run()
+
+
+@scenario
+async def test_idle_followers_learn_what_the_leaders_retention_has_deleted(world):
+    partition = await world.create()
+    await world.control("produce", topic="t", value="old")
+    await asyncio.sleep(2)  # the followers' sessions now skip the partition
+    leader = world.machines[world.state(partition).leader]
+    leader.owner.call(leader.node.log_dirs.check_retention, world.cluster.time_ms + 8 * 86_400_000)
+    await until(lambda: leader.node.log_dirs.get("t", 0).log_start_offset == 1)
+    await world.settle()
+    assert [each.node.log_dirs.get("t", 0).log_start_offset for each in world.cluster.brokers] == [1, 1, 1]

@@ -88,6 +88,7 @@ class LogDir:
         """The error that took the directory offline; None while it is online."""
         self.on_failure: Callable[[LogDir], None] | None = None
         self.on_recovery_point_lowered: Callable[[LogDir, bool], None] | None = None
+        self.on_log_start_raised: Callable[[str, int], None] = lambda _topic, _partition: None
         self.producer_id_expiration_ms = 86_400_000
         """The time after a producer's last record at which the producer is forgotten (`producer.id.expiration.ms`)."""
         self.ages = LogAges()

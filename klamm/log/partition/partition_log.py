@@ -659,6 +659,7 @@ class PartitionLog:
             self.epochs.truncate_from_start(offset)
             self.producers.on_log_start_offset(offset)
             self.update_last_stable_offset()
+            self.log_dir.on_log_start_raised(self.topic, self.partition)
 
     def sync_log_start(self) -> Reply[None]:
         """Checkpoint the log start offset, so that deleted records stay deleted after a crash.

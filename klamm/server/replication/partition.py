@@ -396,10 +396,7 @@ class Partition(Replica):
 
         An `offset` of -1 means the high watermark.
         """
-        start = self.log.delete_records(offset, ignores_policy=ignores_policy)
-        for follower in self.followers.values():
-            follower.on_append()  # respond now: DeleteRecords waits until followers have deleted, too
-        return start
+        return self.log.delete_records(offset, ignores_policy=ignores_policy)
 
     def when_deleted(self, offset: int, done: Callable[[int, int], None]) -> None:
         """Call `done(error code, low watermark)` when the low watermark has reached `offset`, or on an error."""

@@ -83,6 +83,8 @@ class Replicas(ReplicaIndex):
             self._assigned_directory,
             self._moved,
         )
+        for directory in log_dirs.directories:
+            directory.on_log_start_raised = self._announce_log_start
         self.wake_later = self._context.wake_later
         self.read_done = self._context.read_done
         """Wakes the requests that wait for partitions which have changed since the last call."""
@@ -333,6 +335,13 @@ class Replicas(ReplicaIndex):
             self._followed_by_name.pop((tp.name, tp.partition_id), None)
             self._context.unfollow(tp.topic_id, tp.partition_id)
         return followed
+
+    def _announce_log_start(self, topic: str, index: int) -> None:
+        """Send a new log start offset to the followers now, because their sessions skip an idle partition."""
+        partition = self._led_by_name.get((topic, index))
+        if partition is not None:
+            for follower in partition.followers.values():
+                follower.on_append()
 
     def _notify(self, partition: Partition, leads: bool) -> None:
         for listener in self._listeners:

@@ -73,7 +73,7 @@ class SimNode:
             self._is_starting = False
 
     async def stop(self) -> None:
-        await self._machine.stop()
+        await asyncio.shield(self._machine.cluster.loop.harness.spawn(self._machine.stop()))  # it outlasts a timeout
 
     async def kill(self) -> None:
         self._machine.kill()

@@ -40,6 +40,13 @@ from tests.sim.mixed.worker import Worker
 from tests.sim.world import SETTLED_MS, STARTED_MS, World
 
 OPERATIONS = all_operations()
+_SIZE_THRESHOLDS = (
+    "klamm.coordinators.runtime.loading.SKIP_FROM_BYTES",
+    "klamm.log.cleaner.log_cleaner.STEP_BYTES",
+    "klamm.log.partition.resume_point.SKIPPED_BYTES_MIN",
+    "klamm.metadata.snapshots.EARLY_BYTES",
+    "klamm.server.restart_preparation.QUIET_BYTES",
+)
 _WORKERS = 16
 _WHOLE_RUN_MS = 1_000_000
 
@@ -102,9 +109,8 @@ class MixedWorld(World):
             if self.choices.is_slow:
                 stack.enter_context(mock.patch.multiple(steps, MS_PER_TURN=0, LANE_STEPS=1))
             if (size := self.choices.early_work_bytes) is not None:
-                stack.enter_context(mock.patch("klamm.server.restart_preparation.QUIET_BYTES", size))
-                stack.enter_context(mock.patch("klamm.log.partition.resume_point.SKIPPED_BYTES_MIN", 0))
-                stack.enter_context(mock.patch("klamm.metadata.snapshots.EARLY_BYTES", size))
+                for name in _SIZE_THRESHOLDS:
+                    stack.enter_context(mock.patch(name, size))
             super().run()
 
     # -- the metadata --

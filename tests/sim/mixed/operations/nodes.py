@@ -1,5 +1,6 @@
 """Changes which nodes run and which belong to the cluster, and the cluster's feature levels."""
 
+from klamm.server.topic_listing import INTERNAL_TOPICS
 from tests.sim.clients.client import RetriableFailure
 from tests.sim.machines.cluster import CLUSTER_ID, CONTROLLER_PORT
 from tests.sim.mixed.operations.table import brokers, operation
@@ -30,7 +31,9 @@ async def outage(worker, _):
 
 
 def stopped_brokers(world):
-    if world.faults.is_losing_data:
+    # A broker refuses to start if the metadata has neither it nor any topic, because that looks like lost metadata.
+    has_lasting_topic = any(name in INTERNAL_TOPICS for name in world.image.topics.by_name)
+    if world.faults.is_losing_data or not has_lasting_topic:
         return []
     return [machine.node_id for machine in world.cluster.brokers if not machine.is_running]
 
