@@ -219,3 +219,12 @@ def test_a_start_that_times_out_names_its_reason(monkeypatch: pytest.MonkeyPatch
         cluster.nodes[2].kill()
         with pytest.raises(ClusterError, match=r"needs a majority, so start most of the controllers$"):
             cluster.nodes[3].start()
+
+
+def test_produce_needs_no_controller() -> None:
+    with Cluster(brokers=3) as cluster:
+        cluster.create_topic("t", replication_factor=1)
+        cluster.move(topic="t", partition=0, to=1)
+        cluster.node(2, "kill")
+        cluster.node(3, "kill")
+        assert cluster.produce("t", value="x")["records"][0]["offset"] == 0

@@ -36,6 +36,8 @@ _GAP_MAX: Final = 1_000_000_000
 _RECORDS_PER_STEP: Final = 200
 _BYTES_PER_STEP: Final = 32 * 1024
 _SERVER_ERROR: Final = 500
+_PRODUCER_ID_MS: Final = 1000
+"""How long to wait for a producer id before writing without one. The id may need a controller; the write does not."""
 _AUTO_CREATE, _PARTITIONS, _TIMEOUT_MAX = "auto.create.topics.enable", "num.partitions", "transaction.max.timeout.ms"
 
 
@@ -245,7 +247,7 @@ def _write(
     producer = Producer(topic, 0, transaction=transaction)
     # A leader that is replaced while it waits for its followers reports an error, although they may have the records.
     if transaction is None and is_replicated:
-        yield from context.run(producer.make_idempotent())
+        yield from context.retrying_for(_PRODUCER_ID_MS).run(producer.make_idempotent())
     outcomes = yield from context.run(producer.produce(records, context.clock.time_ms()))
     written: list[results.WrittenRecord] = []
     for number, each in enumerate(outcomes, 1):
