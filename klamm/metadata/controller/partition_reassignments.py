@@ -155,10 +155,8 @@ class ReassignmentControl:
         if not allow_factor_change and len(replicas) != factor:
             message = f"The replication factor is changed from {factor} to {len(replicas)}"
             raise KafkaError(errors.INVALID_REPLICATION_FACTOR, message)
-        new = reassign(partition.replicas, replicas)
-        # The new replicas of an unfinished reassignment still have to catch up, and a cancellation removes them too.
-        adding = sorted({*partition.adding_replicas, *new.adding})
-        target = PartitionTarget(replicas=new.replicas, removing=new.removing, adding=adding)
+        new = reassign(partition.replicas, replicas, partition.adding_replicas)
+        target = PartitionTarget(replicas=new.replicas, removing=new.removing, adding=new.adding)
         rules = self._leadership.rules_of(topic)(partition)._replace(election=Election.ONLINE)
         return change_partition(partition, topic.topic_id, partition_id, rules, target)
 

@@ -38,13 +38,16 @@ class Reverted(NamedTuple):
     is_unclean: bool
 
 
-def reassign(current: Sequence[int], target: Sequence[int]) -> Reassignment:
+def reassign(current: Sequence[int], target: Sequence[int], adding: Sequence[int] = ()) -> Reassignment:
     """Return the reassignment that moves a partition from the replicas `current` to the replicas `target`.
 
-    If an earlier reassignment is unfinished, `current` includes both its old and its new replicas.
+    If an earlier reassignment is unfinished, `current` includes both its old and its new replicas, and `adding` has the
+    new ones. They stay new only if `target` keeps them, because Kafka's controller never completes a reassignment that
+    both adds and removes a replica.
     """
     removing = tuple(sorted(set(current) - set(target)))
-    return Reassignment((*target, *removing), removing, tuple(sorted(set(target) - set(current))))
+    old = set(current) - set(adding)
+    return Reassignment((*target, *removing), removing, tuple(sorted(set(target) - old)))
 
 
 def completed(
@@ -61,10 +64,7 @@ def completed(
     in_sync = tuple(broker for broker in isr if broker not in removing)
     if removing and (not left or not in_sync):
         return None
-    is_shrinking = len(adding) < len(removing)
-    # A replica is both added and removed if a later reassignment has dropped it before it caught up.
-    awaited = set(left) if is_shrinking else set(adding) - set(removing)
-    if not awaited <= set(in_sync):
+    if not set(adding) <= set(in_sync) or (len(adding) < len(removing) and not set(left) <= set(in_sync)):
         return None
     return left, in_sync
 

@@ -70,3 +70,7 @@ def test_cancellation() -> None:
 def test_the_replication_factor_excludes_removed_replicas() -> None:
     assert replication_factor(partition((1, 2, 3), (1,))) == 3
     assert replication_factor(partition((3, 4, 1, 2), (1, 2), (1, 2), (3, 4))) == 2
+
+
+def test_a_second_reassignment_adds_only_the_replicas_that_it_keeps() -> None:
+    assert reassign((2, 3, 1), (3, 4), adding=(2, 3)) == Reassignment((3, 4, 1, 2), (1, 2), (3, 4))
