@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from compat.harness.fitting import fit
 from klamm.coordinators.groups.group_coordinator import GroupCoordinator
 from klamm.kproto import errors
+from klamm.kproto.messages.offset_delete import OffsetDeleteRequest
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
@@ -152,3 +154,20 @@ async def test_the_original_stays_until_the_copy_is_committed() -> None:
         harness.coordinator.on_leadership(index, partition)
     harness.advance(0)
     assert harness.offsets(NAME) == {("t", 0): 7}
+
+
+async def test_a_deletion_waits_until_the_original_cannot_be_copied_again() -> None:
+    harness = GroupHarness()
+    assert [harness.commit(NAME, 7), harness.commit(NAME, 5, partition=1)] == [0, 0]
+    harness.coordinator.close()
+    harness.coordinator = coordinator(harness.clock)
+    harness.coordinator.on_leadership(0, FakePartition())
+    assert commit(harness, 9, group=NAME) == 0
+    harness.coordinator.on_leadership(2, harness.partition)
+    harness.advance(0)
+    request = fit(OffsetDeleteRequest, 0, group_id=NAME, topics=[{"name": "t", "partitions": [{"partition_index": 1}]}])
+    assert result(harness.coordinator.delete_offsets(request)).error_code == errors.COORDINATOR_LOAD_IN_PROGRESS
+    assert result(harness.coordinator.delete_groups([NAME]))[0].error_code == errors.COORDINATOR_LOAD_IN_PROGRESS
+    assert end(harness, True) == 0
+    assert result(harness.coordinator.delete_offsets(request)).error_code == errors.NONE
+    assert harness.offsets(NAME) == {("t", 0): 9}

@@ -337,7 +337,7 @@ class GroupCoordinator:
 
         if not request.group_id:
             return failed(errors.INVALID_GROUP_ID)
-        if not self._misplaced.bring([request.group_id]):
+        if not self._misplaced.bring([request.group_id], is_deletion=True):
             return failed(errors.COORDINATOR_LOAD_IN_PROGRESS)
         return self.runtime.execute(request.group_id, lambda shard: shard.offsets.delete(request), failed)
 
@@ -450,7 +450,7 @@ class GroupCoordinator:
         """
 
         def delete(ids: list[str]) -> list[DeletedGroup] | Reply[list[DeletedGroup]]:
-            if not self._misplaced.bring(ids):
+            if not self._misplaced.bring(ids, is_deletion=True):
                 return [DeletedGroup(group_id=each, error_code=errors.COORDINATOR_LOAD_IN_PROGRESS) for each in ids]
             return self.runtime.execute(
                 ids[0],

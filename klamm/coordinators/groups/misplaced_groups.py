@@ -44,17 +44,18 @@ class MisplacedGroups:
         self._sources: set[int] = set()
         """The partitions in which a misplaced group has been found."""
 
-    def bring(self, group_ids: Iterable[str]) -> bool:
+    def bring(self, group_ids: Iterable[str], *, is_deletion: bool = False) -> bool:
         """Move the misplaced groups among `group_ids` now, and return whether a request for them can be served.
 
         If not, the client must retry. A consumer that was told that it has no offsets would skip or repeat records.
+        A deletion must wait for the whole move, because the next attempt would copy the deleted offsets again.
         """
         if not self.unread and not self._sources:
             return True
-        arrived = [self._bring(group_id) for group_id in group_ids]
+        arrived = [self._bring(group_id, is_deletion) for group_id in group_ids]
         return all(arrived)
 
-    def _bring(self, group_id: str) -> bool:
+    def _bring(self, group_id: str, is_deletion: bool) -> bool:
         runtime = self._runtime()
         source = (java_hash(group_id) & 0x7FFFFFFF) % self._partition_count()
         target = runtime.partition_for(group_id)
@@ -67,7 +68,8 @@ class MisplacedGroups:
             return True
         if target not in shards:
             return True  # the request itself fails, with the error that fits the target's state
-        return self._copy(group_id, shards[source], shards[target]) in (errors.NONE, errors.CONCURRENT_TRANSACTIONS)
+        code = self._copy(group_id, shards[source], shards[target])
+        return code == errors.NONE or (code == errors.CONCURRENT_TRANSACTIONS and not is_deletion)
 
     def moves(self, loaded: int) -> list[Callable[[], Decision[None, Entry]]]:
         """Return a move command for each misplaced group whose source and target partitions are both loaded.
@@ -107,7 +109,7 @@ class MisplacedGroups:
 
         def copied(code: int | Exception) -> None:
             if code == errors.CONCURRENT_TRANSACTIONS:
-                log.warning("group %s cannot move completely until its open transaction has ended", group_id)
+                log.debug("group %s cannot move completely until its open transaction has ended", group_id)
                 return
             if code != errors.NONE:
                 log.warning("cannot move group %s to partition %d, error %s", group_id, target.index, code)
