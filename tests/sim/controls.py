@@ -103,7 +103,7 @@ class ControlWorld(GroupWorld):
         for each in (self.aged, self.state, self.steady):
             self._spawn(self._bystander, each.run())
         draws = (random.Random(self.seed * 2 + number) for number in range(2))
-        self._tests = [asyncio.ensure_future(self._guarded(self._order_all(draw))) for draw in draws]
+        self._tests = [asyncio.ensure_future(self.guarded(self._order_all(draw))) for draw in draws]
         return super()._begin()
 
     async def _heal(self) -> None:
@@ -215,13 +215,13 @@ class ControlWorld(GroupWorld):
     # -- at the end --
 
     async def _judge(self) -> None:
-        await self._within(self.settled_ms, "I10: the replicas are not in sync", self._guarded(self._await_whole()))
+        await self._within(self.settled_ms, "I10: the replicas are not in sync", self.guarded(self._await_whole()))
         was_calm, self.is_calm = self.is_calm, True
-        await self._within(self.settled_ms, "C5: clear does not return", self._guarded(self._call("clear")))
+        await self._within(self.settled_ms, "C5: clear does not return", self.guarded(self._call("clear")))
         await super()._judge()
         if was_calm and self.steady.removals:
             raise Violation("C7: a member that is alive has been removed")
-        await self._within(self.settled_ms, "C5: a control does not return", self._guarded(self._judge_controls()))
+        await self._within(self.settled_ms, "C5: a control does not return", self.guarded(self._judge_controls()))
 
     async def _await_whole(self) -> None:
         while not (all(node.is_ready for node in self.controlled.nodes.values()) and self.is_whole()):

@@ -102,7 +102,7 @@ class GroupWorld(TransactionWorld):
         for processor in self.processors:
             processor.is_calm = True
         await self._read_committed(judge, self.keys)
-        await self._within(self.settled_ms, "G4: not every input is processed", self._guarded(self._finish(judge)))
+        await self._within(self.settled_ms, "G4: not every input is processed", self.guarded(self._finish(judge)))
         await self._read_committed(judge, self.outputs)
         producers = [*self.transactional, *self.processors]
         self._judge_transactions([each for producer in producers for each in producer.transactions])

@@ -175,7 +175,7 @@ class RegistryWorld(World):
         judge = RegistryClient(Client(self.cluster, self.history, "judge"))
         for host, _ in self.cluster.addresses:
             if host != f"n{self.without_registry}":
-                comparing = self._guarded(self._compare(judge, host))
+                comparing = self.guarded(self._compare(judge, host))
                 await self._within(SETTLED_MS, f"{host} does not respond", comparing)
         self.watch.compare_metadata()
         self._check()

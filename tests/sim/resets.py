@@ -87,9 +87,9 @@ class ResetWorld:
         controlled.seed = Seed(topics)
         await create_seed(controlled.seed, controlled.new_call(TIMEOUT_S))
         for producer in self.producers:
-            producer.client.owner.spawn(self._guarded(producer.run()))
+            producer.client.owner.spawn(self.guarded(producer.run()))
 
-    async def _guarded(self, work):
+    async def guarded(self, work):
         try:
             await work
         except Violation as violation:

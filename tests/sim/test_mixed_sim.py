@@ -1,5 +1,6 @@
 """Runs fixed seeds of the whole-node simulation's mixed workload, and checks that it covers every API and control."""
 
+import gc
 import logging
 import os
 import subprocess
@@ -11,13 +12,12 @@ import pytest
 from tests.sim import nodes
 from tests.sim.bugs.mixed import BUGS
 from tests.sim.checks.history import Violation
-from tests.sim.mixed.coverage import NOT_SENT, required_names
+from tests.sim.mixed.coverage import NOT_SENT, Coverage, required_names
 from tests.sim.mixed.world import OPERATIONS
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix("a path in memory would get a drive")]
 
-SEEDS = 150
-SEEDS_PER_TEST = 5
+SEEDS = 100
 
 
 @pytest.fixture(autouse=True)
@@ -30,10 +30,15 @@ def test_every_api_and_control_has_an_operation():
     assert declared == required_names(), f"add an operation in tests/sim/mixed/operations, or a reason to {NOT_SENT=}"
 
 
-@pytest.mark.parametrize("first", range(0, SEEDS, SEEDS_PER_TEST))
-def test_fixed_seeds(first):
-    for seed in range(first, first + SEEDS_PER_TEST):
-        assert nodes.run(seed, is_mixed=True).coverage.successes["Produce"]
+@pytest.mark.timeout(900)
+def test_fixed_seeds():
+    coverage = Coverage()
+    for seed in range(4 * SEEDS):
+        coverage.add(nodes.run(seed, is_mixed=True).coverage)
+        gc.collect()
+        if seed >= SEEDS and not coverage.never_succeeded:
+            break
+    assert not coverage.never_succeeded
 
 
 @pytest.mark.soak("takes long: it tries seeds until it finds the bug")

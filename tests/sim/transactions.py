@@ -82,7 +82,7 @@ class TransactionWorld(World):
     async def _read_committed(self, judge: Client, keys: Iterable[Key]) -> None:
         """Fill `rows`."""
         for key in keys:
-            task = asyncio.ensure_future(self._guarded(self._ended(judge, key)))
+            task = asyncio.ensure_future(self.guarded(self._ended(judge, key)))
             await self._within(self.settled_ms, f"A1: a transaction in {key} does not end", _done(task))
             self.rows[key] = task.result()
 

@@ -111,9 +111,9 @@ class World:
             machine.start()
         disruptions = Disruptions(self) if self.seed >= sim_disruptions.FIRST_SEED else None
         if disruptions is not None:
-            stalling = self._guarded(disruptions.stall_at_startup())
+            stalling = self.guarded(disruptions.stall_at_startup())
             await self._within(STARTED_MS, "a node does not serve after a stall at startup", stalling)
-        await self._within(STARTED_MS, "the topic is not there", self._guarded(self._create()))
+        await self._within(STARTED_MS, "the topic is not there", self.guarded(self._create()))
         producing = self._begin()
         kinds = tuple(kind for kind in sim_faults.KINDS if self._may_happen(kind))
         names = [client.name for client in self.clients]
@@ -126,7 +126,7 @@ class World:
         running.cancel()
         await self._heal()
         if disruptions is not None:
-            disrupting = self._guarded(disruptions.run(self._may_happen(sim_faults.POWER)))
+            disrupting = self.guarded(disruptions.run(self._may_happen(sim_faults.POWER)))
             await self._within(3 * SETTLED_MS, "I10: the cluster has not recovered from a disruption", disrupting)
         self.history.is_lossy = False if self.history.era == 0 else self.history.is_lossy
         for producer in self.producers:
@@ -184,11 +184,11 @@ class World:
         return producing
 
     def _spawn(self, client: Client, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
-        task = client.owner.spawn(self._guarded(work))
+        task = client.owner.spawn(self.guarded(work))
         self._tasks.append(task)
         return task
 
-    async def _guarded(self, work: Coroutine[Any, Any, Any]) -> Any:
+    async def guarded(self, work: Coroutine[Any, Any, Any]) -> Any:
         try:
             return await work
         except Violation as violation:
@@ -229,8 +229,8 @@ class World:
         for client in self.clients:
             # A leader that was cut off until now may not know yet that it was replaced, and has less than they saw.
             judge.epochs.update({key: max(epoch, judge.epochs.get(key, -1)) for key, epoch in client.epochs.items()})
-        await self._within(SETTLED_MS, "the log cannot be read", self._guarded(self._judge_logs(judge)))
-        await self._within(SETTLED_MS, "metadata is not what was answered", self._guarded(self._judge_metadata(judge)))
+        await self._within(SETTLED_MS, "the log cannot be read", self.guarded(self._judge_logs(judge)))
+        await self._within(SETTLED_MS, "metadata is not what was answered", self.guarded(self._judge_metadata(judge)))
         self.watch.compare_metadata()
         self.watch.compare_replicas()
         if self._is_busy:
@@ -287,16 +287,16 @@ class RestartWorld(World):
     def _begin(self) -> list[asyncio.Task[Any]]:
         if self._has_dynamic_voters:
             self._voters = Voters(self.cluster, self.history, random.Random(self.seed ^ 0x707E))
-            self._changing = asyncio.ensure_future(self._guarded(self._voters.change_all_the_time()))
+            self._changing = asyncio.ensure_future(self.guarded(self._voters.change_all_the_time()))
         return super()._begin()
 
     async def _heal(self) -> None:
         await super()._heal()
         if self._has_dynamic_voters:
             self._changing.cancel()
-            await self._within(SETTLED_MS, "the voters do not change", self._guarded(self._voters.change_and_restart()))
+            await self._within(SETTLED_MS, "the voters do not change", self.guarded(self._voters.change_and_restart()))
         missing = MissingDirectories(self, self.random)
-        await self._within(3 * SETTLED_MS, "I10: the replicas are not in sync", self._guarded(missing.run()))
+        await self._within(3 * SETTLED_MS, "I10: the replicas are not in sync", self.guarded(missing.run()))
 
 
 LAYOUTS: dict[str, Layout] = {

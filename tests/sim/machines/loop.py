@@ -20,9 +20,11 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.disk.disk_faults import PowerCut
 from klamm.runtime.clock import Timer
 
+STEPS_PER_SECOND_MAX = 300_000
+
 
 class Stuck(Exception):
-    """Nothing is ready and no timer is set: whoever waits would wait for ever."""
+    """The run cannot end, because nothing is ready and no timer is set, or because of a busy loop."""
 
 
 class Owner:
@@ -89,6 +91,8 @@ class SimLoop(asyncio.BaseEventLoop):
         self.random = random.Random(seed)
         self.steps = 0
         self._now = 0.0
+        self._second_began = 0.0
+        self._steps_before = 0
         self._ready: deque[events.Handle] = deque()
         self._timers: list[tuple[float, int, _TimerHandle]] = []
         self._count = 0
@@ -184,6 +188,7 @@ class SimLoop(asyncio.BaseEventLoop):
             if self._stopping:  # type: ignore[attr-defined]
                 return
             raise Stuck(f"nothing will ever happen again after {self._now:.3f} s")
+        self._check_progress()
         for handle in self._in_order(len(ready)):
             owner = handle.owner  # type: ignore[attr-defined]
             if owner.is_dead or handle._cancelled:  # type: ignore[attr-defined]
@@ -193,6 +198,14 @@ class SimLoop(asyncio.BaseEventLoop):
                 continue
             self.steps += 1
             handle._run()  # type: ignore[attr-defined]
+
+    def _check_progress(self) -> None:
+        """Raise Stuck if a busy loop keeps the time from advancing."""
+        if self._now >= self._second_began + 1:
+            self._second_began = self._now
+            self._steps_before = self.steps
+        elif self.steps - self._steps_before > STEPS_PER_SECOND_MAX:
+            raise Stuck(f"a busy loop at {self._now:.3f} s, which includes {self._ready[0]}")
 
     def _in_order(self, count: int) -> list[events.Handle]:
         """The ready calls, the owners in an order that is drawn, each one's own calls in the order they came in."""

@@ -54,11 +54,15 @@ class Coverage:
         self.successes += other.successes
         self.pairs += other.pairs
 
+    @property
+    def never_succeeded(self):
+        return sorted(required_names() - self.successes.keys())
+
     def report(self, fault_kinds):
         """Return the lines that say what has been tested, and what has not."""
         names = sorted(required_names())
         lines = [f"{self.attempts.total()} requests and controls, of which {self.successes.total()} succeeded"]
-        if failed := [name for name in names if not self.successes[name]]:
+        if failed := self.never_succeeded:
             lines.append(f"never succeeded: {', '.join(failed)}")
         for kind in fault_kinds:
             missed = [name for name in names if not self.pairs[name, kind]]

@@ -60,6 +60,9 @@ class MixedFaults(Faults):
             self._ending_count -= 1
 
     async def _carry_out(self, fault, machine):
+        await self._world.guarded(self._inject(fault, machine))
+
+    async def _inject(self, fault, machine):
         if fault.kind == DATA_LOSS:
             await self._lose_data(machine)
         elif fault.kind not in _ENDING:

@@ -1,10 +1,10 @@
 """The mixed workload, in which any operation can meet any other and any fault.
 
-1. Workers run random operations (`operations/`) while faults strike (`faults.py`). Each response is checked against
+1. Workers run random operations (`operations/`) during faults (`faults.py`). Each response is checked against
    the model (`model/`).
 2. The faults end. Without a further write, replicas must catch up, moves must finish, and all reads must succeed.
 3. The reads are repeated with each broker as the leader of its partitions, and sometimes after a restart.
-4. Each operation of the seed must work once more.
+4. Each operation of the seed runs once more. It must succeed or be refused, and all reads are repeated.
 """
 
 import asyncio
@@ -66,6 +66,7 @@ class MixedWorld(World):
         self.image = EMPTY
         """The newest metadata that any node has applied."""
         self.is_calm = False
+        """Whether the faults and the random operations have ended, and the cluster has recovered."""
         self.has_open_transactions = True
         self.snapshots = {}
         """The model at the time of each snapshot."""
@@ -221,9 +222,9 @@ class MixedWorld(World):
     # -- the phases --
 
     async def _run(self):
-        await self._within(STARTED_MS, "the cluster has not started", self._guarded(self._start()))
-        await self._within(_WHOLE_RUN_MS, "an operation has not returned", self._guarded(self._disturb()))
-        await self._within(_WHOLE_RUN_MS, "an operation has not returned", self._guarded(self._judge()))
+        await self._within(STARTED_MS, "the cluster has not started", self.guarded(self._start()))
+        await self._within(_WHOLE_RUN_MS, "an operation has not returned", self.guarded(self._disturb()))
+        await self._within(_WHOLE_RUN_MS, "an operation has not returned", self.guarded(self._judge()))
 
     async def _start(self):
         choices = self.choices
@@ -246,11 +247,11 @@ class MixedWorld(World):
         plan = self._plan([worker.name for worker in self.workers[:3]], kinds, duration_ms)
         faults = asyncio.ensure_future(self.faults.run([each._replace(at_ms=now_ms + each.at_ms) for each in plan]))
         until_ms = now_ms + duration_ms - self.random.choice((0, 0, 1500))  # so that a fault can be the last event
-        work = asyncio.ensure_future(self._guarded(self._work(until_ms)))
+        work = asyncio.ensure_future(self.guarded(self._work(until_ms)))
         await asyncio.sleep(duration_ms / 1000)
         faults.cancel()
         await self.faults.heal()
-        self._supervisor = asyncio.ensure_future(self._guarded(self._restart_stopped()))
+        self._supervisor = asyncio.ensure_future(self.guarded(self._restart_stopped()))
         await work
 
     async def _restart_stopped(self):
@@ -284,6 +285,7 @@ class MixedWorld(World):
                 target = self.random.choice(targets)
                 await self.insist(self.judge, partial(self._perform, self.judge, operation, target))
                 await self.settle()
+        await self._read_everything()
         self.watch.compare_metadata()
 
     async def _remove_limits(self):

@@ -33,6 +33,8 @@ class Model:
         self.sent_by_key = defaultdict(list)
         self.commit_topics = {}
         """The id of the topic for which each offset was committed. The committed offsets are unique."""
+        self.committed_by_id = set()
+        """The offsets whose request had that id. The others may have reached a later topic of the same name."""
         self.accepted = {}
         """The ticks of the ShareFetch request and of the acknowledgement, by partition and offset."""
         self.tokens = []
@@ -63,7 +65,12 @@ class Model:
             settings = image.config(TOPIC_RESOURCE, topic.name)
             cleanup = self.cleanups[topic.topic_id]
             policy = settings.get("cleanup.policy", "delete")
-            cleanup.compacts |= "compact" in policy
+            if "compact" in policy:
+                cleanup.compacts = True
+                lag_ms = int(settings.get("min.compaction.lag.ms", 0))
+                cleanup.compaction_lag_ms = min(cleanup.compaction_lag_ms, lag_ms)
+                tombstone_ms = int(settings.get("delete.retention.ms", DAY_MS))
+                cleanup.tombstone_retention_ms = min(cleanup.tombstone_retention_ms, tombstone_ms)
             if "delete" in policy:
                 retention_ms = int(settings.get("retention.ms", RETENTION_MS))
                 cleanup.retention_ms = min(cleanup.retention_ms, math.inf if retention_ms < 0 else retention_ms)

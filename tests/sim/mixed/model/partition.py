@@ -8,6 +8,7 @@ from tests.sim.checks.history import Violation
 
 DAY_MS = 24 * 3600 * 1000
 """Producer ids and delegation tokens expire after a day."""
+_RECORDS_BELOW_SIZE_LIMIT = 4
 
 
 class Partition(NamedTuple):
@@ -48,7 +49,12 @@ class Sent:
     timestamp: int
     transaction: Transaction | None = None
     attempts: int = 0
+    may_lack_sequence: bool = False
+    """Whether a producer without a producer id may have retried it."""
     offset: int | None = None
+
+    def may_follow(self, offset):
+        return self.offset is None or self.offset > offset or self.attempts > 1 or self.may_lack_sequence
 
     @property
     def may_be_committed(self):
@@ -67,6 +73,8 @@ class Cleanup:
     compacts: bool = False
     retention_ms: float = math.inf
     has_size_limit: bool = False
+    compaction_lag_ms: float = math.inf
+    tombstone_retention_ms: float = math.inf
 
 
 @dataclass
@@ -103,28 +111,38 @@ class PartitionModel:
     def _may_repeat(self, offset):
         """Return whether a record was sent again after the leader may have forgotten its sequence number."""
         may_be_forgotten = self.model.advanced_ms >= DAY_MS or self.may_be_deleted(offset)
-        return self.records[offset].attempts > 1 and may_be_forgotten
+        sent = self.records[offset]
+        return sent.may_lack_sequence or (sent.attempts > 1 and may_be_forgotten)
 
     def may_be_deleted(self, offset):
         """Return whether DeleteRecords or retention may have removed a known record."""
-        if offset < self.start or self.cleanup.has_size_limit:
+        if offset < self.start or (self.cleanup.has_size_limit and not self._is_among_newest(offset)):
             return True
         pending = self.model.pending_deletions[self.partition.topic, self.partition.index]
         if any(offset < before for before in pending):
             return True
         return self.model.latest_time_ms - self.records[offset].timestamp > self.cleanup.retention_ms
 
+    def _is_among_newest(self, offset):
+        """Return whether too few records can follow this one to reach the size limit."""
+        later = 0
+        for sent in reversed(self.model.sent.values()):
+            if (sent.topic, sent.index) == self.partition[:2] and sent.may_follow(offset):
+                later += 1
+            if later == _RECORDS_BELOW_SIZE_LIMIT:
+                return False
+        return True
+
     def may_be_compacted(self, offset):
-        if not self.cleanup.compacts:
-            return False
         sent = self.records[offset]
-        if sent.value is None or not sent.is_committed:
+        age_ms = self.model.latest_time_ms - sent.timestamp
+        if age_ms < self.cleanup.compaction_lag_ms:
+            return False
+        is_old_tombstone = sent.value is None and age_ms >= self.cleanup.tombstone_retention_ms
+        if is_old_tombstone or not sent.is_committed or self._may_repeat(offset) or sent.offset != offset:
             return True
-        for other in self.model.sent_by_key[sent.topic, sent.index, sent.key]:
-            may_follow = other.offset is None or other.offset > offset or other.attempts > 1
-            if may_follow and other.may_be_committed:
-                return True
-        return False
+        others = self.model.sent_by_key[sent.topic, sent.index, sent.key]
+        return any(other is not sent and other.may_follow(offset) and other.may_be_committed for other in others)
 
     def must_exist(self, offset):
         return not self.may_be_deleted(offset) and not self.may_be_compacted(offset)

@@ -1,11 +1,9 @@
 """Removes old data: DeleteRecords, compaction and the passing of time."""
 
-from tests.sim.mixed.model.cluster import RETENTION_MS
+from tests.sim.mixed.model.cluster import RETENTION_MS, Refused
 from tests.sim.mixed.model.partition import DAY_MS
 from tests.sim.mixed.operations.table import all_partitions, operation, partitions
 from tests.sim.mixed.worker import TIMEOUT_MS, request
-
-_NOT_DELETABLE = ("POLICY_VIOLATION", "OFFSET_OUT_OF_RANGE", "before cannot be")
 
 
 @operation("DeleteRecords", "delete_records", on=partitions, weight=2)
@@ -17,14 +15,20 @@ async def delete_records(worker, partition):
     pending.append(before)
     eligible = worker.world.state(partition).elr
     worker.note("deletes", partition, "before", before)
+    range_errors = [] if worker.world.is_calm else ["OFFSET_OUT_OF_RANGE", "before cannot be"]
     if worker.chance(0.3):
         await worker.control_on(
-            partition, "delete_records", partition=partition.index, before=before, refusals=_NOT_DELETABLE
+            partition, "delete_records", partition=partition.index, before=before, refusals=range_errors
         )
     else:
         topics = [{"name": partition.topic, "partitions": [{"partition_index": partition.index, "offset": before}]}]
         message = request("DeleteRecords", topics=topics, timeout_ms=TIMEOUT_MS)
-        await worker.ask_leader(partition, message, refusals=_NOT_DELETABLE)
+        policy_errors = ["POLICY_VIOLATION"] if log.cleanup.compacts or not worker.world.is_calm else []
+        try:
+            await worker.ask_leader(partition, message, refusals=range_errors + policy_errors)
+        except Refused:
+            pending.remove(before)
+            raise
     if eligible or worker.world.state(partition).elr:
         return  # a stopped replica that has missed the deletion can still be elected
     pending.remove(before)

@@ -3,6 +3,8 @@
 Members of the classic and the consumer protocol share a group, so that it is also upgraded and downgraded.
 """
 
+from contextlib import suppress
+
 from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
 from tests.sim.checks.history import Violation
 from tests.sim.clients.client import RetriableFailure
@@ -12,7 +14,9 @@ from tests.sim.mixed.operations.offsets import GROUP_ERRORS, commit
 from tests.sim.mixed.operations.table import operation, partitions
 from tests.sim.mixed.worker import OFFSETS, request
 
-_REFUSALS = (*GROUP_ERRORS, "INCONSISTENT_GROUP_PROTOCOL")
+_REFUSALS = (*GROUP_ERRORS, "INCONSISTENT_GROUP_PROTOCOL", "UNRELEASED_INSTANCE_ID", "FENCED_INSTANCE_ID")
+_NO_MEMBERS = ("no member", "does not exist")
+_STATIC_LEAVE = -2
 _REBALANCE_MS = 60_000
 _DESCRIBED_BY = {
     "consumers": "ConsumerGroupDescribe",
@@ -28,6 +32,7 @@ class Member:
 
     def __init__(self, worker):
         self.member_id = f"m{worker.world.new_number()}"
+        self.instance_id = worker.draw.choice((None, None, None, "static"))
         self.epoch = 0
         self.owned = set()
         """The partitions or tasks that no other member may have."""
@@ -62,6 +67,7 @@ class Member:
 
     async def leave(self, worker):
         await self.ask(worker, self.api, member_epoch=-1)
+        worker.world.left_members.add(self.member_id)
 
 
 class ConsumerMember(Member):
@@ -83,9 +89,16 @@ class ConsumerMember(Member):
             subscribed_topic_names=self.topics[:1],
             subscribed_topic_regex=f"{self.topics[1]}.*" if has_pattern else "",
             topic_partitions=owned,
+            instance_id=self.instance_id,
         )
         self.epoch = response.member_epoch
         return {(row.topic_id, index) for row in response.assignment.topic_partitions for index in row.partitions}
+
+    async def leave(self, worker):
+        if self.instance_id is None:
+            await super().leave(worker)
+        else:
+            await self.ask(worker, self.api, member_epoch=_STATIC_LEAVE, instance_id=self.instance_id)
 
 
 class StreamsMember(Member):
@@ -180,6 +193,7 @@ class ClassicMember(Member):
 
     async def leave(self, worker):
         await self.ask(worker, "LeaveGroup", members=[{"member_id": self.member_id}])
+        worker.world.left_members.add(self.member_id)
 
 
 KINDS = {"consumer": ConsumerMember, "classic": ClassicMember, "streams": StreamsMember, "share": ShareMember}
@@ -224,7 +238,6 @@ async def _act(worker, slot, member):
         del world.sessions[slot]
         await member.leave(worker)
         worker.note(member.group, member.member_id, "has left")
-        world.left_members.add(member.member_id)
         return
     if worker.chance(0.25):
         member.subscribe(worker)
@@ -232,6 +245,25 @@ async def _act(worker, slot, member):
     if member.group != "shares" and worker.chance(0.2) and (targets := partitions(world)):
         identity = {"member_id": member.member_id, "generation_id_or_member_epoch": member.epoch}
         await commit(worker, member.group, worker.draw.choice(targets), **identity)
+
+
+def owning_kinds(world):
+    kinds = [kind for kind in world.choices.member_kinds if kind in ("consumer", "streams")]
+    return kinds if world.is_calm else []
+
+
+@operation("expel", on=owning_kinds)
+async def take_over_group(worker, kind):
+    """Check that a new member gets everything once the others are gone."""
+    member = KINDS[kind](worker)
+    member.topics = worker.world.choices.topics[:1]
+    with suppress(Refused):
+        await worker.control("expel", group=member.group, refusals=_NO_MEMBERS)
+    for _ in range(3):
+        await member.step(worker)
+        await worker.client.rest()
+    if len(member.owned) != sum(each.topic in member.topics for each in partitions(worker.world)):
+        raise RetriableFailure(f"the only member of group {member.group} owns only {member.owned}")
 
 
 def member_groups(world):
@@ -253,7 +285,7 @@ async def describe_group(worker, group):
         row = described.get(member.member_id)
         if row is None:
             member.was_missing = True  # it may have timed out; its next heartbeat shows that
-        elif row.member_epoch < epoch:
+        elif _STATIC_LEAVE < row.member_epoch < epoch:
             raise Violation(f"the epoch of {member.member_id} goes back from {epoch} to {row.member_epoch}")
     if group == "consumers":
         rows = [row for member in described.values() for row in member.assignment.topic_partitions]
@@ -264,8 +296,7 @@ async def describe_group(worker, group):
 
 @operation("expel", "rebalance", on=member_groups, weight=0.5)
 async def disturb_group(worker, group):
-    refusals = ["no member", "does not exist"]
     if worker.chance(0.5):
-        await worker.control("expel", group=group, refusals=refusals)
+        await worker.control("expel", group=group, refusals=_NO_MEMBERS)
     else:  # the members send their heartbeats at random, so the group may never be stable
-        await worker.control("rebalance", group=group, timeout=1, refusals=[*refusals, "timed out"])
+        await worker.control("rebalance", group=group, timeout=1, refusals=[*_NO_MEMBERS, "timed out"])

@@ -2,6 +2,7 @@
 
 from tests.sim.checks.history import Violation
 from tests.sim.clients.client import RetriableFailure
+from tests.sim.mixed.model.cluster import Refused
 from tests.sim.mixed.operations.table import operation, partitions
 from tests.sim.mixed.worker import OFFSETS, request
 
@@ -37,6 +38,7 @@ def new_commit(worker, partition):
 
 async def commit(worker, group, partition, **member):
     offset, topics = new_commit(worker, partition)
+    worker.model.committed_by_id.add(offset)
     worker.note("commits", offset, "for", group, partition)
     with worker.model.writing({offset_key(group, partition): offset}):
         message = request("OffsetCommit", group_id=group, topics=topics, **member)
@@ -95,6 +97,8 @@ async def fetch_offsets(worker, group):
     began = worker.model.tick()
     names = worker.world.choices.topics
     topics = [{"name": name, "partition_indexes": [0, 1, 2]} for name in names]
+    if not worker.world.has_open_transactions and worker.chance(0.5):
+        topics = None  # this form omits a partition whose only offset is in an open transaction
     message = request("OffsetFetch", 9, groups=[{"group_id": group, "topics": topics}], require_stable=True)
     refusals = ["GROUP_ID_NOT_FOUND"] if group not in MEMBERLESS else []
     if worker.world.has_open_transactions:
@@ -105,7 +109,8 @@ async def fetch_offsets(worker, group):
     _check_offsets(worker, group, found, began)
     for key, offset in found.items():
         is_deleted = worker.model.commit_topics[offset] not in worker.world.image.topics.by_id
-        if is_deleted and key[0] not in worker.world.image.topics.by_name:
+        may_be_for_successor = offset not in worker.model.committed_by_id and worker.world.was_recreated(key[0])
+        if is_deleted and not may_be_for_successor:
             raise RetriableFailure(f"group {group} still has offset {offset} for the deleted topic {key[0]}")
 
 
@@ -113,7 +118,10 @@ async def fetch_offsets(worker, group):
 async def offsets_control(worker, _):
     group = worker.draw.choice(MEMBERLESS)
     began = worker.model.tick()
-    result = await worker.control("offsets", group=group, refusals=["does not exist"])
+    try:
+        result = await worker.control("offsets", group=group, refusals=[f"group {group} does not exist"])
+    except Refused:
+        result = {"partitions": []}
     rows = [row for row in result["partitions"] if row["offset"] is not None]
     if not worker.world.has_open_transactions:
         _check_offsets(worker, group, {(row["topic"], row["partition"]): row["offset"] for row in rows}, began)

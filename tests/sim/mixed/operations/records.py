@@ -99,6 +99,13 @@ async def produce_by_control(worker, partition, transaction=None, state=None):
     ]
     gap = worker.draw.choice((0, 0, 3))
     worker.note("sends records", batch[0].number, "to", batch[-1].number, "to", partition, state, "gap", gap)
+
+    def allow_repeats():
+        for sent in batch:
+            sent.may_lack_sequence = transaction is None
+
+    # The control writes without a producer id if it gets none in time.
+    timer = worker.world.cluster.loop.call_later(0.9, allow_repeats)
     result = await worker.control_on(
         partition,
         "produce",
@@ -108,6 +115,7 @@ async def produce_by_control(worker, partition, transaction=None, state=None):
         transaction=state,
         refusals=("has no partition", "RECORD_LIST_TOO_LARGE", "EPOCH", "FENCED", "TXN_STATE", "ABORTABLE"),
     )
+    timer.cancel()
     worker.note("record", batch[0].number, "is at", partition, "offset", result["records"][0]["offset"])
     for sent, written in zip(batch, result["records"], strict=True):
         worker.model.partition(partition).store(written["offset"], sent)
@@ -134,14 +142,18 @@ def check_record(log, record, *, is_committed=None):
     return sent
 
 
+def _fetch_request(worker, partition, offset, isolation_level):
+    size = worker.draw.choice((1, 700, 100_000, 100_000))
+    row = {"partition": partition.index, "fetch_offset": offset, "partition_max_bytes": size}
+    topics = [{"topic_id": partition.topic_id, "partitions": [row]}]
+    return request("Fetch", max_wait_ms=20, min_bytes=1, isolation_level=isolation_level, topics=topics)
+
+
 async def fetch_once(worker, partition, offset, isolation_level):
     """Fetch and check. Returns the visible records by offset and the next offset, or None if it is out of range."""
     log = worker.model.partition(partition)
     deleted_before = log.start
-    size = worker.draw.choice((1, 700, 100_000, 100_000))
-    row = {"partition": partition.index, "fetch_offset": offset, "partition_max_bytes": size}
-    topics = [{"topic_id": partition.topic_id, "partitions": [row]}]
-    message = request("Fetch", max_wait_ms=20, min_bytes=1, isolation_level=isolation_level, topics=topics)
+    message = _fetch_request(worker, partition, offset, isolation_level)
     response = await worker.ask_leader(partition, message, is_read=True, expected=["OFFSET_OUT_OF_RANGE"])
     found = response.responses[0].partitions[0]
     log = worker.model.partition(partition)
@@ -150,6 +162,10 @@ async def fetch_once(worker, partition, offset, isolation_level):
             log.fail(f"the record at offset {offset} is out of range")
         return None
     log.check_start(found.log_start_offset, deleted_before)
+    return _check_fetched(log, found, offset, isolation_level)
+
+
+def _check_fetched(log, found, offset, isolation_level):
     stored = set()
     visible = {}
     for batch, is_aborted in data_batches(found):
@@ -170,6 +186,15 @@ async def fetch_once(worker, partition, offset, isolation_level):
 async def fetch(worker, partition):
     end = worker.model.partition(partition).end
     await fetch_once(worker, partition, worker.draw.randint(0, end), worker.draw.randrange(2))
+
+
+@operation("Fetch", on=partitions, is_read=True)
+async def fetch_from_any_replica(worker, partition):
+    """Read from a replica that may be behind (KIP-392). What it does return must be right."""
+    offset = worker.draw.randint(0, worker.model.partition(partition).end)
+    node_id = worker.draw.choice(worker.world.state(partition).replicas)
+    response = await worker.ask(node_id, _fetch_request(worker, partition, offset, 1), refusals=["OFFSET_OUT_OF_RANGE"])
+    _check_fetched(worker.model.partition(partition), response.responses[0].partitions[0], offset, 1)
 
 
 @operation("Fetch", "ListOffsets", on=partitions, is_read=True)
@@ -249,6 +274,7 @@ async def find_end_of_epoch(worker, partition):
 async def records_control(worker, partition):
     log = worker.model.partition(partition)
     deleted_before = log.start
+    stable_end = (await list_offset(worker, partition, LATEST, 1)).offset if worker.world.is_calm else 0
     records = await worker.control_on(partition, "records", partition=partition.index)
     log = worker.model.partition(partition)
     for record in records:
@@ -256,7 +282,7 @@ async def records_control(worker, partition):
     offsets = {record.offset for record in records}
     if worker.world.is_calm and min(offsets, default=deleted_before) < deleted_before:
         log.fail(f"the records control returns the deleted offset {min(offsets)}")
-    last = max(offsets, default=-1)
+    last = max([stable_end - 1, *offsets])
     required = {at for at, sent in log.records.items() if at <= last and sent.is_committed and log.must_exist(at)}
     if missing := required - offsets:
         log.fail(f"the records control skips offset {min(missing)}")

@@ -121,7 +121,7 @@ async def describe_token(worker, hmac):
 @operation("expire_sessions", "expire_tokens", weight=0.5)
 async def expire_logins(worker, _):
     if worker.chance(0.5):
-        await worker.control("expire_sessions", refusals=["no "])
+        await worker.control("expire_sessions")
         return
     with worker.model.writing({("security", "token", ...): None}, is_certain=False):
-        await worker.control("expire_tokens", refusals=["no "])
+        await worker.control("expire_tokens")

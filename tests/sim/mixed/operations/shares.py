@@ -5,7 +5,7 @@ from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.image import GROUP_RESOURCE
 from tests.sim.clients.client import RetriableFailure
 from tests.sim.mixed.operations.offsets import GROUP_ERRORS
-from tests.sim.mixed.operations.records import check_record
+from tests.sim.mixed.operations.records import check_record, new_records, send
 from tests.sim.mixed.operations.settings import alter
 from tests.sim.mixed.operations.table import operation, partitions
 from tests.sim.mixed.worker import OFFSETS, SHARE_STATE, request
@@ -34,6 +34,18 @@ async def consume(worker, partition):
         await _acknowledge(worker, partition, member, acquired, began)
     leave = request("ShareGroupHeartbeat", member_epoch=-1, **member)
     await worker.ask_coordinator(OFFSETS, READING, leave, refusals=GROUP_ERRORS)
+    return acquired
+
+
+@operation("ShareFetch", on=lambda world: partitions(world) if world.is_calm else [])
+async def consume_to_the_end(worker, partition):
+    batch = new_records(worker, partition)
+    await send(worker, partition, batch)
+    last = batch[-1].offset
+    while acquired := await consume(worker, partition):
+        if any(last in each for each in acquired):
+            return
+    raise RetriableFailure(f"the share group does not get offset {last} of {partition}")
 
 
 async def _join(worker, partition, member):
@@ -61,7 +73,7 @@ async def _acquire(worker, partition, member, began):
         share_session_epoch=0,
         max_wait_ms=50,
         min_bytes=1,
-        max_records=10,
+        max_records=worker.draw.choice((10, 100)),
         batch_size=10,
         topics=_topics(partition, []),
         forgotten_topics_data=[],

@@ -33,7 +33,7 @@ class Producer:
     name: str
     producer_id: int
     epoch: int
-    is_new: bool
+    has_new_protocol: bool
     """Whether it uses the protocol of KIP-890, in which each transaction has its own epoch."""
     transaction: Transaction | None = None
     sequences: dict = field(default_factory=dict)
@@ -86,7 +86,7 @@ async def _retrying(worker, producer, attempt):
         try:
             return await attempt()
         except RetriableFailure as failure:
-            if not producer.is_new and "CONCURRENT_TRANSACTIONS" not in str(failure):
+            if not producer.has_new_protocol and "CONCURRENT_TRANSACTIONS" not in str(failure):
                 raise
             await worker.client.rest()
     return await attempt()
@@ -100,22 +100,24 @@ async def _ask_coordinator(worker, producer, message):
 
 async def initialize(worker, name):
     """Get a new producer epoch, which aborts an open transaction."""
-    is_new = worker.chance(0.5)
+    has_new_protocol = worker.chance(0.5)
     timeout_ms = worker.draw.choice((1500, 600_000, 600_000))
-    message = request("InitProducerId", 5 if is_new else 4, transactional_id=name, transaction_timeout_ms=timeout_ms)
+    message = request(
+        "InitProducerId", 5 if has_new_protocol else 4, transactional_id=name, transaction_timeout_ms=timeout_ms
+    )
     with worker.model.writing({("transactional id", name): True}):
         response = await worker.ask_coordinator(TRANSACTIONS, name, message)
-    return Producer(name, response.producer_id, response.producer_epoch, is_new)
+    return Producer(name, response.producer_id, response.producer_epoch, has_new_protocol)
 
 
 async def _write_records(worker, producer, partition):
-    if not producer.is_new:
+    if not producer.has_new_protocol:
         fields = {**producer.fields, "topics": [{"name": partition.topic, "partitions": [partition.index]}]}
         old_fields = {f"v3_and_below_{name}": value for name, value in fields.items()}
         await _ask_coordinator(worker, producer, request("AddPartitionsToTxn", 3, **old_fields))
     batch = new_records(worker, partition, producer.transaction)
     sequence = producer.sequences.get(partition, 0)
-    options = {"version": 13 if producer.is_new else 11, "base_sequence": sequence, "refusals": _FENCED}
+    options = {"version": 13 if producer.has_new_protocol else 11, "base_sequence": sequence, "refusals": _FENCED}
     await _retrying(worker, producer, lambda: send(worker, partition, batch, **options, **producer.fields))
     producer.sequences[partition] = sequence + len(batch)
 
@@ -125,11 +127,13 @@ async def _write_offset(worker, producer, partition):
     if offset_key(group, partition) in producer.offsets:
         return  # a delayed copy of the first request could overtake this one
     await worker.ask_any(request("FindCoordinator", coordinator_keys=[group]))
-    if not producer.is_new:
+    if not producer.has_new_protocol:
         await _ask_coordinator(worker, producer, request("AddOffsetsToTxn", 3, group_id=group, **producer.fields))
     offset, topics = new_commit(worker, partition)
     worker.note(producer.name, "commits", offset, "for", group, partition)
-    message = request("TxnOffsetCommit", 6 if producer.is_new else 4, group_id=group, topics=topics, **producer.fields)
+    message = request(
+        "TxnOffsetCommit", 6 if producer.has_new_protocol else 4, group_id=group, topics=topics, **producer.fields
+    )
     refusals = (*_FENCED, *GROUP_ERRORS)
     await _retrying(worker, producer, lambda: worker.ask_coordinator(OFFSETS, group, message, refusals=refusals))
     producer.offsets[offset_key(group, partition)] = offset
@@ -139,13 +143,13 @@ async def _end(worker, producer, *, is_commit):
     transaction = producer.transaction
     transaction.may_commit = is_commit
     worker.note(producer.name, "commits" if is_commit else "aborts", producer.fields)
-    message = request("EndTxn", 5 if producer.is_new else 3, committed=is_commit, **producer.fields)
+    message = request("EndTxn", 5 if producer.has_new_protocol else 3, committed=is_commit, **producer.fields)
     with worker.model.writing(producer.offsets if is_commit else {}, began=producer.began):
         response = await _ask_coordinator(worker, producer, message)
     transaction.resolve(is_commit, producer.name)
     producer.transaction = None
     producer.offsets = {}
-    if producer.is_new:
+    if producer.has_new_protocol:
         producer.producer_id = response.producer_id
         producer.epoch = response.producer_epoch
         producer.sequences = {}
