@@ -129,12 +129,14 @@ soak-seeds: $(STAMP)
 	$(BIN)/python -m tests.sim.log --rounds 3000 --seed $(SEED)
 	$(BIN)/python -m tests.sim.log --rounds 5000 --seed $(SEED) --busy
 	for name in raft replication; do $(BIN)/python -m tests.sim.$$name --seeds 2000 --from $(SEED) || exit; done
-	for name in nodes transactions groups shares registrations; do \
+	$(BIN)/python -m tests.sim.nodes --seeds 2000 --from $(SEED)
+	$(BIN)/python -m tests.sim.nodes --workload steady --seeds 50 --from $(SEED)
+	for name in transactions groups shares registrations; do \
 		$(BIN)/python -m tests.sim.$$name --seeds 50 --from $(SEED) || exit; done
 	$(BIN)/python -m tests.sim.shortcut --seeds 1000 --from $(SEED) --sanitize
 	$(BIN)/python -m tests.sim.controls --seeds 1000 --from $(SEED)
 	$(BIN)/python -m tests.sim.resets --seeds 1000 --from $(SEED)
-	$(BIN)/python -m tests.sim.nodes --seeds 50 --from $(SEED) --busy --snapshots
+	$(BIN)/python -m tests.sim.nodes --workload steady --seeds 50 --from $(SEED) --busy --snapshots
 	$(BIN)/python -m compat.differential.sequences --count 100 --seed $(SEED)
 
 soak-mutants: $(STAMP)

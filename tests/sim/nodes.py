@@ -97,7 +97,9 @@ def main() -> int:
     parser.add_argument("--seeds", type=at_least_one, default=20)
     parser.add_argument("--from", type=int, default=0, dest="first")
     parser.add_argument("--minutes", type=float, help="run for this long, instead of a number of seeds")
-    parser.add_argument("--workload", choices=("mixed", "steady"), default="mixed")
+    parser.add_argument(
+        "--workload", choices=("mixed", "steady"), help="default: mixed, or steady with --plant or --busy"
+    )
     parser.add_argument("--layout", choices=LAYOUTS, help="these nodes, whatever the seed says")
     parser.add_argument(
         "--plant", choices=sorted(INJECTED_BUGS), help="break the nodes on purpose: it must be found out"
@@ -106,6 +108,11 @@ def main() -> int:
     parser.add_argument("--busy", action="store_true", help="disks that neither rename nor remove open files")
     parser.add_argument("--trace", action="store_true", help="print what happens, and what the nodes log")
     options = parser.parse_args()
+    needs_steady = options.plant or options.busy
+    if needs_steady and options.workload == "mixed":
+        parser.error("--plant and --busy need the steady workload")
+    if options.workload is None:
+        options.workload = "steady" if needs_steady else "mixed"
     logging.basicConfig(format="%(name)s %(message)s", level=logging.INFO if options.trace else logging.CRITICAL + 1)
     if not options.trace:
         logging.getLogger("klamm").propagate = False

@@ -1,7 +1,6 @@
-"""Runs part of the whole-node simulation: regression seeds, injected bugs, and a check that a seed is deterministic.
+"""Runs the whole-node simulation's steady workload: regression seeds, injected bugs, and a check for determinism.
 
-`pytest --soak` adds new seeds and the remaining injected bugs. For more seeds, run `python -m tests.sim.nodes --seeds
-1000 --from N`.
+`pytest --soak` adds new seeds and the remaining injected bugs.
 """
 
 from __future__ import annotations
@@ -28,6 +27,7 @@ from tests.sim.bugs.nodes import INJECTED_BUGS, injected_bug, layout_of
 pytestmark = pytest.mark.slow
 
 KEPT = tomllib.loads(Path(__file__).with_name("seeds.toml").read_text())
+COMMAND = "python -m tests.sim.nodes --workload steady --seeds 1"
 PARTS = 5
 SHARE = 20
 
@@ -70,16 +70,14 @@ def test_disks_that_keep_the_names_of_open_files(seed: int) -> None:
 def test_fresh_seeds(part: int) -> None:
     first = random.SystemRandom().randrange(1_000_000_000)
     found = nodes.failing(range(first, first + SHARE // PARTS))
-    assert found is None, f"{found[1]}: python -m tests.sim.nodes --seeds 1 --from {found[0]} --trace"
+    assert found is None, f"{found[1]}: {COMMAND} --from {found[0]} --trace"
 
 
 @pytest.mark.soak("draws new seeds")
 def test_fresh_seeds_with_snapshots_of_the_metadata() -> None:
     first = random.SystemRandom().randrange(1_000_000_000)
     found = nodes.failing(range(first, first + SHARE // PARTS), nodes.LAYOUTS["3"], nodes.SNAPSHOTS)
-    assert found is None, (
-        f"{found[1]}: python -m tests.sim.nodes --seeds 1 --from {found[0]} --layout 3 --snapshots --trace"
-    )
+    assert found is None, f"{found[1]}: {COMMAND} --from {found[0]} --layout 3 --snapshots --trace"
 
 
 def test_nodes_that_were_away_fetch_snapshots() -> None:

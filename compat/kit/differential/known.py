@@ -654,6 +654,23 @@ KNOWN: Sequence[Known] = (
         at("live_configs.preallocate", "empty", ("*", ABSENT, "0")),
         hides="No: clients cannot see the files.",
     ),
+    Known(
+        55,
+        "Deleted data stays deleted after a failover",
+        "klamm stores a new log start offset before DeleteRecords succeeds. It keeps tombstones and transaction "
+        "markers while a replica is out of sync. It never returns the committed offsets of a deleted topic, even if "
+        "the group's coordinator has missed the deletion.",
+        test="tests/sim/test_combinations_sim.py",
+        hides="Only if an application cannot cope with deleted data that reappears after a broker failure.",
+    ),
+    Known(
+        56,
+        "A reassignment replaces an unfinished one completely",
+        "If the new reassignment adds or removes no replica, Kafka keeps the earlier one's list of added or removed "
+        "replicas. It then removes a requested replica, or never finishes. klamm ends with the requested replicas.",
+        test="tests/sim/test_combinations_sim.py",
+        hides="Only in a tool that replaces a reassignment without cancelling it first.",
+    ),
 )
 
 
