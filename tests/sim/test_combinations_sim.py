@@ -213,3 +213,17 @@ async def test_idle_followers_learn_what_the_leaders_retention_has_deleted(world
     await until(lambda: leader.node.log_dirs.get("t", 0).log_start_offset == 1)
     await world.settle()
     assert [each.node.log_dirs.get("t", 0).log_start_offset for each in world.cluster.brokers] == [1, 1, 1]
+
+
+@scenario
+async def test_a_partition_moves_to_a_broker_that_was_stopped(world):
+    partition = await world.create(2)
+    await placement.alter_reassignment(world.judge, partition, [2, 3])
+    await world.settle()
+    await world.control("produce", topic="t", value="kept")
+    await world.machines[4].stop()
+    await placement.alter_reassignment(world.judge, partition, [4])
+    world.machines[4].start()
+    await world.settle()
+    assert world.state(partition).replicas == (4,)
+    assert await world.values() == [b"kept"]

@@ -97,7 +97,11 @@ class Leadership:
         """
         topic = self._state().topics.by_id[topic_id]
         partition = topic.partitions[partition_id]
-        rules = self.rules_of(topic)(partition)._replace(election=Election.ONLINE)
+        directories = list(partition.directories)
+        if partition.directory(broker_id) == LOST_DIR:  # it has its records again, and may be the only one to elect
+            directories[partition.replicas.index(broker_id)] = directory
+        rules = self.rules_of(topic)(partition._replace(directories=tuple(directories)))
+        rules = rules._replace(election=Election.ONLINE)
         target = PartitionTarget(directories={broker_id: directory})
         if directory == LOST_DIR:
             target = target._replace(unclean_shutdown=broker_id)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from enum import Enum
 
 from klamm.kproto.formats.metadata_records import PartitionChangeRecord
-from klamm.kproto.uuids import UNASSIGNED_DIR
+from klamm.kproto.uuids import LOST_DIR, UNASSIGNED_DIR
 from klamm.metadata.controller.reassignment import completed
 from klamm.metadata.image.partition import NO_LEADER, NO_LEADER_CHANGE, RECOVERING, PartitionRegistration
 from klamm.tuples import NamedTuple
@@ -84,7 +84,8 @@ def change_partition(
     replicas = tuple(partition.replicas if target.replicas is None else target.replicas)
     removing = tuple(partition.removing_replicas if target.removing is None else target.removing)
     adding = tuple(partition.adding_replicas if target.adding is None else target.adding)
-    if (done := completed(replicas, removing, adding, isr)) is not None:
+    done = completed(replicas, removing, adding, isr)
+    if done is not None and not _are_all_lost(partition, target, done[1]):
         replicas, isr = done
         removing = adding = ()
     elr = _target_elr(partition, isr, rules, target.unclean_shutdown)
@@ -116,6 +117,13 @@ def change_partition(
     if target.leader_recovery_state not in (None, partition.leader_recovery_state):
         record.leader_recovery_state = target.leader_recovery_state
     return None if _is_empty(record) else record
+
+
+def _are_all_lost(partition: PartitionRegistration, target: PartitionTarget, isr: tuple[int, ...]) -> bool:
+    """Return whether none of these replicas can lead yet: a refetched one reports its directory once it is in sync."""
+    directories = dict(zip(partition.replicas, partition.directories, strict=True))
+    directories.update(target.directories)
+    return all(directories[broker] == LOST_DIR for broker in isr)
 
 
 def _target_elr(

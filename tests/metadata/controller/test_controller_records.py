@@ -40,6 +40,7 @@ Row = tuple[str, int, str]
 KNOWN = {
     "it comes back at once": "after a stop that the controller granted, ours takes the next life without waiting",
     "its session ends": "so that session is over already",
+    "replace the replacement": "ours completes it, while Kafka waits forever for a replica that it also removes",
 }
 """Steps that klamm decides differently, with the reason."""
 
