@@ -6,7 +6,9 @@ from unittest import mock
 
 import pytest
 
+from klamm.coordinators.groups.share_groups import ShareGroups
 from klamm.metadata.image.image import TOPIC_RESOURCE
+from klamm.runtime.reply import Reply
 from klamm.server.node import Node
 from tests.sim.faults.restarts import until
 from tests.sim.mixed.operations import offsets, placement, settings
@@ -227,3 +229,26 @@ async def test_a_partition_moves_to_a_broker_that_was_stopped(world):
     await world.settle()
     assert world.state(partition).replicas == (4,)
     assert await world.values() == [b"kept"]
+
+
+def test_deleting_share_offsets_includes_what_an_interrupted_deletion_has_left():
+    async def steps(world):
+        def ask(api, **fields):
+            return world.judge.ask_coordinator(OFFSETS, "g", request(api, **fields))
+
+        async def alter(index):
+            topics = [{"topic_name": "t", "partitions": [{"partition_index": index, "start_offset": 5}]}]
+            await world.insist(world.judge, partial(ask, "AlterShareGroupOffsets", group_id="g", topics=topics))
+
+        delete = partial(ask, "DeleteShareGroupOffsets", group_id="g", topics=[{"topic_name": "t"}])
+        await world.control("create_topic", topic="t", partitions=2)
+        await alter(0)
+        with mock.patch.object(ShareGroups, "_delete_state", lambda *_: Reply()):
+            await asyncio.gather(delete(), return_exceptions=True)
+        await alter(1)
+        await delete()
+        groups = [{"group_id": "g", "topics": [{"topic_name": "t", "partitions": [0, 1]}]}]
+        response = await ask("DescribeShareGroupOffsets", groups=groups)
+        assert [row.start_offset for row in response.groups[0].topics[0].partitions] == [-1, -1]
+
+    Scenario(steps, "1").run()

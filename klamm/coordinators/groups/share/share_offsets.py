@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.share.share_group import ShareGroup
-from klamm.coordinators.groups.share.share_partitions import NO_PARTITIONS, ByTopic, SharePartitions, joined
+from klamm.coordinators.groups.share.share_partitions import NO_PARTITIONS, ByTopic, SharePartitions
 from klamm.coordinators.groups.share.share_records import partitions_record
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry
 from klamm.kproto import errors
@@ -158,10 +158,7 @@ class ShareOffsets:
             topic = self._image.by_name.get(requested.topic_name)
             if topic is None:
                 message = errors.info(errors.UNKNOWN_TOPIC_OR_PARTITION).message
-            elif topic.topic_id in known.initialized:
-                partitions[topic.topic_id] = frozenset(known.initialized[topic.topic_id])
-                continue
-            elif topic.topic_id in known.deleting:
+            elif topic.topic_id in known.topic_ids:
                 partitions[topic.topic_id] = frozenset(topic.partitions)
                 continue
             else:
@@ -188,8 +185,7 @@ class ShareOffsets:
         if not isinstance(group, ShareGroup) or group.members:
             return Decision(NO_PARTITIONS)
         known, by_id = group.partitions, self._image.by_id
-        again = {topic_id: frozenset(by_id[topic_id].partitions) for topic_id in known.deleting if topic_id in by_id}
-        partitions = joined(joined(known.initialized, known.initializing), again)
+        partitions = {each: frozenset(by_id[each].partitions) for each in known.topic_ids if each in by_id}
         return Decision(partitions, self._records(group, SharePartitions(deleting=frozenset(partitions))))
 
     # Background deletions

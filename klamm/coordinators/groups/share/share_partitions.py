@@ -25,6 +25,11 @@ class SharePartitions(NamedTuple):
     initialized: ByTopic = NO_PARTITIONS
     deleting: Set[bytes] = frozenset()
 
+    @property
+    def topic_ids(self) -> list[bytes]:
+        """The topics in which any partition may have state, because an interrupted deletion can leave some behind."""
+        return list(dict.fromkeys((*self.initialized, *self.initializing, *sorted(self.deleting))))
+
     def begin_initializing(self, partitions: ByTopic) -> SharePartitions:
         """Mark partitions as initializing. This supersedes an unfinished deletion of their topics."""
         initializing = joined(self.initializing, partitions)
@@ -42,8 +47,7 @@ class SharePartitions(NamedTuple):
     def begin_deleting(self, topic_ids: Iterable[bytes]) -> SharePartitions:
         """Mark topics as deleting."""
         ids = frozenset(topic_ids)
-        initialized = {topic_id: indexes for topic_id, indexes in self.initialized.items() if topic_id not in ids}
-        return self._replace(initialized=initialized, deleting=self.deleting | ids)
+        return self.forget(ids)._replace(deleting=self.deleting | ids)
 
     def end_deleting(self, topic_ids: Iterable[bytes]) -> SharePartitions:
         """Unmark topics whose state has been deleted."""
