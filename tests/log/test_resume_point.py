@@ -139,6 +139,13 @@ def test_a_damaged_file_is_rebuilt_from_the_batches(harness: LogHarness, suffix:
     check_against_the_batches(harness, start(harness)[1])
 
 
+def test_a_deleted_transaction_index_is_rebuilt(harness: LogHarness) -> None:
+    killed_after(harness, 30)
+    (name,) = (name for name in harness.disk.list_directory("/data/t-0") if name.endswith(".txnindex"))
+    harness.disk.remove(f"/data/t-0/{name}")
+    check_against_the_batches(harness, start(harness)[1])
+
+
 def test_no_older_snapshot_entry_outlives_the_last(harness: LogHarness) -> None:
     """Kafka and klamm 0.3 drop each expired entry on its own, and would then expect an old sequence number."""
     _, log = start(harness)

@@ -40,6 +40,7 @@ def write_resume_point(log: PartitionLog, is_served: Callable[[], bool]) -> Work
     directory = log.directory
     path = f"{directory}/{file_stem(log.next_offset)}{SNAPSHOT_SUFFIX}"
     entries = list(log.producers.producers.values())
+    log.active_segment.txn_index.create()  # so that recovery can tell an empty index from a deleted one
     write_indexes = log.active_segment.index_copies()
 
     def write() -> None:
@@ -114,7 +115,9 @@ def synced_part(segment: LogSegment, offset: int, epochs: LeaderEpochs) -> Valid
 
 
 def _aborted_below(segment: LogSegment, offset: int) -> list[AbortedTxn] | None:
-    """Return the transactions that were aborted below `offset`, or None if the transaction index is damaged."""
+    """Return the transactions that were aborted below `offset`, or None if the transaction index is unusable."""
+    if not segment.txn_index.exists():
+        return None
     try:
         aborted = [txn for txn in segment.txn_index.entries if txn.last_offset < offset]
     except CorruptIndex:

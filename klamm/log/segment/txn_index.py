@@ -97,6 +97,13 @@ class TxnIndex:
     def path(self) -> str:
         return self._path
 
+    def create(self) -> None:
+        """Create the file, even if there is no entry."""
+        self._disk.open(self._path, create=True).close()
+
+    def exists(self) -> bool:
+        return self._disk.exists(self._path)
+
     def since(self, offset: int) -> Iterator[AbortedTxn]:
         """Iterate over the transactions whose markers are at `offset` or later, in marker order."""
         entries = self.entries
@@ -131,9 +138,9 @@ class TxnIndex:
         return self._path, encode(keep)
 
     def replace(self, entries: list[AbortedTxn]) -> None:
-        """Replace all entries, both in memory and in the file. If `entries` is empty, the file is removed."""
+        """Replace all entries, both in memory and in the file. A file that loses all its entries is removed."""
         self._entries = list(entries)
         if entries:
             self._disk.write_atomic(self._path, encode(entries))
-        else:
+        elif self.exists() and self._disk.size(self._path):
             self._disk.remove(self._path)

@@ -85,7 +85,8 @@ class ProducerCheck:
             if entry_of is None:
                 offsets = f"{row.first_offset} to {row.last_offset}"
                 message = f"the aborted transaction of producer {row.producer_id} at {offsets} is missing"
-                self._wrong(ERROR, "txn_index_mismatch", path, message, _txn_recovery(), row.last_offset)
+                recovery = "read_committed consumers see aborted records, unless crash recovery rereads this part"
+                self._wrong(ERROR, "txn_index_mismatch", path, message, recovery, row.last_offset)
             elif self._is_complete and entry_of != row:
                 message = f"{tuple(entry_of)} instead of {tuple(row)}, as in the batches"
                 self._wrong(ERROR, "txn_index_mismatch", path, message, _txn_recovery(), row.last_offset)
