@@ -13,6 +13,7 @@ A failing seed is printed with the end of its history, and `--trace` prints all 
 from __future__ import annotations
 
 import argparse
+import faulthandler
 import gc
 import itertools
 import logging
@@ -36,6 +37,7 @@ from tests.sim.mixed.world import MixedWorld
 from tests.sim.world import LAYOUTS, SNAPSHOTS, RestartWorld, World
 
 HISTORY_LINES = 25
+SEED_LIMIT_S = 300
 
 
 def run(
@@ -94,13 +96,15 @@ def failing(
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.nodes", description="simulate whole nodes")
-    parser.add_argument("--seeds", type=at_least_one, default=20)
-    parser.add_argument("--from", type=int, default=0, dest="first")
-    parser.add_argument("--minutes", type=float, help="run for this long, instead of a number of seeds")
+    parser.add_argument("--seeds", type=at_least_one, default=20, help="the number of seeds")
+    parser.add_argument("--from", type=int, default=0, dest="first", help="the first seed")
+    parser.add_argument("--minutes", type=at_least_one, help="run for this long, instead of a number of seeds")
     parser.add_argument(
         "--workload", choices=("mixed", "steady"), help="default: mixed, or steady with --plant or --busy"
     )
-    parser.add_argument("--layout", choices=LAYOUTS, help="these nodes, whatever the seed says")
+    parser.add_argument(
+        "--layout", choices=LAYOUTS, help="the nodes for all seeds: combined ones, or controllers+brokers"
+    )
     parser.add_argument(
         "--plant", choices=sorted(INJECTED_BUGS), help="break the nodes on purpose: it must be found out"
     )
@@ -125,8 +129,7 @@ def _seeds(options: argparse.Namespace) -> Iterable[int]:
     if options.minutes is None:
         return range(options.first, options.first + options.seeds)
     deadline = time.monotonic() + 60 * options.minutes
-    more = itertools.takewhile(lambda _: time.monotonic() < deadline, itertools.count(options.first + 1))
-    return itertools.chain([options.first], more)
+    return itertools.takewhile(lambda _: time.monotonic() < deadline, itertools.count(options.first))
 
 
 def _run_all(options: argparse.Namespace) -> int:
@@ -140,6 +143,7 @@ def _run_all(options: argparse.Namespace) -> int:
     counts: Counter[str] = Counter()
     coverage = Coverage()
     for seed in _seeds(options):
+        faulthandler.dump_traceback_later(SEED_LIMIT_S, exit=True)  # an endless loop in one callback must not hang
         seeds += 1
         gc.collect()
         try:
@@ -156,6 +160,7 @@ def _run_all(options: argparse.Namespace) -> int:
         counts["seconds of the nodes' own time"] += round(world.cluster.loop.time())
         if is_mixed:
             coverage.add(world.coverage)
+    faulthandler.cancel_dump_traceback_later()
     for what, count in sorted(counts.items()):
         print(f"{count:8}  {what}")
     if is_mixed and not options.trace:

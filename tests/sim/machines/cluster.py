@@ -196,6 +196,8 @@ class Machine:
 
     def crash_inside_call(self, *, is_power_cut: bool) -> None:
         """Crash in the middle of the node's current callback. The rest of that callback cannot use the disk."""
+        # The cleanup of an interrupted startup would wait forever for the disk work that the crash has ended.
+        self.node.log_dirs.close = lambda *_: None
         if is_power_cut:
             self.cut_power()
         else:

@@ -12,7 +12,6 @@ from contextlib import ExitStack, contextmanager
 from posixpath import dirname
 from unittest import mock
 
-from klamm.log.disk.disk_faults import PowerCut
 from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.partition import partition_log
@@ -133,8 +132,6 @@ class SimIo:
             SimIo.is_in_job = False
 
     def _deliver(self) -> None:
-        if self._owner.is_dead:  # a cleanup clause would otherwise wait forever for the job in which the node crashed
-            raise PowerCut("the node has crashed")
         while self._ended:
             done, error = self._ended.popleft()
             done(error)

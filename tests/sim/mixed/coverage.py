@@ -8,6 +8,7 @@ from klamm.kproto.apis import APIS
 from klamm.server.network.api_table import ROWS
 from klamm.server.quotas.throttle import Quota
 
+_NAMES_MAX = 15
 NOT_SENT = {
     "StreamsGroupTopologyDescriptionUpdate": "the broker always refuses it, as Kafka does without a plugin",
     "SaslHandshake": "it is part of connecting, for the operations on delegation tokens",
@@ -63,9 +64,15 @@ class Coverage:
         names = sorted(required_names())
         lines = [f"{self.attempts.total()} requests and controls, of which {self.successes.total()} succeeded"]
         if failed := self.never_succeeded:
-            lines.append(f"never succeeded: {', '.join(failed)}")
+            lines.append(f"never succeeded: {_listed(failed)}")
         for kind in fault_kinds:
             missed = [name for name in names if not self.pairs[name, kind]]
             if missed:
-                lines.append(f"never met the fault '{kind}': {', '.join(missed)}")
+                lines.append(f"never met the fault '{kind}': {_listed(missed)}")
         return lines
+
+
+def _listed(names):
+    if len(names) > _NAMES_MAX:
+        return f"{len(names)} APIs and controls; run more seeds"
+    return ", ".join(names)

@@ -95,9 +95,12 @@ async def change_transaction_version(worker, _):
     level = worker.draw.choice((1, 2))
     kind = _UPGRADE if level == 2 else _DOWNGRADE
     update = {"feature": _TRANSACTION_VERSION, "max_version_level": level, "upgrade_type": kind}
+    refusals = ["INVALID_UPDATE_VERSION"]  # while a controller is not registered
     worker.note("sets", update)
     with worker.model.writing({("lowered feature",): None if level == 2 else level}):
-        await worker.ask_any(request("UpdateFeatures", timeout_ms=TIMEOUT_MS, feature_updates=[update]))
+        await worker.ask_any(
+            request("UpdateFeatures", timeout_ms=TIMEOUT_MS, feature_updates=[update]), refusals=refusals
+        )
 
 
 @operation("ApiVersions", is_read=True)

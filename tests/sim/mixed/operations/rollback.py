@@ -2,6 +2,7 @@
 
 from copy import deepcopy
 
+from tests.sim.mixed.model.register import ANY
 from tests.sim.mixed.operations.table import operation
 from tests.sim.mixed.operations.transactions import abort_all
 
@@ -33,3 +34,5 @@ async def restore(worker, snapshot_id):
 
     await world.insist(worker, attempt)
     world.begin_with(deepcopy(world.snapshots[snapshot_id]))
+    with world.model.writing({("transactional id", ...): ANY}):
+        pass  # a restore keeps the newer producer epochs, so that connected producers can continue
