@@ -30,6 +30,7 @@ from tests.sim.mixed.choices import PASSWORD, SASL_PORT, USER, Choices
 from tests.sim.mixed.coverage import Coverage
 from tests.sim.mixed.faults import MixedFaults, possible_kinds
 from tests.sim.mixed.model.cluster import Model, Refused
+from tests.sim.mixed.operations.members import continue_member
 from tests.sim.mixed.operations.placement import move_leader
 from tests.sim.mixed.operations.settings import alter, change_broker_settings
 from tests.sim.mixed.operations.table import all_operations, all_partitions, brokers
@@ -279,6 +280,7 @@ class MixedWorld(World):
         for node_id in brokers(self):
             await self._lead_with(node_id)
             await self._read_everything()
+            await self._continue_members()
         self.has_open_transactions = True
         for operation in self.choices.operations:
             if not operation.is_read and (targets := operation.targets(self)):
@@ -312,6 +314,13 @@ class MixedWorld(World):
                 await move_leader(self.judge, partition, node_id)
 
         await asyncio.gather(*(self.insist(self.judge, partial(lead, each)) for each in all_partitions(self)))
+
+    async def _continue_members(self):
+        """Let the members go on, because no read API shows all that a new coordinator has rebuilt."""
+        for operation in self.choices.operations:
+            if operation.run is continue_member:
+                for slot in self.random.choices(operation.targets(self), k=20):
+                    await self._try(self.judge, operation, slot)
 
     async def _read_everything(self):
         """Run the reads of the seed's families, and those of all data that the other families write."""
