@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from typing import Any, Final
 
+from klamm.system.collector import collector_paused
+
 _CASES: Final = ("compat.kit.differential.cases.", "compat.kit.differential.drawing")
 """The modules whose source is hashed.
 
@@ -41,7 +43,11 @@ def fingerprint(function: Callable[..., Any]) -> str:
 def _definitions(module: str) -> dict[str, list[ast.stmt]]:
     """Map each name to the top-level statements that define it. Statements that define no name have the key ""."""
     definitions: dict[str, list[ast.stmt]] = {}
-    for statement in ast.parse(inspect.getsource(importlib.import_module(module))).body:
+    source = inspect.getsource(importlib.import_module(module))
+    # On Python 3.11.7, parsing fails if a garbage collection lets other code parse meanwhile, as a traceback does.
+    with collector_paused():
+        tree = ast.parse(source)
+    for statement in tree.body:
         if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
             names = [statement.name]
         elif isinstance(statement, ast.ImportFrom):
