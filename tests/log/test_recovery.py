@@ -38,7 +38,6 @@ def facts(log: Any) -> dict[str, Any]:
         "end": log.log_end_offset,
         "bytes": everything(log),
         "epochs": log.epochs.entries(),
-        # A snapshot has only the last batch of a producer.
         "producers": {pid: encode([entry]) for pid, entry in producers.items()},
         "unstable": log.producers.first_unstable_offset,
         "segments": [(s.base_offset, s.size, s.max_timestamp) for s in log.segments],

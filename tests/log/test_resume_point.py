@@ -154,3 +154,14 @@ def test_no_older_snapshot_entry_outlives_the_last(harness: LogHarness) -> None:
         harness.append(log, harness.batch(timestamp=timestamp, producer_id=1, producer_epoch=0, base_sequence=sequence))
     older, last = producer_snapshot.for_each_batch(log.producers.producers.values())
     assert older.is_alive(now_ms - 500) == last.is_alive(now_ms - 500)
+
+
+def test_each_batch_in_flight_is_a_duplicate_after_a_clean_restart(harness: LogHarness) -> None:
+    def append_five(log):
+        batches = [harness.batch(producer_id=1, producer_epoch=0, base_sequence=sequence) for sequence in range(5)]
+        return [harness.append(log, batch).is_duplicate for batch in batches]
+
+    dirs, log = start(harness)
+    assert append_five(log) == [False] * 5
+    dirs.close()
+    assert append_five(start(harness)[1]) == [True] * 5

@@ -107,7 +107,7 @@ def parse(out: str, err: str, has_failed: bool) -> dict[str, KafkaFacts]:
             current = found.setdefault(line.removeprefix("Dumping "), KafkaFacts())
         elif line and not (has_failed and number == len(lines) - 1):  # it stopped within a line
             try:
-                current.facts.append(_line(line))
+                _add(current.facts, _line(line))
             except NotUnderstood:
                 last = current.facts[-1] if current.facts else {}
                 if last.get("value") is None:
@@ -121,6 +121,14 @@ def parse(out: str, err: str, has_failed: bool) -> dict[str, KafkaFacts]:
             raise NotUnderstood(problems)
         current.facts.append({"fact": "damage", "message": problems})  # a snapshot that is refused in a sentence
     return found
+
+
+def _add(facts: list[dict[str, Any]], fact: dict[str, Any]) -> None:
+    """Append a fact. klamm's snapshots repeat a producer for each recent batch, and its dump shows only the last."""
+    follows_producer = bool(facts) and facts[-1]["fact"] == fact["fact"] == "producer"
+    if follows_producer and facts[-1]["producer_id"] == fact["producer_id"]:
+        facts.pop()
+    facts.append(fact)
 
 
 def _problems(found: dict[str, KafkaFacts], err: str) -> str | None:

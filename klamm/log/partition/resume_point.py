@@ -45,7 +45,7 @@ def write_resume_point(log: PartitionLog, is_served: Callable[[], bool]) -> Work
 
     def write() -> None:
         write_indexes()
-        disk.write_atomic(path, producer_snapshot.encode(producer_snapshot.for_each_batch(entries)))
+        disk.write_atomic(path, producer_snapshot.encode(entries))
 
     yield _submit(log, write)
     if not is_served():

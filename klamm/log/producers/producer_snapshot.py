@@ -9,9 +9,9 @@ Each producer then takes 46 bytes:
 - coordinator epoch (int32)
 - first offset of its open transaction (int64), or -1 if there is none
 
-Of a producer's last five batches, Kafka stores only the newest. The snapshot of a resume point repeats the producer's
-entry for each of them, oldest first, so that a retry after a crash is still recognized as a duplicate. A reader that
-expects one entry for each producer ends up with the last, which is the usual one.
+Of a producer's last five batches, Kafka stores only the newest. After a restart, it refuses a retry of the others with
+an error that can be fatal for the client. So klamm repeats the producer's entry for each of them, oldest first. A
+reader that expects one entry for each producer ends up with the last, which is the usual one.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def for_each_batch(entries: Iterable[ProducerStateEntry]) -> Iterator[ProducerSt
 
 def encode(entries: Iterable[ProducerStateEntry]) -> bytes:
     """Encode producers as the content of a snapshot file."""
-    rows = [_ENTRY.pack(*row(entry)) for entry in entries]
+    rows = [_ENTRY.pack(*row(entry)) for entry in for_each_batch(entries)]
     checked = _COUNT.pack(len(rows)) + b"".join(rows)
     return _HEAD.pack(VERSION, records.crc32c(checked)) + checked
 

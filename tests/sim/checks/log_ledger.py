@@ -15,8 +15,8 @@ from klamm.kproto import records
 from klamm.kproto.records import Batch
 from klamm.log.partition import timestamps
 from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.producers import producer_snapshot
 from klamm.log.producers.producer_replay import take_batch
-from klamm.log.producers.producer_snapshot import encode
 from klamm.log.producers.producer_state import ProducerState
 
 EVERYTHING = 1 << 30
@@ -248,7 +248,7 @@ class Ledger:
             if not self._is_derivable(producer_id, max(start, self.start_max)):
                 continue  # known from snapshots only, which may be lost with the segments they stood for
             found = got.get(producer_id)
-            if found is None or encode([found]) != encode([entry]):
+            if found is None or producer_snapshot.row(found) != producer_snapshot.row(entry):
                 self.fail(f"producer {producer_id} is {_told(found)}, its batches say {_told(entry)}")
         strangers = set(got) - set(expected.producers)
         if strangers:

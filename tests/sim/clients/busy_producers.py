@@ -25,7 +25,7 @@ class IdempotentProducer:
         self.client, self.topic, self.window = client, topic, window
         self.acked, self.refused = {}, set()
         self.outages = 0
-        """Counts node restarts. A restarted node knows only a producer's last batch, as Kafka's snapshots do."""
+        """Counts node restarts, after which a sequence error is not a failure."""
         self._count = 0
 
     async def run(self):

@@ -82,8 +82,6 @@ class Producer:
         self.is_ending = False
         self._producer_id, self._epoch, self._sequence = -1, -1, 0
         self._count = 0
-        self._starts = 0
-        """How often nodes had been started when what waits was sent first."""
         self._waiting: list[_Batch] = []
         self._has_begun = self._has_begun_late = False
         """Whether a batch of this producer id is in the log; whether one came in before those in front of it."""
@@ -94,8 +92,6 @@ class Producer:
             try:
                 if self.is_idempotent and self._producer_id < 0:
                     await self._new_producer_id()
-                if not self._waiting:
-                    self._starts = self.client.cluster.starts
                 while len(self._waiting) < self.window and not self.is_ending:
                     self._add()
                 await self._send()
@@ -200,12 +196,7 @@ class Producer:
         history.counts[f"produce: {errors.name_of(code)}"] += 1
         if code in _LOST:
             if not problem:
-                if self.window > 1 and self.client.cluster.starts > self._starts:
-                    # A snapshot of producers has the last batch of each, as Kafka's format is: of several batches that
-                    # were not answered before a restart it knows the last one only.
-                    history.counts["producer starts over after a restart"] += 1
-                    self.ledger.repeated.add(self.name)
-                elif self._has_begun_late:
+                if self._has_begun_late:
                     history.counts["producer starts over, its first batch was refused"] += 1
                     self.ledger.repeated.add(self.name)
                 elif not history.is_lossy:

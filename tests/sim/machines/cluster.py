@@ -352,11 +352,6 @@ class SimCluster:
         self._producer_ids.add(producer_id)
 
     @property
-    def starts(self) -> int:
-        """How many lives there have been."""
-        return sum(machine.lives for machine in self.machines.values())
-
-    @property
     def time_ms(self) -> int:
         return int(START_MS + self.loop.now_ms)
 

@@ -177,7 +177,7 @@ def test_producer_snapshots(data: Path) -> None:
     flip(path, 30)
     assert {f.code for f in bad(data)} == {"corrupt_snapshot"}
     changed = bytearray(sound)
-    changed[10 + 13] ^= 1  # the last sequence number of the first producer
+    changed[-46 + 13] ^= 1  # the sequence number in the last entry
     struct.pack_into(">I", changed, 2, records.crc32c(bytes(changed[6:])))
     path.write_bytes(changed)
     assert [(f.code, f.severity) for f in bad(data)] == [("snapshot_mismatch", ERROR)]
