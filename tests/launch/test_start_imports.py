@@ -28,6 +28,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix("it has other modules, and no 
 MODULES_MAX = {"response": 269, "produced": 282, "consumed": 343}
 """Of klamm, for `klamm start`. Before you raise one, try to import the new module where it is first needed."""
 MORE_FOR_A_CLUSTER = 20
+AFTER_A_SECOND = {"klamm.server.restart_preparation", "klamm.log.partition.resume_point"}
+"""A timer imports these, so they would count only on a slow machine."""
 NEVER = (
     "klamm.console", "klamm.coordinators.groups.consumer", "klamm.coordinators.groups.share.",
     "klamm.coordinators.groups.streams", "klamm.coordinators.shares.", "klamm.faults", "klamm.http",
@@ -96,7 +98,7 @@ def test_a_start_imports_only_what_it_needs(tmp_path, arguments, variables, more
             imported[moment] = json.loads(process.stdout.readline())
     assert imported.keys() == MODULES_MAX.keys()
     for moment, names in imported.items():
-        own = [name for name in names if name.partition(".")[0] == "klamm"]
+        own = [name for name in names if name.partition(".")[0] == "klamm" and name not in AFTER_A_SECOND]
         others = [name for name in names if not name.startswith(("klamm", "encodings.", "crc32c._crc32c"))]
         assert others == [], moment
         assert [name for name in own if name.startswith(NEVER)] == [], moment

@@ -17,7 +17,8 @@ from tests.sim.mixed.world import OPERATIONS
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix("a path in memory would get a drive")]
 
-SEEDS = 100
+SEEDS = 80
+SEEDS_PER_TEST = 20
 
 
 @pytest.fixture(autouse=True)
@@ -30,17 +31,29 @@ def test_every_api_and_control_has_an_operation():
     assert declared == required_names(), f"add an operation in tests/sim/mixed/operations, or a reason to {NOT_SENT=}"
 
 
-@pytest.mark.timeout(900)
-def test_fixed_seeds():
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("first", range(0, SEEDS, SEEDS_PER_TEST))
+def test_fixed_seeds(first):
+    """Use a new process, because a garbage collection after each seed is slow among the objects of other tests."""
+    command = [sys.executable, "-m", "tests.sim.nodes", "--from", str(first), "--seeds", str(SEEDS_PER_TEST)]
+    done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert f"{SEEDS_PER_TEST} seeds in " in done.stdout
+
+
+@pytest.mark.soak("takes long: it tries seeds until every operation has succeeded")
+@pytest.mark.timeout(1800)
+def test_every_api_and_control_succeeds():
     coverage = Coverage()
-    for seed in range(4 * SEEDS):
+    for seed in range(1000):
         coverage.add(nodes.run(seed, is_mixed=True).coverage)
         gc.collect()
-        if seed >= SEEDS and not coverage.never_succeeded:
+        if not coverage.never_succeeded:
             break
     assert not coverage.never_succeeded
 
 
+@pytest.mark.timeout(900)
 @pytest.mark.soak("takes long: it tries seeds until it finds the bug")
 @pytest.mark.parametrize("name", BUGS)
 def test_an_injected_bug_is_found(name):

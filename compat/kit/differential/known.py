@@ -667,7 +667,8 @@ KNOWN: Sequence[Known] = (
         56,
         "A reassignment replaces an unfinished one completely",
         "If the new reassignment adds or removes no replica, Kafka keeps the earlier one's list of added or removed "
-        "replicas. It then removes a requested replica, or never finishes. klamm ends with the requested replicas.",
+        "replicas. It then removes a requested replica, or never finishes. klamm ends with the requested replicas. "
+        "If you cancel instead, the replicas that only the first reassignment has added stay.",
         test="tests/sim/test_combinations_sim.py",
         hides="Only in a tool that replaces a reassignment without cancelling it first.",
     ),

@@ -3,7 +3,7 @@
 A resume point is an offset at or below the recovery point that has a producer snapshot. The segment's indexes are
 synced before that snapshot is written, and a flush syncs the records, aborted transactions and leader epochs before the
 recovery point passes it. So the files have all that recovery would learn from the batches below the resume point. A
-clean shutdown leaves the same files. A truncation removes the snapshots above the new log end.
+clean shutdown moves an existing resume point to the end. A truncation removes the snapshots above the new log end.
 """
 
 from __future__ import annotations
