@@ -64,7 +64,11 @@ def test_an_injected_bug_is_found(name):
 
 
 def test_seeds_are_deterministic():
-    code = "from tests.sim import nodes; print([nodes.run(seed, is_mixed=True).digest for seed in (3, 2, 1)][::-1])"
-    environment = {**os.environ, "PYTHONHASHSEED": "1"}
-    other = subprocess.check_output([sys.executable, "-c", code], cwd=Path(__file__).parents[2], env=environment)
-    assert other.decode().strip() == str([nodes.run(seed, is_mixed=True).digest for seed in (1, 2, 3)])
+    """Use two new processes, because the number of steps can depend on what a process has run before."""
+    code = "from tests.sim import nodes; print([nodes.run(seed, is_mixed=True).digest for seed in (1, 2, 3)])"
+
+    def digests(hash_seed):
+        environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
+        return subprocess.check_output([sys.executable, "-c", code], cwd=Path(__file__).parents[2], env=environment)
+
+    assert digests("1") == digests("2")

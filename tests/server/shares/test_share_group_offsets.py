@@ -151,7 +151,9 @@ def test_groups_survive_the_end_of_a_broker(cluster: Cluster, wires: dict[int, W
             answer = join(coordinator(left, "moved"), "moved", "moved")
             return None if answer.error_code else answer
 
-        assert wait_until(joined, lambda: "no new coordinator") == before
+        after = wait_until(joined, lambda: "no new coordinator")
+        # The heartbeat interval is left out, because it grows with the time since the group's last change.
+        assert (after.member_epoch, after.assignment) == (before.member_epoch, before.assignment)
         starts = {index: start for index, (start, _) in offsets(coordinator(left, "moved"), "moved").items()}
         assert starts == {index: index for index in range(PARTITIONS)}
     finally:
