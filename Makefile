@@ -129,7 +129,7 @@ soak-seeds: $(STAMP)
 	$(BIN)/python -m tests.sim.log --rounds 3000 --seed $(SEED)
 	$(BIN)/python -m tests.sim.log --rounds 5000 --seed $(SEED) --busy
 	for name in raft replication; do $(BIN)/python -m tests.sim.$$name --seeds 2000 --from $(SEED) || exit; done
-	$(BIN)/python -m tests.sim.nodes --seeds 2000 --from $(SEED)
+	$(BIN)/python -m tests.sim.nodes --workload mixed --seeds 2000 --from $(SEED)
 	$(BIN)/python -m tests.sim.nodes --workload steady --seeds 50 --from $(SEED)
 	for name in transactions groups shares registrations; do \
 		$(BIN)/python -m tests.sim.$$name --seeds 50 --from $(SEED) || exit; done

@@ -37,7 +37,6 @@ _COLUMNS: Final = {
 }
 _WRITE_COLUMNS: Final = {
     "klamm write": "klamm",
-    "kafka write": f"Kafka {KAFKA_VERSION}",
     "before write": "earlier klamm",
 }
 

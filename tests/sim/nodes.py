@@ -99,9 +99,7 @@ def main() -> int:
     parser.add_argument("--seeds", type=at_least_one, default=20, help="the number of seeds")
     parser.add_argument("--from", type=int, default=0, dest="first", help="the first seed")
     parser.add_argument("--minutes", type=at_least_one, help="run for this long, instead of a number of seeds")
-    parser.add_argument(
-        "--workload", choices=("mixed", "steady"), help="default: mixed, or steady with --plant or --busy"
-    )
+    parser.add_argument("--workload", choices=("mixed", "steady"), default="steady", help="default: steady")
     parser.add_argument(
         "--layout", choices=LAYOUTS, help="the nodes for all seeds: combined ones, or controllers+brokers"
     )
@@ -115,8 +113,6 @@ def main() -> int:
     needs_steady = options.plant or options.busy
     if needs_steady and options.workload == "mixed":
         parser.error("--plant and --busy need the steady workload")
-    if options.workload is None:
-        options.workload = "steady" if needs_steady else "mixed"
     logging.basicConfig(format="%(name)s %(message)s", level=logging.INFO if options.trace else logging.CRITICAL + 1)
     if not options.trace:
         logging.getLogger("klamm").propagate = False

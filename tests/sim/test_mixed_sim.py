@@ -35,7 +35,17 @@ def test_every_api_and_control_has_an_operation():
 @pytest.mark.parametrize("first", range(0, SEEDS, SEEDS_PER_TEST))
 def test_fixed_seeds(first):
     """Use a new process, because a garbage collection after each seed is slow among the objects of other tests."""
-    command = [sys.executable, "-m", "tests.sim.nodes", "--from", str(first), "--seeds", str(SEEDS_PER_TEST)]
+    command = [
+        sys.executable,
+        "-m",
+        "tests.sim.nodes",
+        "--workload",
+        "mixed",
+        "--from",
+        str(first),
+        "--seeds",
+        str(SEEDS_PER_TEST),
+    ]
     done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     assert f"{SEEDS_PER_TEST} seeds in " in done.stdout
