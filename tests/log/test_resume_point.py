@@ -152,8 +152,8 @@ def test_no_older_snapshot_entry_outlives_the_last(harness: LogHarness) -> None:
     now_ms = harness.clock.time_ms()
     for sequence, timestamp in enumerate([now_ms, now_ms - 1000]):
         harness.append(log, harness.batch(timestamp=timestamp, producer_id=1, producer_epoch=0, base_sequence=sequence))
-    older, last = producer_snapshot.for_each_batch(log.producers.producers.values())
-    assert older.is_alive(now_ms - 500) == last.is_alive(now_ms - 500)
+    (stored,) = producer_snapshot.decode(producer_snapshot.encode(log.producers.producers.values()))
+    assert [batch.timestamp for batch in stored.batches] == [now_ms - 1000, now_ms - 1000]
 
 
 def test_each_batch_in_flight_is_a_duplicate_after_a_clean_restart(harness: LogHarness) -> None:

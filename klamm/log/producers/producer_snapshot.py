@@ -18,6 +18,8 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Iterator
+from itertools import groupby
+from operator import itemgetter
 from typing import Final
 
 from klamm.kproto import records
@@ -48,19 +50,19 @@ def row(entry: ProducerStateEntry) -> tuple[int, ...]:
     )
 
 
-def for_each_batch(entries: Iterable[ProducerStateEntry]) -> Iterator[ProducerStateEntry]:
-    """Yield each entry after one entry for each of its older batches. `decode` merges them again."""
-    for entry in entries:
-        for batch in entry.rows[:-1]:
-            # Kafka expires each entry on its own. One that outlived the last would restore an old sequence number.
-            timestamp = min(batch[3], entry.last_timestamp)
-            yield entry._replace(rows=(batch,), last_timestamp=timestamp)
-        yield entry
+def _file_rows(entry: ProducerStateEntry) -> Iterator[tuple[int, ...]]:
+    """Yield a row for each of a producer's batches, oldest first. `decode` merges them again."""
+    producer_id, epoch, coordinator_epoch, last_timestamp, txn_first_offset, batches = entry
+    for sequence, offset, offset_delta, batch_timestamp in batches[:-1]:
+        # Kafka expires each row on its own. One that outlived the last would restore an old sequence number.
+        timestamp = min(batch_timestamp, last_timestamp)
+        yield producer_id, epoch, sequence, offset, offset_delta, timestamp, coordinator_epoch, txn_first_offset
+    yield row(entry)
 
 
 def encode(entries: Iterable[ProducerStateEntry]) -> bytes:
     """Encode producers as the content of a snapshot file."""
-    rows = [_ENTRY.pack(*row(entry)) for entry in for_each_batch(entries)]
+    rows = [_ENTRY.pack(*fields) for entry in entries for fields in _file_rows(entry)]
     checked = _COUNT.pack(len(rows)) + b"".join(rows)
     return _HEAD.pack(VERSION, records.crc32c(checked)) + checked
 
@@ -79,25 +81,16 @@ def decode(data: bytes) -> list[ProducerStateEntry]:
     rows = checked[_COUNT.size :]
     if len(rows) != count * _ENTRY.size:
         raise CorruptSnapshot(f"the snapshot has {len(rows)} bytes for {count} producers")
-    entries: list[ProducerStateEntry] = []
-    for fields in _ENTRY.iter_unpack(rows):
-        entry = _entry(*fields)
-        if entries and entries[-1].producer_id == entry.producer_id:
-            batches = entries.pop().rows + entry.rows
-            entry = entry._replace(rows=batches[-BATCHES_KEPT:])
-        entries.append(entry)
-    return entries
+    by_producer = groupby(_ENTRY.iter_unpack(rows), key=itemgetter(0))
+    return [_entry(list(producer_rows)) for _, producer_rows in by_producer]
 
 
-def _entry(
-    producer_id: int,
-    epoch: int,
-    last_sequence: int,
-    last_offset: int,
-    offset_delta: int,
-    timestamp: int,
-    coordinator_epoch: int,
-    txn_first_offset: int,
-) -> ProducerStateEntry:
-    rows = ((last_sequence, last_offset, offset_delta, timestamp),) if last_offset >= 0 else ()
-    return ProducerStateEntry(producer_id, epoch, coordinator_epoch, timestamp, txn_first_offset, rows)
+def _entry(rows: list[tuple[int, ...]]) -> ProducerStateEntry:
+    """Merge one producer's rows. The last row has the current state."""
+    producer_id, epoch, _, _, _, last_timestamp, coordinator_epoch, txn_first_offset = rows[-1]
+    batches = [
+        (sequence, offset, offset_delta, timestamp)
+        for _, _, sequence, offset, offset_delta, timestamp, _, _ in rows[-BATCHES_KEPT:]
+        if offset >= 0
+    ]
+    return ProducerStateEntry(producer_id, epoch, coordinator_epoch, last_timestamp, txn_first_offset, tuple(batches))
