@@ -54,6 +54,8 @@ _Address = tuple[int, tuple[Any, ...]]
 """An address family and the argument for `bind`."""
 _PAUSED, _SHORT = 1, 2
 """Bit flags for why accepting is paused: by the caller, or for lack of descriptors."""
+_STANDARD_SOCKET: Final = socket.socket
+"""Saved because gevent may replace `socket.socket` while a test's cluster runs."""
 
 
 def descriptors_for_clients() -> int:
@@ -172,6 +174,16 @@ def _bound(family: int, address: tuple[Any, ...], is_shared: bool) -> socket.soc
         bound.close()
         raise cannot_listen(address, error) from None
     return bound
+
+
+def _as_standard_socket(accepted: socket.socket) -> socket.socket:
+    """Move a connection into a socket of the standard class.
+
+    uvloop closes any other kind of socket twice. By the second time, the descriptor may belong to another thread.
+    """
+    if type(accepted) is _STANDARD_SOCKET:
+        return accepted
+    return _STANDARD_SOCKET(accepted.family, accepted.type, accepted.proto, accepted.detach())
 
 
 def cannot_listen(address: tuple[Any, ...], error: OSError) -> OSError:
@@ -299,7 +311,7 @@ class TcpListening:
                 return
             if accepted.fileno() >= last:
                 self._wait_for_descriptors()
-            self._begin(accepted)
+            self._begin(_as_standard_socket(accepted))
 
     async def _keep_accepting(self, listening: socket.socket) -> None:
         while True:

@@ -297,3 +297,31 @@ async def test_the_task_outlives_errors(without_readers, monkeypatch):
     first_writer.close()
     second_writer.close()
     await listening.close()
+
+
+@pytest.mark.slow
+@pytest.mark.posix("only uvloop closes a socket twice")
+def test_a_connection_is_closed_once_after_gevent_has_replaced_sockets(monkeypatch):
+    uvloop = pytest.importorskip("uvloop")
+    gevent_socket = pytest.importorskip("gevent.socket")
+    closed_again = []
+
+    class Replacement(gevent_socket.socket):
+        def close(self):
+            if self.fileno() >= 0:
+                closed_again.append(self.detach())
+
+    async def serve_one_client():
+        is_lost = asyncio.Event()
+        protocol = Greeter()
+        protocol.connection_lost = lambda _: is_lost.set()
+        listening = tcp.TcpListening([socket.create_server(("127.0.0.1", 0))], lambda: protocol)
+        await listening.serve()
+        socket.create_connection(("127.0.0.1", listening.port)).close()
+        monkeypatch.setattr(socket, "socket", Replacement)
+        await is_lost.wait()
+        monkeypatch.undo()
+        await listening.close()
+
+    uvloop.run(serve_one_client())
+    assert closed_again == []
