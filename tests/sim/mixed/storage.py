@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from unittest import mock
 
 from klamm.log.partition import swap
+from klamm.log.partition.partition_log import PartitionLog
 from tests.sim.mixed.operations.table import all_partitions
 
 _DAMAGE_LOGGERS = ("klamm.log.partition", "klamm.log.segment", "klamm.log.producers", "klamm.log.cleaner")
@@ -18,6 +19,8 @@ class StorageChecker(logging.Handler):
         """The ids of the nodes whose files may be incomplete, for example after a power cut."""
         self.swaps = 0
         """How often a compacted segment has replaced others."""
+        self._sealing = set()
+        """The node id and path of each rolled segment whose indexes are not written yet, so a kill can lose them."""
 
     def emit(self, record):
         """Fail if a node reports damaged files although nothing has damaged them."""
@@ -27,7 +30,9 @@ class StorageChecker(logging.Handler):
             return
         cluster.log.append(f"@{cluster.loop.time():.3f} {machine.name} warns: {record.getMessage()}")
         reports_damage = record.name.startswith(_DAMAGE_LOGGERS) or "has a gap" in record.msg
-        if reports_damage and machine.node_id not in self.damaged:
+        path, _, problem = record.getMessage().partition(": ")
+        is_interrupted_roll = (machine.node_id, path) in self._sealing and "; rebuilding" in problem
+        if reports_damage and machine.node_id not in self.damaged and not is_interrupted_roll:
             cluster.fail(f"{machine.name} reports damage without a cause: {record.getMessage()}")
 
     @contextmanager
@@ -40,12 +45,28 @@ class StorageChecker(logging.Handler):
                 self._world.cluster.fail(f"{log.directory} is compacted, although its policy no longer allows that")
             return usual_swap(log, *arguments)
 
+        usual_sealing_job = PartitionLog._sealing_job
+
+        def sealing_job(log, sealed, *arguments):
+            segment = (self._world.cluster.current_machine.node_id, sealed.path)
+            self._sealing.add(segment)
+            job = usual_sealing_job(log, sealed, *arguments)
+
+            def run():
+                job()
+                self._sealing.discard(segment)
+
+            return run
+
         logger = logging.getLogger("klamm")
         usual_level = logger.level
         logger.setLevel(min(logger.getEffectiveLevel(), logging.WARNING))
         logger.addHandler(self)
         try:
-            with mock.patch.object(swap, "swap_in", swap_in):
+            with (
+                mock.patch.object(swap, "swap_in", swap_in),
+                mock.patch.object(PartitionLog, "_sealing_job", sealing_job),
+            ):
                 yield
         finally:
             logger.removeHandler(self)
