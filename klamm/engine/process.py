@@ -12,7 +12,7 @@ import tempfile
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import IO, Final
 
@@ -21,8 +21,8 @@ from klamm.engine.cache import cache_dir, cache_lock
 from klamm.engine.installation import Installation, log4j_settings
 from klamm.engine.machine import Machine, Process
 from klamm.server.config.sources.properties import escape_for_java
-from klamm.system.process_tree import start_watchdog
 from klamm.system.processes import STOPPED_BEFORE_ITS_HANDLER, spawn_server
+from klamm.system.watchdog import Watchdog
 
 START_TIMEOUT_S: Final = 90.0
 STOP_TIMEOUT_S: Final = 60.0
@@ -182,7 +182,7 @@ class KafkaProcess(ServerProcess):
     _heap = "512m"
     _jvm_options: tuple[str, ...] = JVM_OPTIONS
     _is_formatted = False
-    _guard: subprocess.Popen[bytes] | None = None
+    _guard: Watchdog | None = None
 
     @property
     @abstractmethod
@@ -224,17 +224,16 @@ class KafkaProcess(ServerProcess):
         return [] if "controller.quorum.voters" in self.properties else ["--standalone"]
 
     def _spawn(self, command: Sequence[str], log: IO[bytes]) -> Process:
-        process = self.machine.spawn(command, self.directory, log)
         if self.machine.is_local and os.name == "posix":
-            self._guard = start_watchdog(process.pid)
-        return process
+            self._guard = Watchdog(partial(spawn_server, command, self.directory, log), os.environ, has_own_group=False)
+            return self._guard.process
+        return self.machine.spawn(command, self.directory, log)
 
     def _ended(self) -> None:
         super()._ended()
         guard, self._guard = self._guard, None
         if guard is not None:
-            with guard:
-                guard.kill()
+            guard.close()
 
 
 class _Archiving(KafkaProcess):

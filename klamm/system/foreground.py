@@ -9,7 +9,7 @@ import subprocess
 import sys
 from collections.abc import Mapping
 
-from klamm.system.process_tree import start_watchdog
+from klamm.system.watchdog import Watchdog
 
 
 def run_in_foreground(command: list[str], environ: Mapping[str, str]) -> int:
@@ -25,21 +25,24 @@ def run_in_foreground(command: list[str], environ: Mapping[str, str]) -> int:
     # A signal that is ignored, as under nohup, must stay ignored in the command.
     numbers_to_pass = [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
     former = {number: signal.signal(number, lambda number, _: early.append(number)) for number in numbers_to_pass}
-    process = subprocess.Popen(command, env=environ, process_group=None if has_terminal else 0, close_fds=False)
-    target = process.pid if has_terminal else -process.pid
+
+    def start(environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
+        return subprocess.Popen(command, env=environment, process_group=None if has_terminal else 0, close_fds=False)
+
+    watchdog = Watchdog(start, environ, has_own_group=not has_terminal)
+    process = watchdog.process
 
     def pass_on(number: int, frame: object = None) -> None:
         if process.returncode is None and not (has_terminal and number in (signal.SIGINT, signal.SIGQUIT)):
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(target, number)
+            with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS refuses a group of zombies
+                os.kill(watchdog.target, number)
 
     for number in numbers_to_pass:
         signal.signal(number, pass_on)
     for each in early:
         pass_on(each)
-    with start_watchdog(target) as watchdog:
-        status = process.wait()
-        watchdog.kill()
+    status = process.wait()
+    watchdog.close()
     for each, handler in former.items():
         signal.signal(each, handler)
     return 128 - status if status < 0 else status

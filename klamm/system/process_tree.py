@@ -8,7 +8,9 @@ import signal
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Any, Final
+
+from klamm.system.watchdog import Watchdog
 
 _SHELLS: Final = frozenset({"sh", "bash", "busybox", "dash", "zsh"})
 
@@ -21,20 +23,27 @@ class ProcessTree:
     """
 
     def __init__(self, command: Sequence[str], environment: Mapping[str, str], directory: str | None = None) -> None:
-        self._watchdog: subprocess.Popen[bytes] | None = None
+        options: dict[str, Any] = {
+            "cwd": directory,
+            "stdin": subprocess.DEVNULL,
+            "stdout": subprocess.PIPE,
+            "stderr": subprocess.STDOUT,
+            "start_new_session": True,
+        }
+        self._watchdog: Watchdog | None = None
         if sys.platform == "win32":
-            from klamm.system.windows_console import ConsoleProcess as Process
+            from klamm.system.windows_console import ConsoleProcess
+
+            self._process = ConsoleProcess(command, env=environment, **options)
         else:
-            Process = subprocess.Popen
-        self._process = Process(
-            command, cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT, start_new_session=True,
-        )  # fmt: skip
+            self._watchdog = Watchdog(
+                lambda marked: subprocess.Popen(command, env=marked, **options), environment, has_own_group=True
+            )
+            self._process = self._watchdog.process
         assert self._process.stdout is not None
-        self.pid, self.output = self._process.pid, self._process.stdout
+        self.pid = self._process.pid
+        self.output = self._process.stdout
         self._is_over = False
-        if sys.platform != "win32":
-            self._watchdog = start_watchdog(-self.pid)
 
     def terminate(self) -> None:
         """Ask the processes to exit, with SIGTERM, or on Windows with Ctrl-C."""
@@ -73,8 +82,7 @@ class ProcessTree:
         self.kill()
         self._is_over = True
         if self._watchdog is not None:
-            with self._watchdog:
-                self._watchdog.kill()
+            self._watchdog.close()
 
     def _signal(self, number: int) -> bool:
         if sys.platform != "win32" and not self._is_over:  # afterwards, another process may get the id
@@ -92,15 +100,3 @@ def _status_of(pid: str) -> tuple[str, int]:
     except (OSError, ValueError):
         return "", 0
     return state, int(parent)
-
-
-def start_watchdog(pid: int) -> subprocess.Popen[bytes]:
-    """Start a shell that kills a process, or with a negative `pid` a process group, once this process has exited.
-
-    The shell notices that its standard input has closed, which also happens if this process is killed. A SIGKILL in
-    the moment between the start of `pid` and this call leaves `pid` running.
-    """
-    return subprocess.Popen(
-        ["/bin/sh", "-c", f"read -r line; kill -s KILL -- {pid}"],
-        stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True,
-    )  # fmt: skip

@@ -15,7 +15,7 @@ import stat
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import IO, Final, TextIO
 
 from klamm.system import real_time
@@ -186,7 +186,9 @@ class ChildProcess:
         self._on_exit(self._process.returncode)
 
 
-def spawn_server(command: Sequence[str], directory: os.PathLike[str], log: IO[bytes]) -> subprocess.Popen[bytes]:
+def spawn_server(
+    command: Sequence[str], directory: os.PathLike[str], log: IO[bytes], environment: Mapping[str, str] | None = None
+) -> subprocess.Popen[bytes]:
     """Start a program in such a way that `Popen.terminate` asks it to shut down cleanly, even on Windows.
 
     Its output goes to `log`. Raises OSError.
@@ -196,7 +198,9 @@ def spawn_server(command: Sequence[str], directory: os.PathLike[str], log: IO[by
         from klamm.system.windows_console import ConsoleProcess
 
         popen = ConsoleProcess
-    return popen(command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT)
+    return popen(
+        command, cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT
+    )
 
 
 def _read_lines(pipe: IO[bytes] | None, on_line: Callable[[bytes], None]) -> None:

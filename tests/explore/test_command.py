@@ -335,9 +335,7 @@ def test_sigterm_does_not_wait_for_a_shell_command(project):
 
 
 def test_no_process_outlives_a_killed_exploration(project):
-    # The output exceeds a pipe's buffer. So the shell waits until klamm reads it, and has started the watchdog.
-    script = "seq 30000; sleep 600 & echo $$ $! > pids; wait"
-    pids = project / "pids"
+    script, pids = "sleep 600 & echo $$ $! > pids; wait", project / "pids"
     with subprocess.Popen([*EXPLORE, "--", "sh", "-c", script], cwd=project) as exploring:
         try:
             wait_until(lambda: pids.exists() and pids.read_text().endswith("\n"))
