@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar
 
 from klamm.control.errors import ApplicationError, ClusterError
 from klamm.proxy.secrets import without_secrets
+from klamm.system.command_lines import split_command
 from klamm.testing import fake_files
 from klamm.testing.applications.application import Application
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd, TaskLaunch, ThreadLaunch
@@ -40,7 +41,7 @@ def command_words(command: object) -> list[object]:
         raise TypeError("run needs the async function and its arguments, as in run(main, config), not a coroutine")
     words = [command] if isinstance(command, os.PathLike) else command
     if isinstance(command, str):
-        words = shlex.split(command.replace("\\", "\\\\") if os.name == "nt" else command)
+        words = split_command(command)
     if not isinstance(words, list | tuple) or not words:
         raise TypeError(f"run needs a function, or a command as a list of words, not {command!r:.80}")
     return list(words)
