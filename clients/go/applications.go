@@ -16,6 +16,9 @@ import (
 	"time"
 )
 
+// cleanupTime is how long an application that may be crashing gets to end by itself, so that its own error fails the test.
+const cleanupTime = 2 * time.Second
+
 // An Application is the program under test, as [Cluster.Run] or [Cluster.RunCommand] has started it.
 // It is stopped with the test that has started it, or else with its cluster.
 //
@@ -34,6 +37,7 @@ type Application struct {
 
 // A launch is one run of an application.
 type launch struct {
+	startedMs  int64
 	interrupt  func()
 	process    *process // nil for a function
 	isStopping atomic.Bool
@@ -60,7 +64,8 @@ func (c *Cluster) Run(function func(context.Context) error) *Application {
 			defer cancel()
 			err := callFunction(ctx, function)
 			l.isEnding.Store(true)
-			if l.isStopping.Load() && isOnlyCancellation(err) {
+			if err != nil && l.isStopping.Load() && isOnlyCancellation(err) {
+				c.warnOfCanceledWork(err)
 				return nil
 			}
 			return err
@@ -101,7 +106,7 @@ func (c *Cluster) newApplication(name string, begin func(*launch) (func() error,
 }
 
 func (a *Application) start() error {
-	c, l := a.cluster, &launch{ended: make(chan struct{})}
+	c, l := a.cluster, &launch{startedMs: time.Now().UnixMilli(), ended: make(chan struct{})}
 	if a.current.Load() == nil {
 		if name, err := c.redact(a.name); err == nil { // the cluster recognizes more secrets than commandName
 			a.name = name
@@ -123,7 +128,11 @@ func (a *Application) start() error {
 	}
 	go func() {
 		defer close(l.ended)
-		if err := await(); err != nil {
+		err := await()
+		c.mu.Lock()
+		c.lastEndMs = time.Now().UnixMilli()
+		c.mu.Unlock()
+		if err != nil {
 			summary, _, _ := strings.Cut(err.Error(), "\n")
 			output := ""
 			if l.process != nil {
@@ -178,9 +187,10 @@ func (a *Application) IsRunning() bool {
 
 // Stop cancels a function's context, or sends SIGTERM to a command and its children, and waits until they have ended.
 // It waits until the context's deadline, or else for 10 s, and then kills a command and returns an error.
-// A failure during the shutdown is a crash, such as a command's exit status 1.
+// A failure during the shutdown is a crash, such as a panic. If klamm cannot tell, it prints a warning.
 func (a *Application) Stop(ctx context.Context) error {
 	l := a.current.Load()
+	a.lookForCrash(ctx, l)
 	if a.IsRunning() && l.isStopping.CompareAndSwap(false, true) {
 		a.cluster.noteApplication(applicationNote{text: "the test stops " + a.name})
 		l.interrupt()
@@ -193,6 +203,23 @@ func (a *Application) Stop(ctx context.Context) error {
 		return fmt.Errorf("klamm: %s did not stop in time: %s: %w", a.name, hint, err)
 	}
 	return a.takeCrash()
+}
+
+// lookForCrash lets a crash that is under way finish, because the request to stop could erase its error.
+func (a *Application) lookForCrash(ctx context.Context, l *launch) {
+	if !a.IsRunning() || l.isStopping.Load() {
+		return
+	}
+	group := a.cluster.groupLeftUnasked(l.startedMs)
+	if group == "" {
+		return
+	}
+	select {
+	case <-l.ended:
+	case <-time.After(min(cleanupTime, timeoutOf(ctx, "")/4)): // the shutdown shares the context's deadline
+		wayOut := "If that is intended, first wait for the group's remaining number of members"
+		warn("%s may have failed: a consumer had left group %s before the stop. %s", a.name, group, wayOut)
+	}
 }
 
 // Kill sends SIGKILL to a command and its children, and waits until they have ended. A function cannot be killed.

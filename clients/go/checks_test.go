@@ -48,6 +48,10 @@ func TestEachConditionCanFail(t *testing.T) {
 			_, err := c.WaitForGroup(ctx, "billing", n)
 			return err
 		},
+		"wait.disconnected_ok wait.missing_ok": func(ctx context.Context, n int) error {
+			_, err := c.WaitForGroupWith(ctx, "absent", n, klamm.GroupWaitOptions{DisconnectedOK: true, MissingOK: n == 0})
+			return err
+		},
 		"wait.lag": func(ctx context.Context, n int) error { return c.WaitForLag(ctx, "billing", 1-n) },
 		"wait.topic": func(ctx context.Context, n int) error {
 			return c.WaitForTopicLag(ctx, "billing", []string{"empty", "orders"}[n], 0)
@@ -79,6 +83,10 @@ func TestEachConditionCanFail(t *testing.T) {
 			equal(t, status(nil, condition(within(t, 100*time.Millisecond), 1)), 408)
 		})
 	}
+	t.Run("wait.max_records", func(t *testing.T) {
+		ok(c.CheckMaxRecords(ctx, "orders-dlq", 0))
+		equal(t, status(nil, c.CheckMaxRecords(ctx, "orders", 0)), 409)
+	})
 }
 
 func TestEachRequestFilterCanFail(t *testing.T) {
@@ -168,7 +176,7 @@ func TestAFailureDuringShutdownFailsTheTest(t *testing.T) {
 	t.Parallel()
 	c, lost := launch(t, klamm.Options{}), errors.New("the last commit has failed")
 	for action, want := range map[string]string{
-		"'exit 1'": "exit status 1 after SIGTERM", "'kill -KILL $$'": "killed after SIGTERM", "'exit 0'": "", "'exit 143'": "", "'exit 241'": "", "-": "",
+		"'echo panic: lost; exit 1'": "exit status 1 after SIGTERM", "'kill -KILL $$'": "killed after SIGTERM", "'exit 0'": "", "'exit 143'": "", "'exit 241'": "", "-": "",
 		"'echo signal: terminated; exit 1'": "", // as "go run" does
 	} {
 		failures := failuresOf(t, c, func() {
@@ -184,14 +192,6 @@ func TestAFailureDuringShutdownFailsTheTest(t *testing.T) {
 		failures := failuresOf(t, c, func() { c.Run(func(ctx context.Context) error { <-ctx.Done(); return err }) })
 		equal(t, strings.Contains(failures, "has crashed"), isFailure)
 	}
-}
-
-// This test is not parallel, because it replaces the standard error.
-func TestADoubtfulShutdownGetsAWarning(t *testing.T) {
-	script := "trap 'echo Exception in thread hook; exit 143' TERM; (echo ready; exec sleep 300) & wait"
-	application := must(klamm.Start(t).RunCommand(shell(script)))
-	awaitOutput(t, application, "ready")
-	contains(t, standardError(t, func() { ok(application.Stop(context.Background())) }), "may have failed")
 }
 
 func TestACrashHidesTheCommandsSecrets(t *testing.T) {

@@ -44,6 +44,7 @@ type Cluster struct {
 	watches      []*watch // the tests that are running
 	rules        []trackedRule
 	applications []*Application
+	lastEndMs    int64 // when an application has last ended, which explains the departures of consumers until then
 	waits        []*wait
 	isClosed     bool
 }

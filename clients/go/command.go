@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,7 +39,13 @@ type Command struct {
 	Env map[string]string
 	// Dir is the working directory.
 	Dir string
+	// StopStatus is the status with which the program exits when it is stopped, as in klamm.Status(1).
+	// Any other status is then a crash. A signal counts as 128 plus its number.
+	StopStatus *int
 }
+
+// Status returns a value for the StopStatus of a [Command].
+func Status(status int) *int { return &status }
 
 // RunCommand runs a program, and copies its output to the test's standard output. An exit status other than 0 is a crash.
 //
@@ -72,7 +79,7 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 			return nil, fmt.Errorf("klamm: cannot run %s: %w", words[0], err)
 		}
 		l.process, l.interrupt = p, p.terminate
-		return func() error { return p.await(l, c) }, nil
+		return func() error { return p.await(l, c, command.StopStatus) }, nil
 	})
 	if err := a.start(); err != nil {
 		return nil, err
@@ -177,10 +184,11 @@ func (p *process) printed() string {
 	return string(p.output)
 }
 
-func (p *process) printedSinceStop() string {
+func (p *process) printedAroundStop() (before, after string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return string(p.output[max(len(p.output)-p.sinceStop, 0):])
+	stoppedAt := max(len(p.output)-p.sinceStop, 0)
+	return string(p.output[:stoppedAt]), string(p.output[stoppedAt:])
 }
 
 func (p *process) terminate() {
@@ -196,7 +204,7 @@ func (p *process) kill() {
 }
 
 // await blocks until the command has exited, kills the processes that it has left, and returns its crash.
-func (p *process) await(l *launch, c *Cluster) error {
+func (p *process) await(l *launch, c *Cluster, stopStatus *int) error {
 	err := p.cmd.Wait()
 	l.isEnding.Store(true)
 	wasStopping, wasKilled := l.isStopping.Load(), p.isKilled.Load()
@@ -205,11 +213,16 @@ func (p *process) await(l *launch, c *Cluster) error {
 	}
 	p.tree.close()
 	p.awaitOutput(outputTime)
+	before, after := p.printedAroundStop()
 	outcome, when := failed, ""
+	wasKilled = wasKilled || (wasStopping && runtime.GOOS == "windows") // Windows has no SIGTERM
 	if wasKilled || (err == nil && !wasStopping) {
-		outcome = clean
+		outcome = shutdownOf(0, nil, before, after)
 	} else if wasStopping && p.cmd.ProcessState != nil {
-		outcome, when = shutdownOf(stoppedStatus(p.cmd.ProcessState), p.printedSinceStop()), " after SIGTERM"
+		outcome, when = shutdownOf(stoppedStatus(p.cmd.ProcessState), stopStatus, before, after), " after SIGTERM"
+		if stopStatus != nil {
+			when += fmt.Sprintf(" (its StopStatus is %d)", *stopStatus)
+		}
 	}
 	if outcome == clean {
 		return nil
@@ -219,8 +232,16 @@ func (p *process) await(l *launch, c *Cluster) error {
 		how, output = when, ". Its last output:\n"+last
 	}
 	if outcome == doubtful {
-		warn("an application may have failed: the command has ended with %v%s%s", p.cmd.ProcessState, how, output)
+		reason := "If it always stops with this status, set StopStatus."
+		if exception := printedException(before, after); exception != "" {
+			shown, _ := c.redact(exception)
+			reason = "It has printed this exception: " + shown
+		}
+		warn("an application may have failed: the command has ended with %v%s%s\n%s", p.cmd.ProcessState, how, output, reason)
 		return nil
+	}
+	if err == nil {
+		err = errors.New("exit status 0")
 	}
 	p.exitSummary = fmt.Sprintf("the command has ended with %v%s", err, how)
 	return fmt.Errorf("the command has ended with %w%s%s", err, how, output)

@@ -232,6 +232,21 @@ func (c *Cluster) WaitForGroup(ctx context.Context, group string, members int) (
 	return call[Group](ctx, c, "wait", Args{"group": group, "members": members})
 }
 
+// GroupWaitOptions relax what [Cluster.WaitForGroupWith] requires.
+type GroupWaitOptions struct {
+	// DisconnectedOK also counts members that are not connected, such as one that the test has killed.
+	DisconnectedOK bool
+	// MissingOK accepts a group that does not exist as having 0 members, even if its name looks like a typo.
+	MissingOK bool
+}
+
+// WaitForGroupWith is WaitForGroup with options.
+func (c *Cluster) WaitForGroupWith(ctx context.Context, group string, members int, options GroupWaitOptions) (Group, error) {
+	return call[Group](ctx, c, "wait", Args{
+		"group": group, "members": members, "disconnected_ok": options.DisconnectedOK, "missing_ok": options.MissingOK,
+	})
+}
+
 // WaitForGroupOnTopic is WaitForGroup for the partitions of one topic, if the members pause others.
 func (c *Cluster) WaitForGroupOnTopic(ctx context.Context, group, topic string, members int) (Group, error) {
 	return call[Group](ctx, c, "wait", Args{"group": group, "topic": topic, "members": members})
@@ -260,6 +275,11 @@ func (c *Cluster) WaitForRecords(ctx context.Context, topic string, records int)
 // WaitForPartitionRecords is WaitForRecords for one partition.
 func (c *Cluster) WaitForPartitionRecords(ctx context.Context, topic string, partition, records int) error {
 	return c.Control(ctx, "wait", Args{"topic": topic, "partition": partition, "records": records}, nil)
+}
+
+// CheckMaxRecords returns an error if a topic has more committed records. A topic that does not exist has none.
+func (c *Cluster) CheckMaxRecords(ctx context.Context, topic string, records int) error {
+	return c.Control(ctx, "wait", Args{"topic": topic, "max_records": records}, nil)
 }
 
 // WaitForFault waits until a rule has applied at least so often. With 0 it returns the state at once.
@@ -316,6 +336,20 @@ func (c *Cluster) noteApplication(n applicationNote) {
 	if isUnknownToKlamm(err) {
 		_ = c.NoteWith(ctx, text, NoteOptions{IsCause: n.isCause}) // klamm 0.2 lacks the other arguments
 	}
+}
+
+// groupLeftUnasked returns a group that a consumer of the application has left unasked since that time, or "".
+// It ignores errors, because Apache Kafka and an older klamm cannot tell.
+func (c *Cluster) groupLeftUnasked(sinceMs int64) string {
+	c.mu.Lock()
+	sinceMs = max(sinceMs, c.lastEndMs)
+	c.mu.Unlock()
+	ctx := context.Background()
+	events, _ := call[[]Event](ctx, c, "events", Args{"unasked_since": sinceMs})
+	if len(events) == 0 {
+		return ""
+	}
+	return events[0].Group
 }
 
 // isUnknownToKlamm reports whether a valid call was refused, because an older klamm lacks the control or an argument.

@@ -166,9 +166,9 @@ export interface Cluster extends AsyncDisposable {
   /** Waits until at most `lag` committed records follow the group's offsets. */
   wait(condition: { group: string; lag: number; topic?: string; partition?: number } & Timeout): Promise<{ group: string; lag: number }>;
   /** Waits until the group is stable, and reads all its partitions, or those of `topic`. */
-  wait(condition: { group: string; members?: number; topic?: string } & Timeout): Promise<Group>;
-  /** Waits for at least so many committed records; one by default. */
-  wait(condition: { topic: string; partition?: number; records?: number } & Timeout): Promise<{ topic: string; records: number }>;
+  wait(condition: { group: string; members?: number; topic?: string; disconnectedOk?: boolean; missingOk?: boolean } & Timeout): Promise<Group>;
+  /** Waits for at least so many committed records; one by default. `maxRecords: 0` instead asserts that there is none. */
+  wait(condition: { topic: string; partition?: number; records?: number; maxRecords?: number } & Timeout): Promise<{ topic: string; records: number }>;
   /** Waits until a rule has applied at least so often; once by default. */
   wait(condition: { fault: Fault | number; hits?: number } & Timeout): Promise<RuleState>;
   /** The committed records, by partition and offset. */
@@ -179,7 +179,7 @@ export interface Cluster extends AsyncDisposable {
     options: { decode: true | "json" } & RecordQuery<DecodedRecord<Value>> & Timeout,
   ): Promise<DecodedRecord<Value>[]>;
   /** What has happened in a group, or in all, oldest first. */
-  events(group?: string, options?: Timeout): Promise<GroupEvent[]>;
+  events(group?: string, options?: { unaskedSince?: number } & Timeout): Promise<GroupEvent[]>;
   /**
    * Explains a failed test, optionally since a time in ms since 1970.
    * A timeout of 0 omits the causes, observations, topics and groups.
@@ -229,6 +229,8 @@ export interface CommandOptions {
   /** Variables in addition to those of the test's process. */
   env?: Readonly<Record<string, string | undefined>>;
   cwd?: string;
+  /** The status with which the command exits when it is stopped. Any other is then a crash. A signal is 128 plus its number. */
+  stopStatus?: number;
 }
 
 /**

@@ -353,7 +353,14 @@ class Controls(ABC, Generic[FaultHandle]):
 
     @overload
     def wait(
-        self, *, group: str, members: int | None = None, topic: str | None = None, timeout: Duration | None = None
+        self,
+        *,
+        group: str,
+        members: int | None = None,
+        topic: str | None = None,
+        disconnected_ok: bool = False,
+        missing_ok: bool = False,
+        timeout: Duration | None = None,
     ) -> results.GroupState: ...
 
     @overload
@@ -369,7 +376,13 @@ class Controls(ABC, Generic[FaultHandle]):
 
     @overload
     def wait(
-        self, *, topic: str, partition: int | None = None, records: int | None = None, timeout: Duration | None = None
+        self,
+        *,
+        topic: str,
+        partition: int | None = None,
+        records: int | None = None,
+        max_records: int | None = None,
+        timeout: Duration | None = None,
     ) -> results.RecordCount: ...
 
     @overload
@@ -387,8 +400,11 @@ class Controls(ABC, Generic[FaultHandle]):
         topic: str | None = None,
         partition: int | None = None,
         records: int | None = None,
+        max_records: int | None = None,
         fault: FaultHandle | int | None = None,
         hits: int | None = None,
+        disconnected_ok: bool = False,
+        missing_ok: bool = False,
         timeout: Duration | None = None,
     ) -> results.GroupState | results.GroupLag | results.RecordCount | results.RuleState:
         """Wait until a group is stable or has caught up, a topic has records, or a fault rule has been applied.
@@ -402,15 +418,19 @@ class Controls(ABC, Generic[FaultHandle]):
             lag: The maximum number of records that may follow the group's committed offsets.
             topic: Without `group`, wait for records in this topic. With `group`, consider only this topic.
             partition: Count the lag or the records only in this partition of `topic`.
-            records: The minimum number of committed records in `topic`. The default is 1.
+            records: The minimum number of committed records in `topic`. The default is 1, or 0 with `max_records`.
+            max_records: Fail at once if `topic` has more committed records. A topic that does not exist has none.
             fault: Wait until this fault rule has been applied.
             hits: The minimum number of times that `fault` has been applied. The default is 1.
+            disconnected_ok: Also count members that are not connected, such as one that the test has killed.
+            missing_ok: With `members=0`, accept a group that does not exist, even if its name looks like a typo.
 
         Example:
             ```python
             cluster.wait(group="billing", members=2)
             cluster.wait(group="billing", lag=0, timeout="1m")
             cluster.wait(topic="invoices", records=10)
+            cluster.wait(topic="orders-dlq", max_records=0)
             ```
         """
 
@@ -515,11 +535,15 @@ class Controls(ABC, Generic[FaultHandle]):
         """
 
     @control("disruptions.groups", "group")
-    def events(self, group: str | None = None, *, timeout: Duration | None = None) -> list[results.GroupEvent]:
+    def events(
+        self, group: str | None = None, *, unasked_since: Instant | None = None, timeout: Duration | None = None
+    ) -> list[results.GroupEvent]:
         """List the joins, removals and rebalances of a group, oldest first.
 
         Args:
             group: The group id. By default, the events of all groups are listed.
+            unasked_since: List only the application's consumers that have left unasked after this time, at most one for
+                each group. `run` looks for them before it stops an application.
 
         Example:
             ```python

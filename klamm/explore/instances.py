@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import Final
 
 from klamm.explore.options import VARIABLES, Cancelled, ExploreError, Options
 from klamm.system import real_time
+from klamm.system.command_lines import through_cmd
 from klamm.testing.applications.launches import CommandLaunch, Launch
 
 STOP_S: Final = 30.0
@@ -48,10 +48,8 @@ class Launcher:
         """
         if self._options.has_all_placeholders:
             line = self._filled(line, places)
-        if to_file is not None:
-            line = f'({line}) > "{to_file}"' if os.name == "nt" else f"exec > {shlex.quote(str(to_file))}; {line}"
-        shell = [os.environ.get("COMSPEC", "cmd"), "/c"] if os.name == "nt" else ["/bin/sh", "-c"]
-        launch = self._launch([*shell, line], places, {})
+        command = through_cmd(line) if os.name == "nt" else ["/bin/sh", "-c", line]
+        launch = self._launch(command, places, {}, to_file)
         if not wait(launch, self._shell_s, self._cancelled):
             kill(launch)
             raise ExploreError(
@@ -63,7 +61,13 @@ class Launcher:
         values = {name: each for name, each in places.items() if name not in self._left_to_the_user}
         return re.sub(r"(?<!\$)\{([\w:.-]+)\}", lambda match: values.get(match[1], match[0]), text)
 
-    def _launch(self, words: Sequence[str], places: Mapping[str, str], own: Mapping[str, str]) -> CommandLaunch:
+    def _launch(
+        self,
+        command: str | Sequence[str],
+        places: Mapping[str, str],
+        own: Mapping[str, str],
+        to_file: Path | None = None,
+    ) -> CommandLaunch:
         kept = {f"KLAMM_{name.upper()}" for name in self._left_to_the_user}.intersection(os.environ)
         variables = {f"KLAMM_{name.upper()}": places[name] for name in VARIABLES if name in places}
         variables = {name: value for name, value in variables.items() if name not in kept}
@@ -73,10 +77,16 @@ class Launcher:
                 raise Cancelled
             try:
                 launch = CommandLaunch(
-                    words, self._environment | variables, self._options.directory, lambda _: None, copies_output=False
+                    command,
+                    self._environment | variables,
+                    self._options.directory,
+                    lambda _: None,
+                    copies_output=False,
+                    to_file=to_file,
                 )
             except OSError as error:
-                raise ExploreError(f"cannot run {words[0]}: {error.strerror or error}") from None
+                program = "cmd.exe" if isinstance(command, str) else command[0]
+                raise ExploreError(f"cannot run {program}: {error.strerror or error}") from None
             self._launches = [*(each for each in self._launches if not each.ended.is_set()), launch]
         return launch
 

@@ -36,6 +36,15 @@ def split_command(line: str) -> list[str]:
     return [_WINDOWS_PART.sub(_unquote_for_windows, word[0]) for word in _WINDOWS_WORD.finditer(line)]
 
 
+def through_cmd(line: str) -> str:
+    """Return the Windows command line that makes `cmd.exe` run `line` as it is written.
+
+    It is a string, because `subprocess` escapes the quotes in a list in a way that `cmd.exe` does not understand.
+    """
+    shell = _quote_for_windows(os.environ.get("COMSPEC", "cmd.exe"))
+    return f'{shell} /s /c "{line}"'
+
+
 def _quote_for_windows(word: str) -> str:
     if _PLAIN_ON_WINDOWS.fullmatch(word):
         return word

@@ -31,10 +31,10 @@ if sys.platform == "win32":
     class ConsoleProcess(subprocess.Popen[bytes]):
         """A child process with its own hidden console, so that `terminate` can send it Ctrl-C."""
 
-        def __init__(self, command: Sequence[str], **options: Any) -> None:
+        def __init__(self, command: Sequence[str], creationflags: int = 0, **options: Any) -> None:
             # A process in a new process group ignores Ctrl-C, and its children would inherit that.
             ctypes.WinDLL("kernel32").SetConsoleCtrlHandler(None, False)
-            super().__init__(command, creationflags=subprocess.CREATE_NO_WINDOW, **options)
+            super().__init__(command, creationflags=creationflags | subprocess.CREATE_NO_WINDOW, **options)
 
         def terminate(self) -> None:
             """Send Ctrl-C. The child is killed if that fails, or if it still runs a minute later."""

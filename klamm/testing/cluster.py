@@ -633,6 +633,7 @@ class Cluster(Controls["testing.Fault"]):
         env: Mapping[str, object] | None = None,
         cwd: str | os.PathLike[str] | None = None,
         stop_timeout: Duration = 10,
+        stop_status: int | None = None,
     ) -> Application:
         """Start the application under test. If it crashes, the test's current or next wait raises its error.
 
@@ -647,6 +648,8 @@ class Cluster(Controls["testing.Fault"]):
             env: Environment variables of the command, in addition to those of the test.
             cwd: The working directory of the command.
             stop_timeout: How long the application may take to stop, for example at the end of its `with` block.
+            stop_status: The status with which the application exits when it is stopped. Any other status fails the
+                test. For a function, it applies if the function calls `sys.exit`.
 
         Raises:
             ApplicationError: The command cannot be started.
@@ -663,7 +666,11 @@ class Cluster(Controls["testing.Fault"]):
         from klamm.testing.applications.supervisor import Supervisor, cluster_variables, command_words
 
         stop_timeout_s = duration_ms("stop_timeout", stop_timeout) / 1000
-        supervisor = self._supervisor = self._supervisor or Supervisor(self._control)
+        if stop_status is not None:
+            stop_status = _integer("stop_status", stop_status)
+        supervisor = self._supervisor = self._supervisor or Supervisor(
+            self._control, has_group_events=self._kafka is None
+        )
         servers = self.bootstrap_servers
         if callable(application):
             if env is not None or cwd is not None:
@@ -676,6 +683,7 @@ class Cluster(Controls["testing.Fault"]):
             command = [*command_words(application), *arguments]
             started = supervisor.run_command(command, variables, None if cwd is None else os.fspath(cwd), servers)
         started._stop_timeout_s = stop_timeout_s
+        started._stop_status = stop_status
         for watcher in testing.hook.watchers:
             watcher.launched(started)
         return started

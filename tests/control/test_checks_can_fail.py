@@ -62,6 +62,8 @@ CONDITIONS = {
     ("wait", "topic"): ({"group": "billing", "topic": "invoices"}, {"topic": "orders"}),
     ("wait", "partition"): ({"group": "audit", "lag": 0, "topic": "orders", "partition": 0}, {"partition": 1}),
     ("wait", "records"): ({"topic": "orders", "partition": 1, "records": 1}, {"records": 2}),
+    ("wait", "max_records"): ({"topic": "orders", "max_records": 2}, {"max_records": 1}),
+    ("wait", "missing_ok"): ({"group": "biling", "members": 0, "missing_ok": True}, {"missing_ok": False}),
     ("wait", "fault"): ({"fault": 1}, {"fault": 9999}),
     ("wait", "hits"): ({"fault": 1, "hits": 1}, {"hits": 2}),
     ("records", "topic"): ({"topic": "orders", "count": 2}, {"topic": "invoices"}),
@@ -78,7 +80,13 @@ CONDITIONS = {
     ("requests", "node"): ({"api": "JoinGroup", "node": 1}, {"node": 2}),
     ("requests", "since"): ({"api": "JoinGroup", "since": 1.5e12}, {"since": time.time_ns()}),
 }
-OPTIONS = {("records", "decode"), ("requests", "complete"), ("report", "since")}
+OPTIONS = {
+    ("records", "decode"),
+    ("requests", "complete"),
+    ("report", "since"),
+    ("wait", "disconnected_ok"),
+    ("events", "unasked_since"),
+}
 """The arguments of the controls that observe, but that state no condition."""
 ACTIONS = {
     # control: arguments with which it cannot do what the test means
@@ -188,6 +196,18 @@ def test_an_async_predicate_is_refused(cluster):
 
     with pytest.raises(TypeError, match="async function"):
         cluster.records("orders", where=is_paid)
+
+
+def test_asserting_that_nothing_has_arrived(cluster):
+    assert cluster.wait(topic="orders-dlq", max_records=0)["records"] == 0
+    with pytest.raises(KlammWarning, match="did you mean orders"):
+        cluster.wait(topic="order", max_records=0)
+    with pytest.raises(KlammWarning, match="pass max_records=0"):
+        cluster.wait(topic="orders", records=0)
+    with pytest.raises(ControlError) as raised:
+        cluster.records("orders-dlq")
+    assert "did you mean" not in str(raised.value)
+    assert not [cause for cause in cluster.report()["causes"] if "orders-dlq" in cause and "typo" in cause]
 
 
 def test_a_correct_check_for_absence_gets_no_warning(cluster):

@@ -532,3 +532,15 @@ def test_a_quota_a_slow_poll_and_an_old_version(clusters):
         old.sendall(struct.pack(">ihhih", 10, 0, 2, 1, -1))
         assert old.recv(1) == b""
         assert "Produce version 2 is not served" in only_cause(cluster)
+
+
+def test_a_consumer_that_commits_while_it_dies(clusters):
+    cluster = clusters(None)
+    cluster.create_topic("invoices")
+    cluster.produce("orders", "tea")
+    own = {"group.id": "g", "auto.offset.reset": "earliest", "fetch.wait.max.ms": 10}
+    with closing(Consumer(cluster.client_config | QUIET | own)) as consumer:
+        consumer.subscribe(["orders"])
+        wait_until(lambda: consumer.poll(0.01))
+    cause = only_cause(cluster, topic="invoices")
+    assert cause.startswith("No client has sent a record to any topic. The last member of group g left")

@@ -263,3 +263,12 @@ def test_wrong_arguments(cluster):
     ]:
         with pytest.raises(TypeError, match=message):
             call()
+
+
+def test_a_killed_member_counts_if_the_test_says_so(cluster):
+    with cluster.run([sys.executable, "-m", "klamm", "consume", "t", "--group", "g"]) as application:
+        cluster.wait(group="g", members=1, timeout=60)
+        application.kill()
+        assert len(cluster.wait(group="g", members=1, disconnected_ok=True)["members"]) == 1
+        with pytest.raises(TimeoutError, match="pass disconnected_ok"):
+            cluster.wait(group="g", members=1, timeout=0)

@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 import warnings
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -15,9 +16,11 @@ import trio
 
 from compat.harness.waiting import wait_until
 from klamm.testing import ApplicationError, Cluster, KlammWarning
+from tests.control.members import PROTOCOLS, member
 
 pytestmark = pytest.mark.slow
 
+SHARED = Path(__file__).parents[2] / "clients/go/testdata"
 RECORDING = """
 import json
 outcomes = {}
@@ -67,28 +70,99 @@ def outcome_of_stop(application):
 
 
 @pytest.mark.posix("it has no SIGTERM")
-@pytest.mark.parametrize(
-    ("handler", "outcome"),
-    [
-        ("-", "clean"),
-        ("exit 0", "clean"),
-        ("exit 143", "clean"),
-        ("exit 241", "clean"),
-        ("exit 130", "clean"),
-        ("exit 1", "failed"),
-        ("kill -ABRT $$", "failed"),
-        ("echo signal: terminated; exit 1", "doubtful"),
-        ("echo Exception in thread hook; exit 143", "doubtful"),
-        ("echo 2026/12/24 18:00:00 context canceled; exit 1", "doubtful"),
-        ("echo commit failed: context canceled; exit 1", "failed"),
-        ("echo panic: context canceled; exit 2", "failed"),
-    ],
-)
-def test_how_a_command_ends_after_sigterm(cluster, tmp_path, handler, outcome):
-    script = f"trap '{handler}' TERM; echo panic: an earlier one; while :; do sleep 0.01 & wait; done"
-    application = cluster.run(["sh", "-c", f"ulimit -c 0; {script}"], cwd=tmp_path)
+@pytest.mark.parametrize("case", json.loads((SHARED / "shutdowns.json").read_text()), ids=lambda case: case["name"])
+def test_the_shared_table_of_shutdowns(cluster, case):
+    words = ["sh", SHARED / "shutdown.sh", case["before"], case["after"], case["status"]]
+    application = cluster.run(words, stop_status=case["expected"])
+    wait_until(lambda: "ready" in application.output)
+    assert outcome_of_stop(application) == case["verdict"]
+
+
+@pytest.mark.posix("it has no SIGTERM")
+@pytest.mark.parametrize(("handler", "outcome"), [("-", "clean"), ("kill -KILL $$", "failed")])
+def test_a_command_that_dies_of_a_signal(cluster, handler, outcome):
+    application = cluster.run(["sh", "-c", f"trap '{handler}' TERM; (echo ready; exec sleep 300) & wait"])
     wait_until(lambda: application.output)
     assert outcome_of_stop(application) == outcome
+
+
+def idle(ready):
+    ready.set()
+    while True:
+        time.sleep(0.01)
+
+
+@pytest.mark.parametrize(("stop_status", "outcome"), [(None, "doubtful"), (1, "clean"), (2, "failed")])
+def test_a_function_that_exits_after_its_handler(cluster, stop_status, outcome):
+    ready = threading.Event()
+
+    def main():
+        with suppress(KeyboardInterrupt):
+            idle(ready)
+        sys.exit(1)
+
+    application = cluster.run(main, stop_status=stop_status)
+    ready.wait()
+    assert outcome_of_stop(application) == outcome
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_stop_does_not_erase_an_exception_in_flight(cluster, monkeypatch, is_async):
+    ready = threading.Event()
+
+    def main():
+        with suppress(KeyboardInterrupt):
+            try:
+                raise KeyError("cups")
+            finally:
+                idle(ready)
+
+    async def main_async():
+        try:
+            raise KeyError("cups")
+        finally:
+            ready.set()
+            await asyncio.Event().wait()
+
+    monkeypatch.setattr("klamm.testing.applications.application._CLEANUP_S", 0)
+    with pytest.warns(KlammWarning, match="it was handling KeyError"), cluster.run(main_async if is_async else main):
+        ready.wait()
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+@pytest.mark.parametrize("case", ["unasked", "awaited", "replaced", "reads only the output"])
+def test_a_consumer_that_has_left_before_the_stop(monkeypatch, protocol, case):
+    monkeypatch.setattr("klamm.testing.applications.application._CLEANUP_S", 0)
+    with Cluster(topics=["t", "out"]) as cluster, ExitStack() as others:
+        cluster.produce("t", "tea")
+        application = cluster.run(asyncio.sleep, 3600)
+        with member(cluster, topic="out" if case == "reads only the output" else "t", protocol=protocol):
+            cluster.wait(group="g")
+        wait_until(lambda: any(event["kind"] == "leave" for event in cluster.events()))
+        if case == "awaited":
+            cluster.wait(group="g", members=0)
+        elif case == "replaced":
+            others.enter_context(member(cluster, protocol=protocol))
+            cluster.wait(group="g")
+        assert outcome_of_stop(application) == ("doubtful" if case == "unasked" else "clean")
+
+
+def test_a_crash_that_is_under_way_fails_with_its_own_error(cluster, monkeypatch):
+    has_left = threading.Event()
+
+    async def main():
+        try:
+            with member(cluster):
+                cluster.wait(group="g", lag=0)
+                raise KeyError("cups")
+        finally:
+            has_left.set()
+            await asyncio.sleep(0.2)  # a cleanup that the stop would cancel
+
+    monkeypatch.setattr("klamm.testing.applications.application._CLEANUP_S", 60)
+    cluster.produce("t", "tea")
+    with pytest.raises(KeyError), cluster.run(main):
+        has_left.wait()
 
 
 @pytest.mark.parametrize(

@@ -5,13 +5,16 @@
 const path = require("node:path");
 const { ControlError } = require("./control-port.js");
 const { ApplicationError, CommandLaunch, FunctionLaunch } = require("./launches.js");
-const { resolvesWithin, timeoutMs } = require("./time.js");
+const { now, resolvesWithin, timeoutMs } = require("./time.js");
+const { warn } = require("./warnings.js");
 const { wellFormed } = require("./wire.js");
 
 const DISPOSE = Symbol.asyncDispose ?? Symbol.for("nodejs.asyncDispose");
 const ADDRESS_VARIABLES = ["KAFKA_BOOTSTRAP_SERVERS", "SPRING_KAFKA_BOOTSTRAP_SERVERS", "KLAMM_BOOTSTRAP_SERVER"];
 const REGISTRY_VARIABLES = ["SCHEMA_REGISTRY_URL", "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL"];
 const NAME_MAX = 100;
+/** How long an application that may be crashing gets to end by itself, so that its own error fails the test. */
+const CLEANUP_MS = 2000;
 const LAST_TRY_MS = 100;
 const LAST_TRY_LIMIT_MS = 5000; // the test's own predicate can be what is stuck
 /** Matches the names of options and settings whose values are secrets. */
@@ -35,6 +38,7 @@ class Supervisor {
   /** The waits that an earlier test has left running. Nothing may be listening to them. */
   #abandoned = new WeakSet();
   #isClosed = false;
+  #lastEndMs = 0;
 
   constructor(cluster) {
     this.#cluster = cluster;
@@ -69,6 +73,18 @@ class Supervisor {
       if (error.status !== 400 && error.status !== 404) return fallback ?? "(omitted: the cluster could not hide its secrets)";
       return fallback ?? "(omitted: klamm is older than this package, and cannot hide secrets: upgrade it)";
     }
+  }
+
+  /** Notes that an application has ended, which explains the departures of consumers until now. */
+  ended() {
+    this.#lastEndMs = now();
+  }
+
+  /** Resolves to a group that a consumer has left unasked since then, if any. Apache Kafka and an older klamm cannot tell. */
+  async groupLeftUnasked(sinceMs) {
+    const unaskedSince = Math.max(sinceMs, this.#lastEndMs);
+    const events = await this.#cluster.events(undefined, { unaskedSince }).catch(() => []);
+    return events[0]?.group;
   }
 
   /** Gives a crash to the running waits. It is kept if there are none, or if `stop` is about to throw it. */
@@ -169,6 +185,7 @@ class Application {
   #supervisor;
   #newLaunch;
   #launch;
+  #startedMs = 0;
   /** Resolves to the launch's result, once the timeline and the waits know how it has ended. */
   #ended = Promise.resolve();
   #isRunning = false;
@@ -238,6 +255,7 @@ class Application {
     this.#supervisor.starting(this);
     this.name = await this.#supervisor.redact(this.name, this.name); // the cluster recognizes more secrets than `withoutSecrets`
     await this.#supervisor.note(`${this.name} starts`);
+    this.#startedMs = now();
     this.#launch = await this.#newLaunch();
     this.#isRunning = true;
     this.#ended = this.#follow(this.#launch);
@@ -245,6 +263,7 @@ class Application {
 
   async #follow(launch) {
     const { result, error } = await launch.outcome;
+    this.#supervisor.ended();
     if (error) {
       const [first] = String(error.message).split("\n");
       const summary = launch.exitSummary ?? (error instanceof ApplicationError ? first : `${error.name}: ${first}`);
@@ -257,8 +276,21 @@ class Application {
     return result;
   }
 
+  /** Lets a crash that is under way finish, because the request to stop could erase its error. */
+  async #lookForCrash(limitMs) {
+    // A function that has returned may have left a consumer running, as with KafkaJS.
+    const wasRunning = this.#isRunning;
+    if (!wasRunning && this.#launch instanceof CommandLaunch) return;
+    const group = await this.#supervisor.groupLeftUnasked(this.#startedMs);
+    if (group === undefined) return;
+    if (wasRunning && (await resolvesWithin(this.#ended, limitMs))) return;
+    const wayOut = "If that is intended, first wait for the group's remaining number of members";
+    warn(`klamm: ${this.name} may have failed: a consumer had left group ${group} before the stop. ${wayOut}`);
+  }
+
   async #stop(limitMs) {
     const launch = this.#launch;
+    if (launch && !launch.isStopping) await this.#lookForCrash(Math.min(CLEANUP_MS, limitMs));
     if (launch && !launch.isStopping) {
       launch.isStopping = true;
       if (this.#isRunning) await this.#supervisor.note(`the test stops ${this.name}`);
@@ -285,6 +317,7 @@ function failureText(application, error) {
 }
 
 function ofFunction(main, options) {
+  if (options?.stopStatus !== undefined) throw new TypeError("stopStatus needs a command: a function has no exit status");
   if (Object.keys(options ?? {}).length > 0) {
     throw new TypeError("the options env and cwd need a command: a function shares them with the test");
   }
@@ -295,8 +328,9 @@ function ofCommand(command, options, { bootstrapServers, registry }, supervisor)
   if (!Array.isArray(command) || command.length === 0) {
     throw new TypeError('run needs a function that it can call, or a command as an array such as ["node", "billing.js"]');
   }
-  const { env: own = {}, cwd, ...others } = options ?? {};
-  for (const key of Object.keys(others)) throw new TypeError(`run has no option ${key}; it takes env and cwd`);
+  const { env: own = {}, cwd, stopStatus, ...others } = options ?? {};
+  for (const key of Object.keys(others)) throw new TypeError(`run has no option ${key}; it takes env, cwd and stopStatus`);
+  if (stopStatus !== undefined && !Number.isInteger(stopStatus)) throw new TypeError(`stopStatus must be a whole number, not ${stopStatus}`);
   const filled = (word) => String(word).replaceAll("{bootstrap_servers}", bootstrapServers);
   const words = command.map(filled);
   const env = { PYTHONUNBUFFERED: "1", ...process.env };
@@ -306,7 +340,7 @@ function ofCommand(command, options, { bootstrapServers, registry }, supervisor)
   const whole = [path.basename(words[0]), ...withoutSecrets(words.slice(1))].join(" ");
   const start = whole.split("\n")[0].slice(0, NAME_MAX);
   const shown = start === whole ? whole : `${start}...`;
-  return { name: `\`${shown}\``, launch: () => CommandLaunch.start(words, { env, cwd }, (output) => supervisor.redact(output)) };
+  return { name: `\`${shown}\``, launch: () => CommandLaunch.start(words, { env, cwd, stopStatus }, (output) => supervisor.redact(output)) };
 }
 
 /** Hides the values in arguments such as `--password x` and `-Dsasl.password=x`. */

@@ -6,8 +6,9 @@
 
 const { spawn, spawnSync } = require("node:child_process");
 const { once } = require("node:events");
+const { constants } = require("node:os");
 const { inspect, types } = require("node:util");
-const { shutdownOf } = require("./shutdowns.js");
+const { printedException, shutdownOf } = require("./shutdowns.js");
 const { resolvesWithin } = require("./time.js");
 const { warn } = require("./warnings.js");
 
@@ -61,23 +62,25 @@ class CommandLaunch {
   exitSummary;
   #child;
   #redact;
+  #stopStatus;
   #output = "";
   /** The number of characters printed since `interrupt`. */
   #sinceStop = 0;
   #isKilled = false;
   #isOver = false;
 
-  static async start([program, ...words], options, redact) {
+  static async start([program, ...words], { stopStatus, ...options }, redact) {
     // On POSIX, `detached` gives the command its own process group.
     const child = spawn(program, words, { ...options, stdio: ["ignore", "pipe", "pipe"], detached: !IS_WINDOWS, windowsHide: true });
-    if (child.pid) return new CommandLaunch(child, redact);
+    if (child.pid) return new CommandLaunch(child, redact, stopStatus);
     const [error] = await once(child, "error");
     const place = options.cwd === undefined ? "" : ` in ${options.cwd}`;
     throw new ApplicationError(`cannot run ${program}${place}: ${error.message}`);
   }
 
-  constructor(child, redact) {
+  constructor(child, redact, stopStatus) {
     this.#redact = redact;
+    this.#stopStatus = stopStatus;
     this.#child = child;
     this.pid = child.pid;
     const watchdog = IS_WINDOWS ? undefined : startWatchdog(child.pid);
@@ -133,15 +136,23 @@ class CommandLaunch {
     this.#isOver = true; // afterwards, another process may get the id
     watchdog?.kill("SIGKILL");
     await resolvesWithin(closed, OUTPUT_MS);
-    if (wasKilled || (status === 0 && !wasStopping)) return { result: status };
-    const lastWords = this.#output.slice(Math.max(this.#output.length - this.#sinceStop, 0));
-    const shutdown = wasStopping ? shutdownOf(signal ?? status, lastWords) : "failed";
+    const stoppedAt = Math.max(this.#output.length - this.#sinceStop, 0);
+    const before = this.#output.slice(0, stoppedAt);
+    const after = this.#output.slice(stoppedAt);
+    let shutdown = "failed";
+    if (wasKilled || (status === 0 && !wasStopping)) shutdown = shutdownOf(0, undefined, before, after);
+    else if (wasStopping) shutdown = shutdownOf(status ?? 128 + constants.signals[signal], this.#stopStatus, before, after);
     if (shutdown === "clean") return { result: status };
     const lines = await this.lastLines();
-    const how = `${signal ?? `status ${status}`}${wasStopping ? " after SIGTERM" : ""}`;
+    const expectation = this.#stopStatus === undefined ? "" : ` (its stopStatus is ${this.#stopStatus})`;
+    const how = `${signal ?? `status ${status}`}${wasStopping ? ` after SIGTERM${expectation}` : ""}`;
     this.exitSummary = `the command has exited with ${how}${lines ? "" : ", and has printed nothing"}`;
     const text = lines ? `${this.exitSummary}. Its last output:\n${lines}` : this.exitSummary;
-    if (shutdown === "doubtful") warn(`klamm: an application may have failed: ${text}`);
+    if (shutdown === "doubtful") {
+      const exception = await this.#redact(printedException(before, after));
+      const reason = exception ? `It has printed this exception: ${exception}` : "If it always stops with this status, pass stopStatus.";
+      warn(`klamm: an application may have failed: ${text}\n${reason}`);
+    }
     return { result: status, error: shutdown === "failed" ? new ApplicationError(text) : undefined };
   }
 

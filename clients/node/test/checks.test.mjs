@@ -2,9 +2,11 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import net from "node:net";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 import { start } from "klamm";
 import { Supervisor } from "../lib/applications.js";
 import { watcherOf } from "../lib/watcher.js";
@@ -51,6 +53,8 @@ test("each condition can fail", async () => {
   // Each condition holds for 0, and does not hold for 1.
   const conditions = {
     "wait.group wait.members": (n, timeout) => cluster.wait({ group: "billing", members: n, timeout }),
+    "wait.disconnected_ok wait.missing_ok": (n, timeout) =>
+      cluster.wait({ group: "absent", members: n, disconnectedOk: true, missingOk: n === 0, timeout }),
     "wait.lag": (n, timeout) => cluster.wait({ group: "billing", lag: 1 - n, timeout }),
     "wait.topic": (n, timeout) => cluster.wait({ group: "billing", topic: ["empty", "orders"][n], lag: 0, timeout }),
     "wait.records": (n, timeout) => cluster.wait({ topic: "orders", records: 1 + n, timeout }),
@@ -67,6 +71,8 @@ test("each condition can fail", async () => {
     await assert.rejects(condition(1, 100), { status: 408 }, name);
   }
   await fault.clear();
+  await cluster.wait({ topic: "orders-dlq", maxRecords: 0, ...slow });
+  await assert.rejects(cluster.wait({ topic: "orders", maxRecords: 0, ...slow }), { status: 409 }, "wait.max_records");
 });
 
 test("each request filter can fail", async () => {
@@ -143,7 +149,7 @@ test("an unused rule fails its own test, and only a test that passes can leave a
 
 test("a failure during shutdown fails the test", async () => {
   const expected = {
-    "'exit 1'": /status 1 after SIGTERM/,
+    "'echo panic: lost; exit 1'": /status 1 after SIGTERM/,
     "'kill -KILL $$'": /SIGKILL after SIGTERM/,
     "'exit 0'": /^$/,
     "'exit 143'": /^$/,
@@ -162,11 +168,27 @@ test("a failure during shutdown fails the test", async () => {
   assert.match(await failuresOf(() => cluster.run(main)), /the last commit has failed/);
 });
 
-test("a doubtful shutdown gets a warning", async (t) => {
-  const script = "trap 'echo Exception in thread hook; exit 143' TERM; (echo ready; exec sleep 300) & wait";
-  const application = await cluster.run(["sh", "-c", script]);
-  await until(() => application.output);
-  assert.match(await warningsOf(t, () => application.stop(slow)), /may have failed/);
+async function verdictOfStop(t, application) {
+  await until(() => application.output.includes("ready"));
+  let failure;
+  const warnings = await warningsOf(t, () => application.stop(slow).catch((error) => (failure = error)));
+  if (failure) return "failed";
+  return warnings.includes("may have failed") ? "doubtful" : "clean";
+}
+
+test("the shared table of shutdowns", async (t) => {
+  const cwd = fileURLToPath(new URL("../../go/testdata", import.meta.url));
+  for (const each of JSON.parse(readFileSync(`${cwd}/shutdowns.json`, "utf8"))) {
+    const words = ["sh", "shutdown.sh", each.before, each.after, each.status];
+    const application = await cluster.run(words, { cwd, stopStatus: each.expected ?? undefined });
+    assert.equal(await verdictOfStop(t, application), each.verdict, each.name);
+  }
+});
+
+test("a consumer that has left before the stop gets a warning", async (t) => {
+  await cluster.produce("orders", { value: "tea", ...slow });
+  const script = '"$KLAMM_EXECUTABLE" consume orders --group leaving --from-beginning -n 1; echo ready; exec sleep 300';
+  assert.equal(await verdictOfStop(t, await cluster.run(["sh", "-c", script])), "doubtful");
 });
 
 test("a failure hides the command's secrets", async () => {

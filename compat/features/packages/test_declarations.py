@@ -129,8 +129,9 @@ def test_commands_hide_the_same_secrets_as_in_python():
 
 def test_shutdowns_are_judged_as_in_python():
     for path in JAVA / "Shutdown.java", NODE / "lib/shutdowns.js", GO / "shutdown.go":
-        source = path.read_text().replace("\\\\", "\\")
-        assert shutdowns._REPORTED_SIGNAL.pattern in source and shutdowns._UNCAUGHT.pattern in source, path
+        source = re.sub(r'["`]\s*\+\s*["`]', "", path.read_text().replace("\\\\", "\\"))
+        for each in shutdowns._EXCEPTION, shutdowns._ERROR, shutdowns._STOP:
+            assert each.pattern in source, path
 
 
 def test_default_timeouts():

@@ -37,6 +37,10 @@ def test_the_main_paths(windows_python):
     run(windows_python, *PYTEST, "--soak", "compat/features/systems/test_main_paths.py")
 
 
+def test_applications(windows_python):
+    run(windows_python, *PYTEST, "compat/features/systems/windows_applications.py")
+
+
 def test_klamms_own_tests(windows_python):
     run(windows_python, "-m", "tests", "-rs")
 

@@ -43,7 +43,13 @@ async def rebalance(call: ControlCall, *, group: str) -> results.Rebalanced:
     return {"epoch": await _with_group(call, lambda: on_coordinator(call, group, _stable_after, before))}
 
 
-async def events(call: ControlCall, *, group: str | None) -> list[results.GroupEvent]:
+async def events(call: ControlCall, *, group: str | None, unasked_since: float | None) -> list[results.GroupEvent]:
+    if unasked_since is not None:
+        from klamm.control.tracking.departures import let_consumers_close, unasked_departures
+
+        await let_consumers_close(call.cluster)
+        rows = [row for of_broker in await call.cluster.run_on_running_brokers(_events, group) for row in of_broker]
+        return await unasked_departures(call.cluster, sorted(rows, key=lambda row: row["time"]), unasked_since)
     rows = [row for of_broker in await call.run_on_brokers(_events, group) for row in of_broker]
     if group is not None and not rows:
         known = {row["group"] for of_broker in await call.run_on_brokers(_events, None) for row in of_broker}

@@ -130,7 +130,8 @@ class Diagnosis:
                     f"{other.name} has {_records(other)}. One of the two names may be a typo."
                 )
         for name in self._awaited_topics:
-            if name not in names and (similar := similar_name(name, names)):
+            candidates = (each for each in names if not are_siblings(each, name))
+            if name not in names and (similar := similar_name(name, candidates)):
                 yield f"The test has asked for topic {name}, which does not exist. It may be a typo for {similar}."
 
     def _similar_groups(self) -> Iterator[str]:

@@ -60,21 +60,27 @@ class MissingSteps:
         self._traffic, self._overview, self._entries, self._events = traffic, overview, entries, events
 
     async def first(self, topics: Sequence[str], group_ids: Sequence[str]) -> str:
+        # Any group may be the one that feeds an awaited topic.
+        candidates = self._overview.groups if topics else group_ids
+        departures = [text for each in candidates if (text := self._departure(each, topics))]
         steps = [await self._not_connected(), await self._not_fetched(topics)]
-        steps += [await self._not_produced(name) for name in topics]
+        steps += [await self._not_produced(name, has_consumer_left=bool(departures)) for name in topics]
         steps += [await self._not_committed(group_id) for group_id in group_ids]
         step = "" if self._traffic.has_dropped else next(filter(None, steps), "")
-        # Any group may be the one that feeds an awaited topic.
-        departures = [*filter(None, map(self._departure, self._overview.groups if topics else group_ids))]
-        empty = [_no_members(self._overview, each) for each in group_ids if not self._departure(each)]
+        empty = [_no_members(self._overview, each) for each in group_ids if not self._departure(each, topics)]
         return " ".join(filter(None, dict.fromkeys([step, *departures[:NAMES_MAX], *empty[:NAMES_MAX]])))
 
-    def _departure(self, group_id: str) -> str:
-        """Say how a group has lost its last member, if it has left records unprocessed."""
+    def _departure(self, group_id: str, awaited: Sequence[str]) -> str:
+        """Say how a group has lost its last member, if it may have left records unprocessed."""
         facts = self._overview.groups.get(group_id)
         own = [row for row in self._events if row["group"] == group_id]
         ends = [row for row in own if row["kind"] in ("leave", "remove")]
-        if facts is None or facts.group.members or not facts.offsets["lag"] or not ends:
+        if facts is None or facts.group.members or not ends:
+            return ""
+        # A consumer that crashes can commit while it closes, so a group without a lag may have skipped its input.
+        read_topics = {row["topic"] for row in facts.offsets["partitions"] if row["offset"]}
+        may_feed_awaited = bool(awaited and read_topics.difference(awaited))
+        if not facts.offsets["lag"] and not may_feed_awaited:
             return ""
         last = ends[-1]
         earlier = [row for row in own[: own.index(last)] if row["kind"] in ("join", "assign")]
@@ -120,7 +126,7 @@ class MissingSteps:
                 sentences.append(f"The members of group {group.group_id} have no partitions: check their subscription.")
         return sentences
 
-    async def _not_produced(self, name: str) -> str:
+    async def _not_produced(self, name: str, *, has_consumer_left: bool) -> str:
         if (topic := self._overview.topics.get(name)) and topic.records:
             return ""
         sent = await self._traffic.of("Produce")
@@ -135,6 +141,8 @@ class MissingSteps:
                 clients = listed(str(each.client_id) for each in sent if not set(unread).isdisjoint(each.topics))
                 seen += f" Client {clients} has sent records to {listed(unread)}, which no client has fetched."
             return seen
+        if has_consumer_left:
+            return "No client has sent a record to any topic."
         return (
             "No client has sent a record to any topic. klamm cannot see why: if the application has produced one, "
             "check the result of that call, and what its producer still holds in its buffer."

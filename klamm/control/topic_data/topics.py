@@ -13,7 +13,7 @@ from klamm.client.routing import NoSuchPartition, partitions_of
 from klamm.control import results
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.names import suggestion
+from klamm.control.names import are_siblings, suggestion
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.seed import UNUSED_TOPIC, NewTopic
 from klamm.kproto import errors
@@ -123,7 +123,10 @@ def existing_partitions(context: NodeContext, topic: str, index: int | None = No
         return (yield from context.run(partitions_of([topic], () if index is None else [index])))
     except NoSuchPartition as error:
         names = [each.name for each in (yield from context.run(topics.list_topics()))]
-        raise ControlError(NOT_FOUND, error.message + ("" if topic in names else suggestion(topic, names))) from None
+        candidates = [name for name in names if not are_siblings(name, topic)]
+        raise ControlError(
+            NOT_FOUND, error.message + ("" if topic in names else suggestion(topic, candidates))
+        ) from None
 
 
 def _add_partitions(context: NodeContext, topic: str, total: int) -> Work[None]:

@@ -1,7 +1,8 @@
 """What brokers and the controlling process record for the controls, such as connected members and failed requests.
 
 `consumers.py`, `fetches.py` and `member_tracker.py` watch the consumers for `wait` and `expel`. `timeline.py` and
-`failure_log.py` record what the report shows. Begin with `fetches.py`.
+`failure_log.py` record what the report shows. `departures.py` finds consumers that may have crashed.
+Begin with `fetches.py`.
 
 What a node has recorded is saved before a control stops it (`ControlledCluster.before_end`). Failed connections, logins
 and HTTP requests arrive as typed events (`server/network/rejections.py`, `server/http_watch.py`). The timeline's

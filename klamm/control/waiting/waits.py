@@ -20,7 +20,7 @@ from klamm.control.call import ControlCall
 from klamm.control.disruptions.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.engine_interface import PartitionReader
-from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ClusterError, ControlError, NotYet
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ClusterError, ControlError, NotYet
 from klamm.control.names import is_clear_typo, misspelling_of, partition_names
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.consumers import former_topics, has_looked_up_end
@@ -34,7 +34,10 @@ from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
 from klamm.tuples import NamedTuple
 
-_KINDS: Final = "group [members] [topic], group lag [topic [partition]], topic [partition] [records], fault [hits]"
+_KINDS: Final = (
+    "group [members] [topic] [disconnected_ok] [missing_ok], group lag [topic [partition]], "
+    "topic [partition] [records] [max_records], fault [hits]"
+)
 _COUNTED_MAX: Final = 10_000
 """The number of records beyond the allowed lag after which a wait stops counting in a partition."""
 
@@ -50,16 +53,29 @@ async def wait(
     records: int | None,
     fault: int | None,
     hits: int | None,
+    max_records: int | None,
+    disconnected_ok: bool,
+    missing_ok: bool,
 ) -> results.GroupState | results.GroupLag | results.RecordCount | results.RuleState:
-    given = {name for name, value in locals().items() if value is not None} - {"call"}
-    if group is not None and given <= {"group", "members", "topic"}:
-        return await _wait_until_stable(call, group, members, topic)
+    given = {name for name, value in locals().items() if value is not None and value is not False} - {"call"}
+    if missing_ok and members != 0:
+        raise ControlError(BAD_ARGUMENT, "missing_ok needs members=0: a group that does not exist has no members")
+    if group is not None and given <= {"group", "members", "topic", "disconnected_ok", "missing_ok"}:
+        return await _wait_until_stable(
+            call, group, members, topic, disconnected_ok=disconnected_ok, missing_ok=missing_ok
+        )
     if partition is not None and topic is None:
         raise ControlError(BAD_ARGUMENT, "needs a topic if it has a partition", prefix="wait ")
     if group is not None and lag is not None and given <= {"group", "lag", "topic", "partition"}:
         return await _wait_for_lag(call, group, lag, topic, partition)
-    if topic is not None and given <= {"topic", "partition", "records"}:
-        return await _wait_for_records(call, topic, partition, 1 if records is None else records)
+    if topic is not None and given <= {"topic", "partition", "records", "max_records"}:
+        if max_records is not None:
+            return await _check_max_records(call, topic, partition, records or 0, max_records)
+        state = await _wait_for_records(call, topic, partition, 1 if records is None else records)
+        if records == 0 and state["records"]:
+            way_out = "To assert that there is none, pass max_records=0"
+            call.warnings.append(f"wait: records=0 is a minimum, and topic {topic} has {state['records']}. {way_out}")
+        return state
     if fault is not None and given <= {"fault", "hits"}:
         from klamm.control.disruptions.faults import wait_for_hits
 
@@ -130,19 +146,20 @@ class _Stable(NamedTuple):
 
 
 async def _wait_until_stable(
-    call: ControlCall, group_id: str, count: int | None, topic: str | None
+    call: ControlCall, group_id: str, count: int | None, topic: str | None, *, disconnected_ok: bool, missing_ok: bool
 ) -> results.GroupState:
     if count == 0 and topic is not None:
         raise ControlError(BAD_ARGUMENT, "topic has no effect with members=0: a group without members reads nothing")
 
     async def attempt() -> results.GroupState:
         try:
-            stable = await on_coordinator(call, group_id, _stable, count, topic)
+            stable = await on_coordinator(call, group_id, _stable, count, topic, disconnected_ok)
         except KafkaError as error:
             if error.code != errors.GROUP_ID_NOT_FOUND:
                 raise
             if count == 0:
-                await _check_missing_group(call, group_id)
+                if not missing_ok:
+                    await _check_missing_group(call, group_id)
                 return {"group": group_id, "type": None, "state": "Dead", "epoch": 0, "members": []}
             raise NotYet(error.message) from None
         if new := await _partitions_anywhere(call, {name for name, _ in stable.awaited}) - stable.awaited:
@@ -171,9 +188,10 @@ async def _check_missing_group(call: ControlCall, group_id: str) -> None:
         return
     meant = misspelling_of(group_id, await call.run_on_any_broker(_groups_with_members))
     question = f"; did you mean {meant}, which has members?" if meant else ""
+    way_out = "if that is intended, pass missing_ok"
     if meant and is_clear_typo(group_id, meant):
-        raise ControlError(NOT_FOUND, f"group {group_id} does not exist{question}")
-    call.warnings.append(f"wait: group {group_id} has no members only because it does not exist{question}")
+        raise ControlError(NOT_FOUND, f"group {group_id} does not exist{question} ({way_out})")
+    call.warnings.append(f"wait: group {group_id} has no members only because it does not exist{question} ({way_out})")
 
 
 def _groups_with_members(context: NodeContext) -> Work[list[str]]:
@@ -239,7 +257,9 @@ def _shared(context: NodeContext, group_id: str) -> Work[list[TopicPartition]]:
     return [(partition.topic, partition.index) for partition in loaded]
 
 
-def _stable(context: NodeContext, group_id: str, count: int | None, topic: str | None) -> Work[_Stable]:
+def _stable(
+    context: NodeContext, group_id: str, count: int | None, topic: str | None, disconnected_ok: bool
+) -> Work[_Stable]:
     kind = yield from _group_type(context, group_id)
     described = yield from context.run(groups.describe_group(group_id, [kind]))
     members = described.members
@@ -261,8 +281,12 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
     absent = _disconnected(context, described)
     static = {each.member_id for each in members if each.instance_id and count is not None}
     # A static member may be absent, because the test may be checking that it keeps its seat.
-    if maybe_dead := [member_id for member_id in absent if member_id not in static]:
-        way_out = "If its process was killed, call expel, or the group waits until its session times out"
+    maybe_dead = [member_id for member_id in absent if member_id not in static]
+    if maybe_dead and not disconnected_ok:
+        way_out = (
+            "If its process was killed, call expel, or the group waits until its session times out. "
+            "To count it anyway, pass disconnected_ok"
+        )
         raise NotYet(f"member {maybe_dead[0]} of group {group_id} is not connected. {way_out}", state)
     try:
         _check_assigned(context, described)
@@ -287,7 +311,11 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
     }
     # An absent static member is no exception: its replacement could skip records that are written before it fetches.
     unplaced = {key for key in held if key[1] not in placed}
-    warning = f"the static member {absent[0]} of group {group_id} is not connected" if absent else ""
+    warning = ""
+    if disconnected_ok:
+        unplaced -= {(each.client_id, key) for each in members if each.member_id in absent for key in each.partitions}
+    elif absent:
+        warning = f"the static member {absent[0]} of group {group_id} is not connected"
     return _Stable(state, _changed_ms(context, group_id), unplaced, awaited, warning)
 
 
@@ -486,6 +514,25 @@ async def _wait_for_records(call: ControlCall, topic: str, index: int | None, co
         return state
 
     return await call.retry(attempt)
+
+
+async def _check_max_records(
+    call: ControlCall, topic: str, index: int | None, least: int, most: int
+) -> results.RecordCount:
+    """Wait for `least` records, and raise ControlError if there are more than `most`."""
+    if least > most:
+        raise ControlError(BAD_ARGUMENT, f"records={least} contradicts max_records={most}")
+    if least == 0 and not await call.retry(lambda: _partitions_anywhere(call, [topic])):
+        if meant := misspelling_of(topic, await call.run_on_any_broker(_topic_names)):
+            call.warnings.append(f"wait: topic {topic} is empty only because it does not exist; did you mean {meant}?")
+        return {"topic": topic, "records": 0}
+    state = await _wait_for_records(call, topic, index, least)
+    if state["records"] > most:
+        raise ControlError(CONFLICT, f"max_records is {most}, but topic {topic} has {state['records']}", state)
+    partitions = await call.retry(lambda: call.run_on_any_broker(_partitions, topic, index))
+    if hidden := await call.run_on_any_broker(held_back, partitions):
+        call.warnings.append(f"wait: topic {topic} may have more than {most} records{hidden}")
+    return state
 
 
 def _count(context: NodeContext, topic: str, index: int | None, before: _Counted) -> Work[_Counted]:

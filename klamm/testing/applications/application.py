@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 from klamm import testing
 from klamm.control.arguments import duration_ms
 from klamm.control.errors import ApplicationError
+from klamm.system import real_time
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd
 from klamm.testing.doubts import warn
 from klamm.testing.threads import in_background
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
     from klamm.control.declarations import Duration
 
 _TIMEOUT_S: Final = 10
+_CLEANUP_S: Final = 2.0
+"""How long an application that may be crashing gets to finish its cleanup, so that its own error fails the test."""
 
 
 class Listener(Protocol):
@@ -29,6 +32,12 @@ class Listener(Protocol):
 
     def started(self, application: Application) -> None:
         """Watch an application that has been started or restarted."""
+
+    def ended(self) -> None:
+        """Note that an application has ended, which explains the departures of consumers until now."""
+
+    def departure(self, since_ms: int) -> str:
+        """Describe a consumer that has left its group unasked since that time, or return ""."""
 
     def crashed(self, application: Application) -> None:
         """End the waits that are running."""
@@ -57,6 +66,7 @@ class Application:
         """The error of a crash, until it has been raised."""
         self._restarting = threading.RLock()
         self._stop_timeout_s: float = _TIMEOUT_S
+        self._stop_status: int | None = None
         self._start()
 
     def __repr__(self) -> str:
@@ -109,6 +119,7 @@ class Application:
         timeout_s = self._stop_timeout_s if timeout is None else duration_ms("timeout", timeout) / 1000
         for watcher in testing.hook.watchers:
             watcher.before_stop(self)
+        self._look_for_crash(min(_CLEANUP_S, timeout_s))
         with self._restarting:
             launch = self._launch
             if self.is_running:
@@ -124,7 +135,7 @@ class Application:
             raise ApplicationError(f"{self._name} did not stop within {timeout_s:g} s: {hint}")
         doubt, launch.doubt = launch.doubt, ""
         self.raise_crash()
-        if doubt:
+        if doubt and launch.error is None:
             warn(f"klamm cannot tell whether {self._name} has shut down cleanly: {doubt}")
 
     def kill(self) -> None:
@@ -168,7 +179,19 @@ class Application:
         if self.is_running and isinstance(self._launch, CommandLaunch) and (lines := self._launch.last_lines()):
             error.add_note("\n".join([f"The last output of {self._name}:", *lines]))
 
+    def _look_for_crash(self, timeout_s: float) -> None:
+        """Let a crash that is under way finish, because the request to stop would erase its error."""
+        launch = self._launch
+        if not self.is_running or launch.is_stopping or not launch.can_wait():
+            return
+        if departure := self._listener.departure(self._started_ms):
+            if not launch.ended.wait(timeout_s):
+                launch.doubt = departure
+        elif self._ask_to_stop is None:
+            launch.await_exception(timeout_s)
+
     def _start(self) -> None:
+        self._started_ms = real_time.time_ns() // 1_000_000
         self._listener.note(f"{self._name} starts")
         self._launch = self._new_launch(self._on_end)
         self._listener.started(self)
@@ -180,6 +203,7 @@ class Application:
 
     def _request_stop(self) -> None:
         if not self._launch.is_stopping:
+            self._launch.stop_status = self._stop_status
             self._launch.is_stopping = True
             self._listener.note(f"the test stops {self._name}")
             if self._ask_to_stop is None:
@@ -188,6 +212,7 @@ class Application:
                 self._launch.call_stop(self._ask_to_stop)
 
     def _on_end(self, launch: Launch) -> None:
+        self._listener.ended()
         if (error := launch.error) is not None:
             summary, output = (str(error) or " ").splitlines()[0], ""
             if not isinstance(error, ApplicationError):

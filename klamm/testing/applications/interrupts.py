@@ -26,6 +26,13 @@ def raise_in_thread(thread_id: int, kind: type[BaseException]) -> None:
     ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread_id), ctypes.py_object(kind))
 
 
+def exception_in_thread(thread_id: int) -> Exception | None:
+    """Return the exception for which a thread is running an `except` or `finally` block, or None."""
+    state: object = sys._current_exceptions().get(thread_id)  # type: ignore[attr-defined, unused-ignore]
+    error = state[1] if isinstance(state, tuple) else state  # Python 3.11 has the tuple of `sys.exc_info`
+    return error if isinstance(error, Exception) else None
+
+
 def interrupt_event_loop(thread_id: int) -> bool:
     """Interrupt the asyncio or trio loop that a thread is running. Return False if it has none, or it is blocked."""
     frames: list[FrameType] = []

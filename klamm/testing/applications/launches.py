@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import codecs
 import contextlib
 import inspect
 import sys
@@ -12,6 +11,7 @@ import traceback
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any, Final
 
 from klamm.control.errors import ApplicationError
@@ -20,15 +20,16 @@ from klamm.system import real_time
 from klamm.system.process_tree import ProcessTree
 from klamm.system.processes import status_text
 from klamm.testing.applications import shutdowns
-from klamm.testing.applications.interrupts import interrupt_event_loop, raise_in_thread
+from klamm.testing.applications.interrupts import exception_in_thread, interrupt_event_loop, raise_in_thread
 from klamm.testing.applications.shutdowns import INTERRUPTIONS, Shutdown
 
 OnEnd = Callable[["Launch"], None]
 _OUTPUT_CHUNKS: Final = 5000
-_CHUNK_BYTES: Final = 8192
+_KILLED_STATUSES: Final = frozenset({1} if sys.platform == "win32" else {-9, 137})
 _SHOWN_LINES: Final = 20
 _COPIED_MAX: Final = 100_000
 """The number of characters that are copied to the test's output. A command in a failure loop prints without end."""
+_STATUS_HINT: Final = "If it always stops with this status, pass that as stop_status."
 _POLL_S: Final = 0.01
 _OUTPUT_S: Final = 1.0
 """How long to wait for a command's last output. A process that has left the group may keep the pipe open."""
@@ -51,6 +52,29 @@ class Launch(ABC):
         self.result: Any = None
         self.error: BaseException | None = None
         self.doubt = ""
+        self.stop_status: int | None = None
+        """The exit status that the test expects after the request to stop."""
+        self._handled_type: type[BaseException] | None = None
+        """The type of an exception that the application has been seen to survive."""
+
+    def await_exception(self, timeout_s: float) -> None:
+        """Give an exception that is in flight the time to end the application, or to be handled."""
+        if (error := self._exception_in_flight()) is None:
+            return
+        deadline_s = real_time.monotonic() + timeout_s
+        while not self.ended.wait(_POLL_S):
+            if self._exception_in_flight() is not error:
+                self._handled_type = type(error)
+                return
+            if real_time.monotonic() >= deadline_s:
+                self._doubt_exception(error)
+                return
+
+    def _exception_in_flight(self) -> Exception | None:
+        return None
+
+    def _doubt_exception(self, error: BaseException) -> None:
+        self.doubt = f"it was handling {redact(repr(error)[:1000])} when it was stopped"
 
     @abstractmethod
     def interrupt(self) -> None:
@@ -70,11 +94,16 @@ class Launch(ABC):
 
     def _fail(self, error: BaseException) -> None:
         """Record the exception that has ended a function, unless the function has only exited normally."""
-        if isinstance(error, SystemExit) and error.code in (None, 0):
-            return
-        if self.is_stopping and (shutdown := shutdowns.of_function(error)) is not Shutdown.FAILED:
-            if shutdown is Shutdown.DOUBTFUL:
-                self.doubt = f"it has raised {error!r} when it was interrupted"
+        if self.is_stopping:
+            shutdown = shutdowns.of_function(error, self.stop_status)
+            displaced = shutdowns.displaced_exception(error)
+            if displaced is not None and type(displaced) is not self._handled_type:
+                self._doubt_exception(displaced)
+            elif shutdown is Shutdown.DOUBTFUL:
+                self.doubt = f"it has raised {error!r} when it was interrupted. {_STATUS_HINT}"
+            if shutdown is not Shutdown.FAILED:
+                return
+        elif isinstance(error, SystemExit) and error.code in (None, 0):
             return
         trace = error.__traceback__
         while trace is not None and trace.tb_frame.f_globals is globals():
@@ -115,6 +144,9 @@ class ThreadLaunch(Launch):
         if not (self._is_interruptible and interrupt_event_loop(self._thread_id)):
             self.doubt = ""
         return bool(self.doubt)
+
+    def _exception_in_flight(self) -> Exception | None:
+        return exception_in_thread(self._thread_id)
 
     def _run(self, function: Callable[[], object]) -> None:
         self._thread_id = threading.get_ident()
@@ -221,7 +253,10 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
 
 
 class CommandLaunch(Launch):
-    """Runs a command, and copies its output to this process's standard output. The constructor raises OSError."""
+    """Runs a command, and copies its output to this process's standard output. The constructor raises OSError.
+
+    With `to_file`, the standard output goes there, so that `output` has only the standard error.
+    """
 
     exit_summary = ""
     """How a failed command has exited, without its output."""
@@ -230,16 +265,18 @@ class CommandLaunch(Launch):
 
     def __init__(
         self,
-        command: Sequence[str],
+        command: str | Sequence[str],
         environment: Mapping[str, str],
         directory: str | None,
         on_end: OnEnd,
         *,
         copies_output: bool = True,
+        to_file: Path | None = None,
     ) -> None:
         super().__init__(on_end)
         self._copies_output = copies_output
-        self.processes = ProcessTree(command, environment, directory)
+        with contextlib.nullcontext() if to_file is None else to_file.open("wb") as stdout:
+            self.processes = ProcessTree(command, environment, directory, stdout)
         self._chunks = deque[str](maxlen=_OUTPUT_CHUNKS)
         self._copying = threading.Thread(target=self._copy_output, name="klamm-application", daemon=True)
         self._is_killed = False
@@ -269,15 +306,15 @@ class CommandLaunch(Launch):
         self.processes.kill()
 
     def _copy_output(self) -> None:
-        decoder, room = codecs.getincrementaldecoder("utf-8")("replace"), _COPIED_MAX * self._copies_output
-        with self.processes.output as pipe:
-            while data := pipe.read1(_CHUNK_BYTES):  # type: ignore[attr-defined]
-                self._chunks.append(text := decoder.decode(data))
-                self._printed += len(text)
-                if room > 0:
-                    room -= len(text)
-                    with contextlib.suppress(OSError, ValueError):  # pytest has closed its capture, or it is not UTF-8
-                        sys.stdout.write(text + "\n[klamm omits the command's further output]\n" * (room <= 0))
+        for text in self.processes.read_output():
+            is_copied = self._copies_output and self._printed < _COPIED_MAX
+            self._printed += len(text)
+            self._chunks.append(text)
+            if is_copied:
+                with contextlib.suppress(OSError, ValueError):  # pytest has closed its capture, or it is not UTF-8
+                    sys.stdout.write(text)
+                    if self._printed >= _COPIED_MAX:
+                        sys.stdout.write("\n[klamm omits the command's further output]\n")
 
     def _watch(self) -> None:
         self.result = self.processes.wait()
@@ -287,15 +324,30 @@ class CommandLaunch(Launch):
             real_time.sleep(_POLL_S)
         self.processes.close()
         self._copying.join(_OUTPUT_S)
-        shutdown = Shutdown.CLEAN if self.result == 0 else Shutdown.FAILED
-        if was_stopping:
-            count = self._printed - self._printed_before_stop
-            shutdown = shutdowns.of_command(self.result, self.output[-count:] * (count > 0), is_killed=self._is_killed)
+        if was_stopping or self.result == 0:
+            self._judge_shutdown(was_stopping)
+        else:
+            self.error = ApplicationError(self._exit_text(was_stopping))
+        self._end()
+
+    def _judge_shutdown(self, was_stopping: bool) -> None:
+        output = self.output
+        stopped_at = max(len(output) - (self._printed - self._printed_before_stop), 0)
+        before = output[:stopped_at]
+        after = output[stopped_at:]
+        was_killed = self._is_killed and self.result in _KILLED_STATUSES
+        if was_killed or not was_stopping:
+            shutdown = shutdowns.of_command(0, None, before, after)
+        else:
+            shutdown = shutdowns.of_command(self.result, self.stop_status, before, after)
         if shutdown is Shutdown.FAILED:
             self.error = ApplicationError(self._exit_text(was_stopping))
+            if self.stop_status is not None:
+                self.error.add_note(f"Its stop_status is {self.stop_status}.")
         elif shutdown is Shutdown.DOUBTFUL:
-            self.doubt = self._exit_text(was_stopping)
-        self._end()
+            exception = shutdowns.printed_exception(before, after)
+            reason = f"It has printed this exception: {redact(exception[:1000])}" if exception else _STATUS_HINT
+            self.doubt = f"{self._exit_text(was_stopping)}\n{reason}"
 
     def _exit_text(self, was_stopping: bool) -> str:
         lines = self.last_lines()

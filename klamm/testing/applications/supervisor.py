@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar
 
 from klamm.control.errors import ApplicationError, ClusterError
 from klamm.proxy.secrets import without_secrets
+from klamm.system import real_time
 from klamm.system.command_lines import split_command
 from klamm.testing import fake_files
 from klamm.testing.applications.application import Application
@@ -50,7 +51,9 @@ def command_words(command: object) -> list[object]:
 class Supervisor:
     """The applications of one cluster. `control` runs one of that cluster's controls by its name."""
 
-    def __init__(self, control: Callable[..., Any]) -> None:
+    def __init__(self, control: Callable[..., Any], *, has_group_events: bool) -> None:
+        self._has_group_events = has_group_events
+        self._last_end_ms = 0
         self._control = control
         self._lock = threading.Lock()
         self._applications: list[Application] = []
@@ -110,6 +113,19 @@ class Supervisor:
         text = text.encode(errors="replace").decode()
         with contextlib.suppress(ClusterError):  # the cluster has stopped
             self._control("note", text=text, is_cause=is_cause, output=output or None, has_ended=has_ended)
+
+    def ended(self) -> None:
+        self._last_end_ms = real_time.time_ns() // 1_000_000
+
+    def departure(self, since_ms: int) -> str:
+        events = []
+        if self._has_group_events:
+            with contextlib.suppress(ClusterError):  # the cluster has stopped
+                events = self._control("events", unasked_since=max(since_ms, self._last_end_ms), timeout=0)
+        if not events:
+            return ""
+        way_out = "If that is intended, first wait for the group's remaining number of members"
+        return f"a consumer had left group {events[0]['group']} before the stop. {way_out}"
 
     def crashed(self, application: Application) -> None:
         for wait in list(self._waits):

@@ -3,6 +3,7 @@ package dev.klamm;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeoutException;
 import java.util.function.Supplier;
@@ -22,6 +23,8 @@ public final class Application implements AutoCloseable {
     }
 
     private static final Duration TIMEOUT = Duration.ofSeconds(10);
+    /** How long an application that may be crashing gets to end by itself, so that its own error fails the test. */
+    private static final long CLEANUP_MS = 2000;
 
     private final Supervisor supervisor;
     private volatile String name;
@@ -61,6 +64,7 @@ public final class Application implements AutoCloseable {
      * @throws ApplicationException if the application has crashed, fails during its shutdown, or does not end in time
      */
     public void stop(Duration timeout) {
+        lookForCrash(Math.min(CLEANUP_MS, timeout.toMillis()));
         Launch stopped = requestStop();
         if (stopped != null && !endsWithin(stopped, timeout)) {
             if (stopped instanceof CommandLaunch) {
@@ -150,12 +154,31 @@ public final class Application implements AutoCloseable {
         return lines.isEmpty() ? "" : "\nThe last output of " + name + ":\n" + lines;
     }
 
+    /** Lets a crash that is under way finish, because the request to stop could erase its error. */
+    private void lookForCrash(long limitMs) {
+        Launch latest = launch;
+        if (latest == null || latest.isStopping || !latest.needsStop()) {
+            return;
+        }
+        List<String> groups = supervisor.groupsLeftUnasked(latest.startedMs);
+        if (groups.isEmpty()) {
+            return;
+        }
+        boolean hadReturned = latest.ended.isDone();
+        latest.ended.copy().completeOnTimeout(null, limitMs, MILLISECONDS).join();
+        if (hadReturned || !latest.ended.isDone()) {
+            Controls.warn(name + " may have failed: a consumer had left group " + groups.get(0) + " before the stop. "
+                    + "If that is intended, first wait for the group's remaining number of members");
+        }
+    }
+
     /** Asks the application to stop, once. Returns its launch, or null if it has never started. */
     private synchronized Launch requestStop() {
         if (launch != null && !launch.isStopping && launch.needsStop()) {
             launch.isStopping = true;
             supervisor.note("the test stops " + name);
             launch.interrupt(thread);
+            supervisor.ended(); // a callback can close the consumers of a task that has returned earlier
         }
         return launch;
     }
@@ -163,6 +186,7 @@ public final class Application implements AutoCloseable {
     private void follow(Launch followed) {
         try {
             Throwable error = followed.run();
+            supervisor.ended();
             if (error != null) {
                 boolean isExit = followed instanceof CommandLaunch;
                 String message = name + " has crashed: " + (isExit ? error.getMessage() : error);

@@ -26,30 +26,41 @@ public final class Command {
     final List<String> words;
     final Map<String, String> variables;
     final Path directory;
+    /** The expected exit status after SIGTERM, or null. */
+    final Integer stopStatus;
 
-    private Command(List<String> words, Map<String, String> variables, Path directory) {
+    private Command(List<String> words, Map<String, String> variables, Path directory, Integer stopStatus) {
         this.words = words;
         this.variables = variables;
         this.directory = directory;
+        this.stopStatus = stopStatus;
     }
 
     public static Command of(String... words) {
         if (words.length == 0) {
             throw new IllegalArgumentException("a command needs a program");
         }
-        return new Command(List.of(words), Map.of(), null);
+        return new Command(List.of(words), Map.of(), null, null);
     }
 
     /** Adds a variable to the environment that the command inherits from the test. */
     public Command env(String name, String value) {
         Map<String, String> changed = new LinkedHashMap<>(variables);
         changed.putAll(Map.of(name, value));
-        return new Command(words, changed, directory);
+        return new Command(words, changed, directory, stopStatus);
     }
 
     /** Sets the working directory. */
     public Command directory(Path path) {
-        return new Command(words, variables, path);
+        return new Command(words, variables, path, stopStatus);
+    }
+
+    /**
+     * States the status with which the command exits when it is stopped. Any other status is then a crash. A signal
+     * counts as 128 plus its number.
+     */
+    public Command stopStatus(int status) {
+        return new Command(words, variables, directory, status);
     }
 
     /** Returns a copy that knows where the cluster is. The registry's URL can be null. */
@@ -63,7 +74,7 @@ public final class Command {
         }
         variables.forEach((name, value) -> all.put(name, value.replace("{bootstrap_servers}", servers)));
         return new Command(words.stream().map(word -> word.replace("{bootstrap_servers}", servers)).toList(), all,
-                directory);
+                directory, stopStatus);
     }
 
     /**

@@ -24,6 +24,7 @@ final class CommandLaunch extends Launch {
     /** How a failed command has exited, without its output. It is set by {@link #run}. */
     String exitSummary;
     private final Supervisor supervisor;
+    private final Integer stopStatus;
     private final StringBuffer output = new StringBuffer();
     private final CompletableFuture<Boolean> copied = new CompletableFuture<>();
     /** The number of characters printed since {@link #interrupt}. */
@@ -32,6 +33,7 @@ final class CommandLaunch extends Launch {
 
     CommandLaunch(Command command, Supervisor supervisor) {
         this.supervisor = supervisor;
+        stopStatus = command.stopStatus;
         try {
             processes = new ProcessTree(command);
         } catch (IOException error) {
@@ -89,21 +91,30 @@ final class CommandLaunch extends Launch {
         processes.killRest();
         awaitOutput(OUTPUT_MS);
         processes.closeOutput();
-        if (wasKilled || status == 0 && !wasStopping) {
-            return null;
-        }
         String all = output();
-        String lastWords = all.substring((int) Math.max(all.length() - sinceStop.get(), 0));
-        Shutdown shutdown = wasStopping ? Shutdown.of(status, lastWords) : Shutdown.FAILED;
+        int stoppedAt = (int) Math.max(all.length() - sinceStop.get(), 0);
+        String before = all.substring(0, stoppedAt);
+        String after = all.substring(stoppedAt);
+        Shutdown shutdown = Shutdown.FAILED;
+        if (wasKilled || status == 0 && !wasStopping) {
+            shutdown = Shutdown.of(0, null, before, after);
+        } else if (wasStopping) {
+            shutdown = Shutdown.of(status, stopStatus, before, after);
+        }
         if (shutdown == Shutdown.CLEAN) {
             return null;
         }
         String lines = lastLines();
-        exitSummary = "the command has exited with status " + status + (wasStopping ? " after SIGTERM" : "")
+        String expectation = stopStatus == null ? "" : " (its stopStatus is " + stopStatus + ")";
+        exitSummary = "the command has exited with status " + status
+                + (wasStopping ? " after SIGTERM" + expectation : "")
                 + (lines.isEmpty() ? ", and has printed nothing" : "");
         String text = lines.isEmpty() ? exitSummary : exitSummary + ". Its last output:\n" + lines;
         if (shutdown == Shutdown.DOUBTFUL) {
-            Controls.warn("an application may have failed: " + text);
+            String reason = Shutdown.printedException(before, after)
+                    .map(line -> "It has printed this exception: " + supervisor.redact(line, why -> "(omitted)"))
+                    .orElse("If it always stops with this status, set stopStatus.");
+            Controls.warn("an application may have failed: " + text + "\n" + reason);
         }
         return shutdown == Shutdown.FAILED ? new ApplicationException(text) : null;
     }

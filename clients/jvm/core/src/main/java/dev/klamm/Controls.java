@@ -188,6 +188,16 @@ public abstract class Controls {
         call("wait", "group", group, "topic", topic, "members", members);
     }
 
+    /** Waits like {@link #awaitMembers(String, int)}, but also counts members that the test has killed. */
+    public void awaitMembersEvenIfDisconnected(String group, int members) {
+        call("wait", "group", group, "members", members, "disconnected_ok", true);
+    }
+
+    /** Waits until a group has no members. It need not exist, even if its name looks like a typo. */
+    public void awaitEmptyOrMissingGroup(String group) {
+        call("wait", "group", group, "members", 0, "missing_ok", true);
+    }
+
     /** Waits until at most so many records follow the committed offsets of a group. */
     public void awaitLag(String group, long lag) {
         awaitLag(group, null, lag);
@@ -208,6 +218,11 @@ public abstract class Controls {
 
     public void awaitRecords(String topic, int partition, long records) {
         call("wait", "topic", topic, "partition", partition, "records", records);
+    }
+
+    /** Throws a {@link ControlException} if a topic has more committed records. A missing topic has none. */
+    public void checkMaxRecords(String topic, long records) {
+        call("wait", "topic", topic, "max_records", records);
     }
 
     /** The committed records, by partition and offset. */
@@ -310,6 +325,10 @@ public abstract class Controls {
             }
             call("note", "text", line, "is_cause", isCause); // klamm 0.2 lacks output and has_ended
         }
+    }
+
+    List<String> groupsLeftUnasked(long sinceMs) {
+        return rows("events", "unasked_since", sinceMs).stream().map(row -> Json.string(row, "group")).toList();
     }
 
     String redact(String output) {

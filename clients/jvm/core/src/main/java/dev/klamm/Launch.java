@@ -6,6 +6,7 @@ import java.util.concurrent.CompletableFuture;
 abstract class Launch {
     /** Completes when the run is over, and the timeline and the waits know how it has ended. */
     final CompletableFuture<Void> ended = new CompletableFuture<>();
+    final long startedMs = System.currentTimeMillis();
     volatile boolean isStopping;
     /** Whether the task has returned or the command has exited. Recording how it has ended takes a little longer. */
     volatile boolean isEnding;

@@ -22,6 +22,7 @@ final class Supervisor {
     private final Map<Application, ApplicationException> crashes = new LinkedHashMap<>();
     private final List<CompletableFuture<?>> waits = new ArrayList<>();
     private boolean isClosed;
+    private volatile long lastEndMs;
 
     Supervisor(Controls controls) {
         this.controls = controls;
@@ -73,6 +74,20 @@ final class Supervisor {
             return fallback.apply(isOlder
                     ? "klamm is older than this package, and cannot hide secrets: upgrade it"
                     : "the cluster could not hide its secrets");
+        }
+    }
+
+    /** Notes that an application has ended, which explains the departures of consumers until now. */
+    void ended() {
+        lastEndMs = System.currentTimeMillis();
+    }
+
+    /** Returns the groups that a consumer of the application has left unasked since that time. */
+    List<String> groupsLeftUnasked(long sinceMs) {
+        try {
+            return controls.groupsLeftUnasked(Math.max(sinceMs, lastEndMs));
+        } catch (KlammException | IllegalStateException error) {
+            return List.of(); // Apache Kafka, an older klamm and a stopped cluster cannot tell
         }
     }
 

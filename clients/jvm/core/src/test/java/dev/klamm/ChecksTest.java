@@ -11,6 +11,8 @@ import java.io.IOException;
 import java.net.Socket;
 import java.net.SocketTimeoutException;
 import java.nio.ByteBuffer;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
@@ -60,6 +62,7 @@ class ChecksTest {
         // Each condition holds for 0, and does not hold for 1.
         Map<String, BiConsumer<Controls, Integer>> conditions = Map.ofEntries(
                 entry("wait.group wait.members", (c, n) -> c.awaitMembers("billing", n)),
+                entry("wait.disconnected_ok", (c, n) -> c.awaitMembersEvenIfDisconnected("billing", n)),
                 entry("wait.lag", (c, n) -> c.awaitLag("billing", 1 - n)),
                 entry("wait.topic", (c, n) -> c.awaitLag("billing", n == 0 ? "empty" : "orders", 0)),
                 entry("wait.records", (c, n) -> c.awaitRecords("orders", 1 + n)),
@@ -76,6 +79,9 @@ class ChecksTest {
             Executable wrong = () -> condition.accept(klamm.within(Duration.ofMillis(100)), 1);
             assertEquals(408, assertThrows(ControlException.class, wrong, name).status(), name);
         });
+        assertEquals("", printedBy(() -> klamm.awaitEmptyOrMissingGroup("absent")), "wait.missing_ok");
+        klamm.checkMaxRecords("orders-dlq", 0);
+        assertThrows(ControlException.class, () -> klamm.checkMaxRecords("orders", 0), "wait.max_records");
     }
 
     @Test
@@ -143,14 +149,42 @@ class ChecksTest {
 
     @Test
     @DisabledOnOs(OS.WINDOWS)
+    void theSharedTableOfShutdowns() throws IOException, InterruptedException {
+        Path folder = Path.of("../../go/testdata");
+        for (Map<String, Object> each : Json.objects(Json.parse(Files.readString(folder.resolve("shutdowns.json"))))) {
+            Command command = Command.of("sh", "shutdown.sh", Json.string(each, "before"), Json.string(each, "after"),
+                    each.get("status").toString()).directory(folder);
+            if (each.get("expected") instanceof Number expected) {
+                command = command.stopStatus(expected.intValue());
+            }
+            assertEquals(each.get("verdict"), verdictOfStop(klamm.run(command)), Json.string(each, "name"));
+        }
+    }
+
+    @Test
+    @DisabledOnOs(OS.WINDOWS)
+    void aConsumerThatHasLeftBeforeTheStopGetsAWarning() throws InterruptedException {
+        klamm.produce(Batch.to("orders").value("tea"));
+        String script = "\"$KLAMM_EXECUTABLE\" consume orders --group leaving --from-beginning -n 1; "
+                + "echo ready; exec sleep 300";
+        assertEquals("doubtful", verdictOfStop(klamm.run(Command.of("sh", "-c", script))));
+    }
+
+    private static String verdictOfStop(Application application) throws InterruptedException {
+        while (application.isRunning() && !application.output().contains("ready")) {
+            Thread.sleep(2);
+        }
+        try {
+            return printedBy(() -> application.stop(PATIENT)).contains("may have failed") ? "doubtful" : "clean";
+        } catch (ApplicationException crash) {
+            return "failed";
+        }
+    }
+
+    @Test
+    @DisabledOnOs(OS.WINDOWS)
     void aCommandThatFailsDuringItsShutdownHasCrashed() throws InterruptedException {
-        for (String action : List.of("'exit 0'", "'exit 143'", "'exit 241'", "-")) {
-            trapping(action).stop(PATIENT);
-        }
-        for (String action : List.of("'echo signal: terminated; exit 1'", "'echo Exception in thread x; exit 143'")) {
-            assertTrue(printedBy(trapping(action)::stop).contains("may have failed"), action);
-        }
-        assertFails(ApplicationException.class, "status 1 after SIGTERM", trapping("'exit 1'")::stop);
+        assertFails(ApplicationException.class, "status 1 after SIGTERM", trapping("'echo panic: x; exit 1'")::stop);
         assertFails(ApplicationException.class, "status 137 after SIGTERM", trapping("'kill -KILL $$'")::stop);
     }
 
