@@ -44,6 +44,7 @@ _EXPECTED: Final = {
     errors.UNKNOWN_TOPIC_OR_PARTITION, errors.CONCURRENT_TRANSACTIONS, errors.SECURITY_DISABLED,
 }  # fmt: skip
 """Error codes that are normal during cleanup, and so do not count towards giving up on an API."""
+_TOPIC_IS_GONE: Final = (errors.NONE, errors.UNKNOWN_TOPIC_OR_PARTITION, errors.INVALID_TOPIC_EXCEPTION)
 _LISTINGS: Final = ("DescribeAcls", "DescribeClientQuotas", "ListGroups", "ListTransactions")
 """The APIs that list resources. For these, CLUSTER_AUTHORIZATION_FAILED does not count as a cleanup failure."""
 _waited_in_vain: set[tuple[str, str]] = set()
@@ -56,6 +57,10 @@ class _Missing(Exception):
 
 class _Broken(Exception):
     """The cleanup has given up on an API, because its requests keep failing."""
+
+
+_LISTING_FAILURES: Final = (OSError, ProtocolError, KafkaError, _Missing, _Broken)
+"""If a listing raises one of these, the cleanup uses the names that the guard has seen in the run's requests."""
 
 
 def clean_up(server: Server) -> str:
@@ -206,7 +211,13 @@ class _Cleanup:
 
     def _look(self) -> Iterator[str]:
         # The bootstrap address serves as well as a single broker's advertised one, so that is not worth a long wait.
-        self._server.look(_TIMEOUT_S if len(self._server.brokers) > 1 else _PAUSE_S)
+        timeout_s = _TIMEOUT_S if len(self._server.brokers) > 1 else _PAUSE_S
+        try:
+            self._server.look(timeout_s)
+        except _LISTING_FAILURES:
+            # If only Metadata fails, the known addresses will do. ApiVersions raises if the whole server is down.
+            self._client.close()
+            self._client.versions()
         yield from ()
 
     def _acls(self) -> Iterator[str]:
@@ -232,7 +243,7 @@ class _Cleanup:
         """
         states = ["Ongoing", "PrepareCommit", "PrepareAbort"]
         names = self._ended.transactional_ids
-        with suppress(_Missing, _Broken):  # without this API, each id gets a new producer
+        with suppress(*_LISTING_FAILURES):  # without the list, each id gets a new producer
             response = self._call("ListTransactions", state_filters=states, producer_id_filters=[])
             if not response.error_code:
                 names &= {row.transactional_id for row in response.transaction_states}
@@ -245,7 +256,7 @@ class _Cleanup:
     def _groups(self) -> Iterator[str]:
         try:
             response = self._call("ListGroups")
-        except (_Missing, _Broken):
+        except _LISTING_FAILURES:
             groups = dict.fromkeys(sorted(self._ended.groups), "")
         else:
             if response.error_code and response.error_code != errors.CLUSTER_AUTHORIZATION_FAILED:
@@ -311,7 +322,7 @@ class _Cleanup:
     def _share_states(self) -> Iterator[str]:
         states = self._ended.share_states
         if states:
-            self._call("Metadata", topics=None, allow_auto_topic_creation=False)  # the guard learns the ids
+            self._topic_names()  # the guard learns the ids
         for group, topic_id, partition in sorted(states):
             yield f"share state of {group}"
             topics = [{"topic_id": topic_id, "partitions": [{"partition": partition}]}]
@@ -321,13 +332,21 @@ class _Cleanup:
                 if error_codes(response) & set(_NOT_YET):
                     states.add((group, topic_id, partition))
 
+    def _topic_names(self) -> list[str]:
+        """Return the run's topics that the server lists, or else all that may still exist."""
+        try:
+            rows = self._call("Metadata", topics=None, allow_auto_topic_creation=False).topics
+        except _LISTING_FAILURES:
+            return sorted(self._ended.topics)
+        return [row.name for row in rows if self._owns(row.name)]
+
     def _topics(self) -> Iterator[str]:
-        rows = self._call("Metadata", topics=None, allow_auto_topic_creation=False).topics
-        names = [row.name for row in rows if self._owns(row.name)]
+        names = self._topic_names()
         yield from (f"topic {name}" for name in names)
         for at in range(0, len(names), _TOPICS_A_REQUEST):
             part = names[at : at + _TOPICS_A_REQUEST]
             topics = [{"name": name} for name in part]
             response = self._call("DeleteTopics", topic_names=part, topics=topics, timeout_ms=15000)
+            self._ended.topics -= {row.name for row in response.responses if row.error_code in _TOPIC_IS_GONE}
             if error_codes(response) & {errors.TOPIC_DELETION_DISABLED, errors.TOPIC_AUTHORIZATION_FAILED}:
                 self._failures += 1

@@ -90,7 +90,9 @@ class Guard:
         """The (group, topic id, partition) of each share state that the run wrote directly to the share coordinator."""
         self.transactional_ids: set[str] = set()
         self.groups: set[str] = set()
-        """The groups that the run may have created. The cleanup uses them if the server lacks ListGroups."""
+        """The groups that the run may have created. The cleanup uses them if it cannot list groups."""
+        self.topics: set[str] = set()
+        """The topics that the run may have created. The cleanup uses them if it cannot list topics."""
         self._topic_ids: set[bytes] = set()
         self._fetch_sessions = {0}
         self._added_groups: set[tuple[str, int, int, str]] = set()
@@ -134,6 +136,8 @@ class Guard:
             raise Refused("could create a topic, which the kit may be unable to delete")
         if kind == "a group":
             self.groups.update(filter(None, names))
+        elif kind == "a topic":
+            self.topics.update(filter(None, names))
 
     def _topics(self, rows: Iterable[Any]) -> None:
         for row in rows:

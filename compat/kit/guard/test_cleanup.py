@@ -5,7 +5,7 @@ import pytest
 from compat.harness.external import ExternalTarget
 from compat.harness.waiting import wait_until
 from compat.kit.guard import cleanup
-from compat.kit.guard.client import Client, error_codes
+from compat.kit.guard.client import Client, Server, error_codes
 from klamm.testing import Cluster
 
 
@@ -50,3 +50,19 @@ def test_only_the_first_cleanup_waits_for_a_coordinator_in_vain(cluster, monkeyp
         monkeypatch.setattr(cleanup, "_COORDINATOR_S_MAX", limit_s)
         with pytest.raises(RuntimeError, match="the coordinator for DeleteGroups stays unavailable"):
             with_a_group(cluster).stop()
+
+
+@pytest.mark.parametrize("api", ["Metadata", "ListGroups", "ListTransactions"])
+def test_what_cannot_be_listed_is_deleted_by_name(cluster, api):
+    cluster.create_topic("bystander")
+    target = with_a_group(cluster)
+    with Client(target.server) as client:
+        topics = [
+            {"name": target.server.guard.prefix + end, "num_partitions": 1, "replication_factor": 1} for end in "ab"
+        ]
+        client.call("CreateTopics", topics=topics, timeout_ms=30000)
+    with cluster.fault("lose_request", times=0, api=api):
+        target.stop()
+    assert cluster.topics() == ["bystander"]
+    with Client(Server(cluster.bootstrap_servers, None)) as client:
+        assert client.call("ListGroups").groups == []
