@@ -169,9 +169,9 @@ class CaseLoop:
         for stage in case_order.in_order(cases):
             self._run_stage(runner, stage, allowances, show)
             if runner.outage:
-                case, others = runner.outage
+                case, others, request = runner.outage
                 self._broken[case] = f"{pair.left.name} was gone after this case; the rest was not asked"
-                self._causes.add_outage(case, others)
+                self._causes.add_outage(case, others, request)
                 break
 
     def _run_stage(

@@ -14,7 +14,7 @@ from compat.harness.external import ExternalTarget
 from compat.harness.wait_history import WaitHistory
 from compat.kit.case_comparison import CaseResult, run_case
 from compat.kit.differential.cases import CaseFunction
-from compat.kit.differential.overlap import Overlap
+from compat.kit.differential.overlap import Overlap, Request
 from compat.kit.differential.plan import SILENCES_MAX, Plan
 from compat.kit.differential.step import SILENT, Skipped
 from compat.kit.pairs import Pair
@@ -23,11 +23,13 @@ from compat.kit.pairs import Pair
 class Outage(NamedTuple):
     """Records that the tested server went down and stayed down during the test case `case`.
 
-    `others` are the cases that were running at the same time.
+    `others` are the cases that were running at the same time. `request` is the case's first request that got no
+    response, if that is known.
     """
 
     case: str
     others: Sequence[str]
+    request: Request | None
 
 
 class Attempt(NamedTuple):
@@ -117,9 +119,10 @@ class CaseRunner:
         if len(plans) != 1:
             return self._overlapped(plans, on_result)
         ((name, plan),) = plans.items()
-        result = self._run_one(name, plan, Overlap())
+        overlap = Overlap()
+        result = self._run_one(name, plan, overlap)
         if not self._is_there(may_restart=True):
-            self.outage = Outage(name, ())
+            self.outage = self._outage(overlap, [name])
         on_result(result)
         return {name: result}
 
@@ -143,8 +146,13 @@ class CaseRunner:
         overlap.run(plans, run_one, collect)
         # If the server comes back, the caller runs the missing cases one by one, which shows the one that crashes it.
         if interrupted and not self._is_there(may_restart=True):
-            suspects = [*overlap.turns(self._pair.left).unanswered_cases(), *interrupted]
-            case = next(name for name in suspects if name in interrupted)
-            self.outage = Outage(case, sorted(interrupted.keys() - {case}))
-            results[case] = interrupted[case]
+            self.outage = self._outage(overlap, list(interrupted))
+            results[self.outage.case] = interrupted[self.outage.case]
         return results
+
+    def _outage(self, overlap: Overlap, interrupted: Sequence[str]) -> Outage:
+        """Attribute an outage to the interrupted case that sent the first unanswered request."""
+        unanswered = overlap.turns(self._pair.left).unanswered()
+        request = next((each for each in unanswered if each.case in interrupted), None)
+        case = request.case if request else interrupted[0]
+        return Outage(case, sorted(set(interrupted) - {case}), request)

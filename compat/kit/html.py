@@ -166,7 +166,7 @@ def _use_cell(report: Report, cell: UseCell | None) -> str:
 
 
 def _verdict_cell(report: Report, cell: Cell, evidence: str = "") -> str:
-    details = f"<br><small>{escape(', '.join(cell['missing']))}</small>" if cell["missing"] else ""
+    details = f"<br><small>{escape(', '.join(text.missing_apis(cell)))}</small>" if cell["missing"] else ""
     details += f"<br><small>{evidence}</small>" if evidence else ""
     links = _links(text.cause_numbers(report, cell))
     return f'<td class="{_CLASSES.get(cell["verdict"], "none")}">{cell["verdict"]} {links}{details}</td>'

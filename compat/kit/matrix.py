@@ -237,7 +237,7 @@ class Matrix:
         is_tested = all(self._ordinary_steps[feature] for feature in features)
         verdict = NOT_ADVERTISED if missing else BROKEN if causes else WORKS if is_tested else NOT_TESTED
         beyond_a_run = {one.cause for one in harmful if not one.would_fail_a_run}
-        return {
+        cell: UseCell = {
             "verdict": verdict,
             "missing": missing,
             "causes": causes,
@@ -245,6 +245,9 @@ class Matrix:
             "refutable": [cause for cause in causes if cause not in beyond_a_run],
             "tolerated": sorted({one.cause for one in met} - {one.cause for one in harmful}),
         }
+        if versions := {api: span for api, span in client["versions"].items() if api in missing and api in advertised}:
+            cell["needed_versions"] = versions
+        return cell
 
     def _applies(self, finding: _Seen, version: int) -> bool:
         """Return whether a difference that was found in one version of an API would affect a client using `version`."""

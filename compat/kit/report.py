@@ -188,6 +188,8 @@ class Cell(HasCauses):
     verdict: str
     missing: list[str]
     """The required APIs that the server lacks."""
+    needed_versions: NotRequired[dict[str, list[int]]]
+    """A client's lowest and highest version of each API in `missing` that the server has only in other versions."""
 
 
 class FeatureRow(Cell):

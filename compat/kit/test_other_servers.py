@@ -539,6 +539,7 @@ def test_a_case_runs_while_another_waits_and_a_crash_names_its_own_case(tmp_path
         ("server/gone", "metadata.describe_cluster"),
         ("DescribeCluster/closed", "metadata.describe_cluster"),
     ]
+    assert "The first request without a response was DescribeCluster v" in report["causes"][0]["summary"]
 
 
 def test_an_api_that_always_fails_costs_one_timeout_for_each_run(tmp_path):

@@ -234,9 +234,15 @@ def cause_numbers(report: Report, cell: HasCauses) -> list[int]:
     return sorted({causes[cause][0] for cause in cell["causes"]})
 
 
+def missing_apis(cell: Cell) -> list[str]:
+    """Name the APIs that a cell lacks, with the needed versions if the server has only others."""
+    needed = {api: range(low, high + 1) for api, (low, high) in cell.get("needed_versions", {}).items()}
+    return [version_ranges({api: needed[api]}) if api in needed else api for api in cell["missing"]]
+
+
 def _matrix_cell(report: Report, cell: Cell, *, is_brief: bool = False) -> str:
     numbers = cause_numbers(report, cell)
-    details = cell["missing"] or [f"#{number}" for number in numbers]
+    details = missing_apis(cell) or [f"#{number}" for number in numbers]
     if is_brief:
         details = details[:1] if cell["missing"] else details[:2]
         return f"no {details[0]}" if cell["missing"] else f"{cell['verdict']} {' '.join(details)}".strip()

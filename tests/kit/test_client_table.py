@@ -7,7 +7,7 @@ import pytest
 
 from compat.clients import uses
 from compat.harness.access import Access, accepts_repeated_nonce
-from compat.kit import library_runs
+from compat.kit import library_runs, text
 from compat.kit.case_comparison import CaseResult
 from compat.kit.differential.recorded import RecordedKafka
 from compat.kit.differential.step import CLOSED, STOPPED, Sent, Step
@@ -101,6 +101,11 @@ def test_a_recorded_batch_concerns_only_its_own_client():
 def test_kafka_go_needs_an_old_join_group_version():
     shown = cells(GROUP, advertised=ALL_VERSIONS | {"JoinGroup": (3, 9)})
     assert {client: cell["missing"] for client, cell in shown.items() if cell["missing"]} == {"kafka-go": ["JoinGroup"]}
+
+
+def test_a_missing_version_is_named():
+    shown = cells(GROUP, advertised=ALL_VERSIONS | {"FindCoordinator": (3, 6)})
+    assert text.missing_apis(shown["librdkafka"]) == ["FindCoordinator v0-2"]
 
 
 def test_franz_go_produces_without_init_producer_id():

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 T = TypeVar("T")
 
@@ -36,6 +36,15 @@ _CASES_MAX: Final = 64
 _POLL_S: Final = 0.02
 
 
+class Request(NamedTuple):
+    """A request that has had its turn. `number` counts all requests to one server."""
+
+    number: int
+    case: str
+    api: str
+    version: int
+
+
 class Turns:
     """Makes concurrent test cases take turns sending requests to one server, in first-come, first-served order."""
 
@@ -43,11 +52,11 @@ class Turns:
         self._changed = threading.Condition()
         self.queue: deque[object] = deque()
         self._count, self._free_at = 0, 0.0
-        self._unanswered: deque[tuple[int, str, str]] = deque()
-        """The requests sent after the last one that got a response, each as (serial number, test case, API)."""
+        self._unanswered: deque[Request] = deque()
+        """The requests sent after the last one that got a response."""
 
     @contextmanager
-    def take(self, case: str, api: str, *, awaits_response: bool = True) -> Iterator[None]:
+    def take(self, case: str, api: str, version: int, *, awaits_response: bool = True) -> Iterator[None]:
         """Wait until it is this case's turn to send a request.
 
         The `with` block must send exactly one request, and must raise an exception if the response does not arrive.
@@ -57,11 +66,11 @@ class Turns:
             while (remaining_s := self._free_at - time.monotonic()) > 0 or self.queue[0] is not ticket:
                 self._changed.wait(remaining_s if self.queue[0] is ticket else None)
             self.queue.popleft()
-            if self._free_at and self._unanswered[-1][2] in _MAY_WAIT:  # the previous turn has expired
+            if self._free_at and self._unanswered[-1].api in _MAY_WAIT:  # the previous turn has expired
                 self._unanswered.pop()
             number = self._count = self._count + 1
             self._free_at = time.monotonic() + _TURN_S
-            self._unanswered.append((number, case, api))
+            self._unanswered.append(Request(number, case, api, version))
             self._changed.notify_all()
         is_answered = False
         try:
@@ -69,18 +78,18 @@ class Turns:
             is_answered = awaits_response
         finally:
             with self._changed:
-                while is_answered and self._unanswered and self._unanswered[0][0] <= number:
+                while is_answered and self._unanswered and self._unanswered[0].number <= number:
                     self._unanswered.popleft()
                 if number == self._count:
                     self._free_at = 0.0
                     self._changed.notify_all()
 
-    def unanswered_cases(self) -> list[str]:
-        """Return the case of each request that was sent after the most recent answered one, oldest first.
+    def unanswered(self) -> list[Request]:
+        """Return the requests that were sent after the most recent answered one, oldest first.
 
-        If the server has crashed, the first case in the list is the likely cause.
+        If the server has crashed, the first one is the likely cause.
         """
-        return [case for _, case, _ in list(self._unanswered)]
+        return list(self._unanswered)
 
 
 class Overlap:

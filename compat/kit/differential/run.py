@@ -172,7 +172,7 @@ class Peer:
     def send(self, cls: type[Message], version: int, **values: Any) -> int:
         """Build a request from `values`, and send it without waiting. Return the number to pass to `receive`."""
         sent = self._run.prepare(self._name(cls), cls, version, values, self._plan)
-        with self._run.turn(sent.api, awaits_response=False):
+        with self._run.turn(sent.api, sent.version, awaits_response=False):
             number = self.wire().send(sent.request, sent.version)
         self._pending[number] = sent
         return number
@@ -218,7 +218,7 @@ class Peer:
         return answer
 
     def _ask_once(self, sent: Sent, response: type[Message]) -> Any:
-        with self._run.turn(sent.api):
+        with self._run.turn(sent.api, sent.version):
             return self.wire().ask(sent.request, sent.version, response)
 
     def _record(self, sent: Sent, version: int, note: str, show: Show | None, wait: Callable[[], Any]) -> Any:
@@ -353,14 +353,14 @@ class Run:
         self.last_sent, self.last_response = Sent(api, nearest, fit(cls, nearest, **values), own), None
         return self.last_sent
 
-    def turn(self, api: str, *, awaits_response: bool = True) -> AbstractContextManager[None]:
+    def turn(self, api: str, version: int, *, awaits_response: bool = True) -> AbstractContextManager[None]:
         """Return a context manager that waits for this case's turn to send, as concurrent cases share the server."""
         overlap = self.plan.overlap
         if overlap is None:
             return nullcontext()
         if overlap.is_stopped:
             raise CaseEnded
-        return overlap.turns(self.target).take(self.case, api, awaits_response=awaits_response)
+        return overlap.turns(self.target).take(self.case, api, version, awaits_response=awaits_response)
 
     def note_response(self, sent: Sent, response: Message | Json) -> None:
         """Remember the latest request and its response. If the case then fails, the report shows them as the cause."""
@@ -677,7 +677,8 @@ class Run:
     def raw(self, note: str, data: bytes, *, half_close: bool = False, wait_s: float = 2.0) -> list[bytes]:
         """Send bytes on a new connection. Record the frames that come back, and whether the server closes it."""
         self.bypass_guard("malformed requests")
-        frames, end = exchange_bytes(self.target.bootstrap, data, half_close, wait_s)
+        with self.turn("frame", 0, awaits_response=False):
+            frames, end = exchange_bytes(self.target.bootstrap, data, half_close, wait_s)
         self.last_sent = self.last_response = None
         self.record("frame", 0, note, {"frames": [frame.hex() for frame in frames], "then": end})
         return frames

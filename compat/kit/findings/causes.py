@@ -12,6 +12,7 @@ from typing import Final
 
 from compat.harness.external import ExternalTarget
 from compat.kit.differential.comparing import Difference
+from compat.kit.differential.overlap import Request
 from compat.kit.findings import record_sets
 from compat.kit.findings.grades import Grade, rank
 from compat.kit.findings.judge import Finding
@@ -175,14 +176,20 @@ class Causes:
             effect = "Clients only display them. The JSON report lists them under texts."
             self._of_the_server.append(cause_row(WORDING, Grade.COSMETIC, summary, effect, example, command))
 
-    def add_outage(self, case: str, others: Sequence[str] = ()) -> None:
-        """Report that the server stopped responding during `case`. `others` are the cases that ran concurrently."""
+    def add_outage(self, case: str, others: Sequence[str] = (), request: Request | None = None) -> None:
+        """Report that the server stopped responding during `case`.
+
+        `others` are the cases that ran concurrently, and `request` is the first one that got no response.
+        """
         summary = f"The server stopped responding during the case {case}."
         example: Example = {"case": case, "api": "ApiVersions", "target": "no response", "reference": "responds"}
         command = f"{self._rerun} --no-suites --only {shlex.quote(case)}"
         effect = f"A client can bring the server down. To run the remaining cases, add --skip {shlex.quote(case)}."
+        if request and request.api != "frame":  # raw bytes have no API, and many of them never get a response
+            summary += f" The first request without a response was {request.api} v{request.version}."
+            example |= {"api": request.api, "version": request.version}
         if others:
-            effect += f" It sent the first request that got no response, while {len(others)} more had not finished."
+            effect += f" Other cases that had not finished: {len(others)}."
         self._of_the_server.append(cause_row(OUTAGE, Grade.SERIOUS, summary, effect, example, command))
 
     def _command(self, finding: Finding) -> str:

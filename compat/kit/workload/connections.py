@@ -78,6 +78,15 @@ class Context:
         low, high = self.versions.get(api, (0, -1))
         return high >= version and low <= max(_NEWEST.get(api, high), version)
 
+    def describe_missing(self, api: str, version: int) -> str:
+        """Say what the server lacks, for arguments with which `supports` has returned False."""
+        if api not in self.versions:
+            return f"the server does not advertise {api}"
+        low, high = self.versions[api]
+        if high < version:
+            return f"the server does not advertise {api} v{version} or later"
+        return f"the workload needs {api} v{_NEWEST[api]} or earlier, but the server's versions begin with v{low}"
+
 
 class Topic(NamedTuple):
     """A topic of the workload. `topic_id` is all zeros if the server has no topic ids."""
@@ -94,6 +103,7 @@ class Pending(NamedTuple):
     api: str
     version: int
     number: int
+    sent_s: float
 
 
 class Connections:
@@ -116,6 +126,8 @@ class Connections:
         self.disturbed_s = -math.inf
         self.working_apis: set[str] = set()
         """The APIs for which this client has had a response without an error."""
+        self.unanswered: Pending | None = None
+        """The first request that got no response since this client's latest response."""
 
     def cut(self) -> None:
         """Close all connections, even with requests in flight. The next request opens a new one."""
@@ -134,16 +146,20 @@ class Connections:
         if broker not in self._clients:
             self._clients[broker] = Client(server, self._name, self.timeout_s, broker)
         try:
-            return Pending(self._clients[broker], api, version, self._clients[broker].send(request, version))
+            number = self._clients[broker].send(request, version)
         except (OSError, ProtocolError, KafkaError) as error:
             raise self._no_response(api, error) from None
+        return Pending(self._clients[broker], api, version, number, time.monotonic())
 
     def receive(self, pending: Pending) -> Any:
         """Wait for a response. The caller must check its error codes."""
         try:
-            return pending.client.receive(message_class(f"{pending.api}Response"), pending.version, pending.number)
+            response = pending.client.receive(message_class(f"{pending.api}Response"), pending.version, pending.number)
         except (OSError, ProtocolError, KafkaError) as error:
+            self.unanswered = self.unanswered or pending
             raise self._no_response(pending.api, error) from None
+        self.unanswered = None
+        return response
 
     def _no_response(self, api: str, error: Exception) -> Failure:
         failure = self.failure(api, None, f"got no valid response ({error})")

@@ -133,7 +133,7 @@ def _obstacle(check: Check, context: Context) -> str:
         return f"the server's {SWEEP_SETTING} is longer than the kit waits"
     for api, _, version in (each.partition(":") for each in check.apis.split()):
         if not context.supports(api, int(version or 0)):
-            return f"the server does not advertise {api}{version and ' v'}{version}"
+            return context.describe_missing(api, int(version or 0))
     return ""
 
 

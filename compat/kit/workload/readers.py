@@ -111,13 +111,14 @@ class LogReader:
     def last_fetch(self, write: Write) -> Event:
         """Describe where this consumer is stuck in the partition of `write`, a record that it has failed to read.
 
-        The text has the fetch offset and the high watermark, and becomes part of the report about the missing record.
+        The text has what a real consumer needs to repeat the stall, and becomes part of the report.
         """
         partition = write.partition or 0
         mode = "read_committed" if self._is_committed else "read_uncommitted"
         return now(
             f"{self._name} gets nothing at offset {self.checker.positions[partition]} in partition {partition} with "
-            f"{mode}; the high watermark is {self.high_watermarks.get(partition, 'unknown')}"
+            f"{mode} and partition_max_bytes={self._size_bytes}; "
+            f"the high watermark is {self.high_watermarks.get(partition, 'unknown')}"
         )
 
 

@@ -54,6 +54,8 @@ def add_checks(
     causes = [row for kind in Kind if (row := _cause(kind, outcome, rerun))]
     if outcome.is_server_gone:
         summary, effect = "The server stopped responding under load.", "Ordinary clients can bring the server down."
+        if requests := _unanswered_requests(outcome):
+            effect += f" These requests got no response, oldest first: {', '.join(requests)}."
         example: Example = {"case": ALL_CHECKS, "api": "ApiVersions", "target": "no response", "reference": "responds"}
         causes.append(cause_row(OUTAGE, Grade.SERIOUS, summary, effect, example, f"{rerun} --only '{ALL_CHECKS}'"))
     report["causes"][:0] = causes
@@ -85,6 +87,13 @@ def _run(report: Report, wanted: PairSpec, names: Sequence[str], restart: str, n
             raise
         report["broken"][SETUP if outcome is None else CLEANUP] = one_line(str(error))
     return outcome or Outcome({name: CheckRun(gap="the workload could not start") for name in names})
+
+
+def _unanswered_requests(outcome: Outcome) -> list[str]:
+    """Name the API versions that the clients were waiting for when the server went down."""
+    pending = [worker.unanswered for run in outcome.checks.values() for worker in run.workers if worker.unanswered]
+    pending.sort(key=lambda request: request.sent_s)
+    return list(dict.fromkeys(f"{request.api} v{request.version}" for request in pending))
 
 
 def _cause_id(kind: Kind) -> str:

@@ -5,6 +5,7 @@ The server is klamm. A bug is a function that changes its requests or responses 
 
 import itertools
 import json
+import re
 import time
 from contextlib import contextmanager
 from xml.etree import ElementTree
@@ -199,6 +200,8 @@ def test_a_bug_is_a_serious_cause_with_a_history(run, plant, capsys, bug, check,
     found = {each["id"]: each for each in report["causes"]}[f"load/{cause}"]
     assert (status, found["grade"], found["cases"]) == (1, "serious", [f"load.{check}"])
     assert 2 <= len(found["history"]) <= 16
+    if cause == "blocked-reader":
+        assert "partition_max_bytes=" in found["history"][-1]
     assert found["history"][0] in capsys.readouterr().out
 
 
@@ -252,6 +255,7 @@ def test_a_server_that_crashes_under_load_fails_the_run(run, plant):
         plant(bug_in("Produce", every=20)(lambda request: target.kill()))
         status, report = run("load.writes", "--disposable", address=target.bootstrap)
     assert (status, [each["id"] for each in report["causes"]]) == (1, ["server/gone"])
+    assert re.search("got no response, oldest first: (Produce|Fetch|Metadata) v", report["causes"][0]["effect"])
 
 
 def test_an_anomaly_breaks_the_features_and_clients_that_depend_on_it(run, plant, tmp_path):

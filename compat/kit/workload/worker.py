@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from compat.history.anomalies import Event, Kind
 from compat.history.ledger import Ledger, now
 from compat.kit.guard.rules import Refused
-from compat.kit.workload.connections import Connections, Context, Failure, Topic
+from compat.kit.workload.connections import Connections, Context, Failure, Pending, Topic
 from compat.kit.workload.schedule import Cancelled
 from klamm.kproto import errors
 
@@ -71,6 +71,10 @@ class Worker(threading.Thread, ABC):
         if not self.gap or failure is None or failure.time_s < self._schedule.restart_ended_s:
             return False
         return failure.api in self._apis_before_restart and not failure.may_be_slowness
+
+    @property
+    def unanswered(self) -> Pending | None:
+        return self._connections.unanswered
 
     def note_restart(self) -> None:
         self._apis_before_restart = self._connections.working_apis.copy()
