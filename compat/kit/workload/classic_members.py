@@ -27,6 +27,13 @@ _VERSION_0: Final = bytes(2)
 """The two-byte version prefix of an encoded subscription or assignment."""
 
 
+class _NoAssignment(Failure):
+    """SyncGroup has succeeded without an assignment, as on servers that do not make a follower wait for its leader."""
+
+    def __init__(self) -> None:
+        super().__init__("SyncGroup", None, "returned no assignment")
+
+
 class _ClassicMember(Worker):
     """Base class that implements JoinGroup, SyncGroup, Heartbeat and LeaveGroup for one member.
 
@@ -91,7 +98,7 @@ class _ClassicMember(Worker):
             protocol_type="consumer", protocol_name="roundrobin",
         )  # fmt: skip
         if len(response.assignment or b"") <= len(_VERSION_0):
-            raise Failure("SyncGroup", None, "returned no assignment")
+            raise _NoAssignment
         own = ConsumerProtocolAssignment.decode_from(bytes(response.assignment), len(_VERSION_0), 0)[0]
         self._partitions = [each for topic in own.assigned_partitions for each in topic.partitions]
         self._size = int(bytes(own.user_data or b"0"))
@@ -240,6 +247,10 @@ class DyingMember(_ClassicMember, SingleTask):
         self.died = now(f"{self.name} died {self._death.value}; its session timeout is {self.session_s} s")
         self.has_joined = True
 
+    def is_listed_in(self, joined: Any) -> bool:
+        """Return whether another member's JoinGroup response shows that this member is in the group."""
+        return bool(self._id) and self._id in (joined.leader, *(each.member_id for each in joined.members))
+
 
 class Survivor(_ClassicMember, SingleTask):
     """A member that shares a group with a `DyingMember`, and checks that the coordinator removes the dead one."""
@@ -249,6 +260,9 @@ class Survivor(_ClassicMember, SingleTask):
     def __init__(self, scene: Scene, other: DyingMember) -> None:
         super().__init__(scene, other.name.replace("dying", "survivor"), other.group)
         self._other = other
+        self._is_synced = False
+        self._sees_other = False
+        """Whether the latest JoinGroup response listed the other member."""
 
     def _repeat(self) -> None:
         while not self._other.has_joined and self._other.is_alive():
@@ -264,12 +278,10 @@ class Survivor(_ClassicMember, SingleTask):
         while not (self._other.died and self._size == 1) and not self._other.gap:
             sent_s = time.monotonic()
             try:
-                if not self._size or not self._is_current():
-                    self._sync(self._join())
-                    held_since_s = math.inf
-                elif self._has_waited_in_vain(sent_s):
-                    self._report(f"a heartbeat of {self.name} succeeded, so the group still has both members")
+                if evidence := self._take_part(sent_s):
+                    self._report(evidence)
                     return
+                held_since_s = math.inf
             except Failure as failure:
                 failed_s = time.monotonic()
                 is_held = failure.code is None and failure.api != "Heartbeat" and failed_s - sent_s > self.session_s
@@ -282,13 +294,33 @@ class Survivor(_ClassicMember, SingleTask):
                 ):
                     self._report(f"{failure.api} of {self.name} is still waiting, although other requests are not")
                     return
-                if self._is_overdue(failed_s) and not is_held:
+                is_rebalancing = failure.code in _MUST_REJOIN
+                if self._is_overdue(failed_s) and not is_held and not is_rebalancing:
                     raise
                 self._schedule.pause(0.15)
                 self._schedule.wait_for_restart()
             if self._is_overdue(sent_s - self._patience_s):
                 raise Failure("JoinGroup", None, "did not lead to a stable group", is_timeout=True)
             self._schedule.pause(0.1)
+
+    def _take_part(self, now_s: float) -> str:
+        """Send a heartbeat, or rejoin if necessary. Return any evidence that the dead member has stayed too long."""
+        if self._is_synced and self._is_current():
+            has_both = self._size > 1 or self._sees_other
+            is_stable = self._joined_s < now_s - self._patience_s
+            if has_both and is_stable and self._has_waited_in_vain(now_s):
+                return f"a heartbeat of {self.name} succeeded, so the group still has both members"
+            return ""
+        self._is_synced = False
+        joined = self._join()
+        self._sees_other = self._other.is_listed_in(joined)
+        if self._other.died and self._sees_other and self._has_waited_in_vain(now_s):
+            return f"the JoinGroup response for {self.name} still lists the dead member"
+        # Joining again unasked would start another rebalance, which can renew the dead member's session.
+        with suppress(_NoAssignment):
+            self._sync(joined)
+        self._is_synced = True
+        return ""
 
     @property
     def _patience_s(self) -> float:
@@ -300,10 +332,10 @@ class Survivor(_ClassicMember, SingleTask):
     def _has_waited_in_vain(self, until_s: float) -> bool:
         """Return whether the coordinator is overdue, at the time `until_s`, in removing the member that crashed.
 
-        That is so if the session timeout plus `--timeout` has passed without a rebalance or a coordinator change, and
-        the server responds promptly.
+        That is so if the session timeout plus `--timeout` has passed without a coordinator change, and the server
+        responds promptly.
         """
-        is_steady = max(self._connections.disturbed_s, self._joined_s) < until_s - self._patience_s
+        is_steady = self._connections.disturbed_s < until_s - self._patience_s
         return self._is_overdue(until_s) and is_steady and self._is_server_quick()
 
     def _is_server_quick(self) -> bool:

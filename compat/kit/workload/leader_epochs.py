@@ -1,4 +1,7 @@
-"""Checks the leader epochs and leader addresses (KIP-951) that the server returns after a restart bumps the epoch."""
+"""Checks the leader epochs and leader addresses (KIP-951) that the server returns after a restart.
+
+A restart need not bump the epoch: many single-node servers always report 0. Consumers validate that epoch too.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +15,10 @@ from compat.kit.workload.connections import Failure
 from compat.kit.workload.producers import Producer
 from compat.kit.workload.readers import LogReader
 from compat.kit.workload.worker import Scene
+from klamm.kproto import errors
 
 _EARLIEST: Final = -2
+_WRONG_EPOCH: Final = (errors.FENCED_LEADER_EPOCH, errors.UNKNOWN_LEADER_EPOCH)
 
 
 class EpochObserver(Producer):
@@ -44,20 +49,48 @@ class EpochObserver(Producer):
         reader = LogReader(self.scene, self._connections, "a reader", is_committed=False)
         while self._connections.retrying(reader.fetch):
             pass
-        current_epochs, has_changed = self._connections.retrying(self._current_epochs), False
-        for partition in (each for each in self.partitions if reader.epochs[each]):
-            (first, first_described), (current, described) = self._first_epochs[partition], current_epochs[partition]
-            if 0 <= current < first:
+        current_epochs = self._connections.retrying(self._current_epochs)
+        with_epochs = [each for each in self.partitions if current_epochs[each][0] >= 0]
+        if not with_epochs:
+            self.gap = "the server has no leader epochs: Metadata returns -1"
+        elif not any(reader.epochs[each] for each in with_epochs):
+            self.gap = "no record could be read after the restart"
+        for partition in with_epochs:
+            first, first_described = self._first_epochs[partition]
+            current, described = current_epochs[partition]
+            if current < first:
                 self._ledger.report(Kind.WRONG_LEADER_EPOCH, [first_described, described].copy)
-            epoch, end = next(iter(reader.epochs[partition].items()))
-            if 0 <= epoch < current:
-                has_changed = True
-                read = now(f"the batches of partition {partition} have leader epoch {epoch} up to offset {end - 1}")
-                self._check_earliest(partition, epoch, [described, read])
-                self._check_end(partition, epoch, end, [described, read])
-                self._check_hints(partition, epoch)
-        if not has_changed:
-            self.gap = "the restart has changed no leader epoch, or the server has no leader epochs"
+            if 0 <= first < current:
+                self._check_hints(partition, first)
+            self._check_oldest_batches(partition, reader.epochs[partition], described)
+        if with_epochs:
+            self._check_fetch(with_epochs[0], current_epochs[with_epochs[0]][1])
+
+    def _check_oldest_batches(self, partition: int, end_offsets: dict[int, int], described: Event) -> None:
+        epoch, end = next(iter(end_offsets.items()), (-1, 0))
+        if epoch >= 0:  # consumers do not validate a position whose batch has no epoch
+            read = now(f"the batches of partition {partition} have leader epoch {epoch} up to offset {end - 1}")
+            self._check_earliest(partition, epoch, [described, read])
+            self._check_end(partition, epoch, end, [described, read])
+
+    def _check_fetch(self, partition: int, described: Event) -> None:
+        """Check that Fetch accepts the epoch from Metadata. Like a consumer, refresh that epoch before each retry."""
+
+        def fetch() -> None:
+            topics = self._fetch_topics(partition, self._current_epochs()[partition][0])
+            self._connections.call(self._connections.leader(partition), "Fetch", max_wait_ms=0, topics=topics)
+
+        try:
+            self._connections.retrying(fetch)
+        except Failure as failure:
+            if not (failure.code in _WRONG_EPOCH and failure.has_lasted):
+                raise
+            refused = now(f"for {self._schedule.timeout_s:g} s, {failure} although it had the epoch from Metadata")
+            self._ledger.report(Kind.WRONG_LEADER_EPOCH, [described, refused].copy)
+
+    def _fetch_topics(self, partition: int, epoch: int) -> list[dict[str, Any]]:
+        row = {"partition": partition, "current_leader_epoch": epoch, "partition_max_bytes": 1 << 20}
+        return [{"topic": self._topic.name, "topic_id": self._topic.topic_id, "partitions": [row]}]
 
     def _ask_leader(self, partition: int, api: str, **fields: Any) -> Any:
         connections = self._connections
@@ -96,10 +129,7 @@ class EpochObserver(Producer):
         """
         if not (self._context.supports("Fetch", 16) and any(self._topic.topic_id)):
             return
-        rows = [
-            {"partition": partition, "current_leader_epoch": old_epoch, "fetch_offset": 0, "partition_max_bytes": 1024}
-        ]
-        topics = [{"topic_id": self._topic.topic_id, "partitions": rows}]
+        topics = self._fetch_topics(partition, old_epoch)
         with suppress(Failure):
             sent = now(f"{self.name} sent a Fetch with the old leader epoch {old_epoch}")
             pending = self._connections.send(self._connections.leader(partition), "Fetch", max_wait_ms=0, topics=topics)

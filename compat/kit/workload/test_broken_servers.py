@@ -15,7 +15,7 @@ import pytest
 from compat.harness.targets import KlammTarget
 from compat.kit.guard.client import Client
 from compat.kit.guard.rules import api_of, structs
-from compat.kit.workload import classic_members, load
+from compat.kit.workload import checks, classic_members, load
 from compat.kit.workload.test_correct_servers import restart_command
 from klamm.cli.main import main
 from klamm.kproto import errors, records
@@ -250,6 +250,30 @@ def test_a_group_without_assignments_is_not_tested(run, plant, check):
     assert row["result"] == "not tested"
 
 
+@pytest.mark.parametrize("sync_error", [errors.NONE, errors.REBALANCE_IN_PROGRESS])
+def test_a_dead_leader_is_found_on_a_server_that_makes_no_follower_wait(run, plant, monkeypatch, sync_error):
+    """The survivor's requests return at once, but the dead member stays the leader and so assigns nothing."""
+    leaders = []
+
+    @bug_in("JoinGroup", "SyncGroup")
+    def keeps_the_dead_leader(request):
+        if api_of(request) == "SyncGroup":
+            leaders.append(request.member_id)
+            return with_fields(error_code=sync_error) if request.member_id != leaders[0] else None
+        return with_fields(leader=leaders[0], members=[]) if leaders else None
+
+    def one_pair(scene):
+        dying = classic_members.DyingMember(scene, classic_members.Death.BEFORE_JOIN)
+        return [dying, classic_members.Survivor(scene, dying)]
+
+    monkeypatch.setitem(
+        checks.CHECKS, "load.dead_members", checks.CHECKS["load.dead_members"]._replace(clients=one_pair)
+    )
+    plant(keeps_the_dead_leader)
+    row = run("load.dead_members")[1]["workload"]["checks"][0]
+    assert (row["reason"], row["causes"]) == ("", ["load/stuck-member"])
+
+
 def test_a_server_that_crashes_under_load_fails_the_run(run, plant):
     with KlammTarget(SETTINGS) as target:
         plant(bug_in("Produce", every=20)(lambda request: target.kill()))
@@ -365,6 +389,22 @@ def test_a_bug_in_the_second_leader_epoch_is_found(run, plant, bug, cause):
     with restartable() as (address, command):
         _, report = run("load.leader_epochs", "--restart", command, address=address, timeout_s=20)
     assert report["workload"]["checks"][0]["causes"] == [cause]
+
+
+@pytest.mark.parametrize(
+    ("api", "fields", "outcome"),
+    [
+        ("Metadata", {}, "passed"),
+        ("OffsetForLeaderEpoch", {"end_offset": 0}, "failed"),
+        ("Metadata", {"leader_epoch": 5}, "failed"),
+        ("Metadata", {"leader_epoch": -1}, "the server has no leader epochs: Metadata returns -1"),
+    ],
+)
+def test_an_epoch_that_the_restart_does_not_change_is_checked(run, plant, monkeypatch, api, fields, outcome):
+    monkeypatch.setattr(load, "restart", lambda *arguments: 1)
+    plant(bug_in(api)(lambda request: with_fields(**fields)))
+    row = run("load.leader_epochs", "--restart", "exit 0")[1]["workload"]["checks"][0]
+    assert (row["reason"] or row["result"]) == outcome
 
 
 @pytest.mark.parametrize(
