@@ -28,12 +28,13 @@ KAFKA_TOPIC_DEFAULTS: Final[Mapping[str, str]] = {
     "message.timestamp.type": "CreateTime",
     "min.insync.replicas": "1",
     "retention.bytes": "-1",
+    "retention.ms": "604800000",
     "segment.bytes": "1073741824",
     "segment.ms": "604800000",
 }
 """The topic settings that affect responses to Produce, Fetch or ListOffsets, with their values in Kafka."""
 _KEEP_FOREVER: Final = {"retention.ms": "-1"}
-"""The config that disables retention on test topics. Their records are dated 2020, and would otherwise be deleted."""
+"""The config that disables retention for the cases. Their records are dated 2020, and would otherwise be deleted."""
 _DENIED: Final = (errors.POLICY_VIOLATION, errors.TOPIC_AUTHORIZATION_FAILED, errors.CLUSTER_AUTHORIZATION_FAILED)
 _FAILURES: Final = (OSError, ProtocolError, KafkaError, IndexError)
 _TIMED_OUT: Final = "timed out"
@@ -57,6 +58,8 @@ class TopicSetup:
         It is empty if the server has only one broker, or rejects manual assignments.
         """
         self.pinned: dict[str, str] = {}
+        self.pinned_for_old_records: dict[str, str] = {}
+        """The further overrides that the cases need. Clear them before creating topics for current records."""
         self.auto_created_partitions = 0
         """The partition count of auto-created topics, if the kit has to rely on auto-creation, or else 0."""
         self.lacks_create_topics = False
@@ -73,12 +76,17 @@ class TopicSetup:
         self.obstacle = ""
         """Why the server cannot create any topic, or "" if it can."""
 
+    @property
+    def overrides(self) -> dict[str, str]:
+        """All settings that the kit adds to a new topic."""
+        return self.pinned | self.pinned_for_old_records
+
     def fields(self, partitions: int, configs: Mapping[str, str]) -> dict[str, Any]:
         """Return the fields of one topic in a CreateTopics request.
 
         If possible, all partitions get the same leader, so that one Produce or Fetch can cover several of them.
         """
-        rows = [{"name": name, "value": value} for name, value in {**self.pinned, **configs}.items()]
+        rows = [{"name": name, "value": value} for name, value in {**self.overrides, **configs}.items()]
         if not self.assignment:
             counts = {"num_partitions": partitions, "replication_factor": self.replicas}
             return {**counts, "assignments": [], "configs": rows}
@@ -101,11 +109,15 @@ def probe(server: Server, timeout_s: float, *, prefers_one_replica: bool) -> Top
 
 def creation_failure(server: Server, setup: TopicSetup, version: int, timeout_s: float) -> str:
     """Try to create a one-partition topic with this CreateTopics version. Return the error, or "" on success."""
-    row = {"name": _new_name(server), **setup.fields(1, {})}
+    row = {"name": trial_topic_name(server), **setup.fields(1, {})}
     return _failure_of(server, timeout_s, "CreateTopics", version, topics=[row], timeout_ms=30000)
 
 
-def _new_name(server: Server) -> str:
+def settings_text(settings: Mapping[str, str]) -> str:
+    return ", ".join(f"{name}={value}" for name, value in settings.items())
+
+
+def trial_topic_name(server: Server) -> str:
     return f"{server.guard.prefix if server.guard else new_prefix()}probe-{secrets.token_hex(4)}"
 
 
@@ -149,9 +161,11 @@ class _Probe:
         if not setup.auto_created_partitions:
             self._find_assignment()
             differing = {key: value for key, value in KAFKA_TOPIC_DEFAULTS.items() if defaults.get(key, value) != value}
-            for key, value in {**_KEEP_FOREVER, **differing}.items():
+            for key, value in differing.items():
                 if self._create({key: value})[1] == errors.NONE:
                     setup.pinned[key] = value
+            if self._create(_KEEP_FOREVER)[1] == errors.NONE:
+                setup.pinned_for_old_records = dict(_KEEP_FOREVER)
         return setup
 
     def _versions(self, key: int) -> range:
@@ -178,7 +192,7 @@ class _Probe:
 
     def _create(self, configs: Mapping[str, str]) -> tuple[str, int | None, str | None]:
         """Create a topic. Return its name, the error code or None if there was no valid response, and the message."""
-        row: dict[str, Any] = {"name": _new_name(self._server), **self._setup.fields(1, configs)}
+        row: dict[str, Any] = {"name": trial_topic_name(self._server), **self._setup.fields(1, configs)}
         for attempts_left in reversed(range(_ATTEMPTS)):
             try:
                 response = self._client.call("CreateTopics", self._setup.version, topics=[row], timeout_ms=30000)
@@ -245,7 +259,7 @@ class _Probe:
                 setup.assignment = []
 
     def _auto_create(self) -> str:
-        name = _new_name(self._server)
+        name = trial_topic_name(self._server)
         with suppress(*_FAILURES):
             for _ in range(_POLLS):
                 topics = self._client.call("Metadata", topics=[{"name": name}], allow_auto_topic_creation=True).topics

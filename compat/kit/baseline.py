@@ -9,7 +9,7 @@ from typing import Final
 
 from compat.clients.uses import PASSED
 from compat.kit.differential.step import ON_CONTROLLER
-from compat.kit.findings.causes import WORDING
+from compat.kit.findings.causes import TOPIC_SETUP, WORDING
 from compat.kit.findings.grades import rank
 from compat.kit.library_runs import AFTER_LIBRARIES, SUITE_SUFFIX
 from compat.kit.report import CaseRow, CauseInCase, Change, Changes, Options, Report, response_count
@@ -81,6 +81,8 @@ def compared(before: Report, now: Report) -> Changes:
     for cause in (cause for cause in now["causes"] if not cause["cases"] and cause["id"] not in known):
         # klamm 0.2 checked no addresses, and had no workload under which a server could crash.
         is_new_check = is_from_0_2 and (cause["id"].startswith(_ADDRESSES) or cause["example"]["case"] == ALL_CHECKS)
+        if cause["id"] == TOPIC_SETUP:
+            is_new_check = "topic_settings" not in before  # klamm 0.3 did not check its setup
         change = _change("the server", cause["id"], f"a new {cause['grade']} difference")
         (new if is_new_check else worse).append(change)
     checks = _compared_checks(before, now)

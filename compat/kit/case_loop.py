@@ -30,6 +30,7 @@ from compat.kit.findings.mismatches import Kind, Mismatch
 from compat.kit.matrix import BROKEN, Matrix
 from compat.kit.random_search import search
 from compat.kit.report import CaseFindings, CaseResults, CauseInCase, ClientRow, PairFacts, UnconfirmedCause, Verdicts
+from compat.kit.setup_check import RECORD_APIS
 from klamm.kproto.release import KAFKA_VERSION
 
 _SLOW_S: Final = 3.0
@@ -103,6 +104,8 @@ class CaseLoop:
                 self._add_addresses(pair)
                 self._run_cases(pair, {name: cases[name] for name in usual})
                 self._add_addresses(pair)
+                if isinstance(pair.left, ExternalTarget):
+                    report["topic_settings"] = pair.left.topics.overrides
                 if random.count_per_version:
                     report["random"] = search(
                         pair, card, random.count_per_version, random.seed, self._note, random.apis
@@ -161,6 +164,8 @@ class CaseLoop:
         def show(ran: CaseResult) -> None:
             finished.add(ran.name)
             for one in self._new_findings(ran, allowances):
+                if runner.setup_check and one.target.api in RECORD_APIS:
+                    runner.setup_check.begin()
                 if one.grade == Grade.SERIOUS:
                     summary = self._causes.describe(one)["summary"]
                     self._announce(one.cause, f"[serious, not yet confirmed] {ran.name}: {summary}")
@@ -192,21 +197,36 @@ class CaseLoop:
                 firsts |= runner.run([name], show)
             if (first := firsts.pop(name, None)) is None:
                 continue
-            ran, verdict = first.result, self._judge(first.result, allowances)
-            new = {one.cause for one in verdict.findings if self._is_new(one)}
-            # Confirm a new cause if timing could explain it: on a foreign server, or if other cases ran alongside.
-            if (
-                new - confirmed.get(name, set())
-                and (self._wanted.has_address or first.has_overlapped)
-                and not runner.outage
-            ):
-                second = runner.repeat([first], {})[name]
-                if not runner.outage:
-                    ran, verdict = self._confirmed((ran, second), allowances)
+            unconfirmed_before = len(self._not_repeated)
+            ran, verdict = self._settle(runner, first, confirmed.get(name, set()), allowances)
+            has_differed = bool(verdict.findings or self._not_repeated[unconfirmed_before:])
+            if has_differed and not runner.outage:
+                self._check_setup(runner, name)
+                if first.topic_settings != runner.topic_settings:  # the old settings may explain every difference
+                    del self._not_repeated[unconfirmed_before:]
+                    ran, verdict = self._settle(runner, runner.run([name], show)[name], set(), allowances)
             self._add(ran, verdict, allowances)
             runner.count_silences(ran)
             if allowances:
                 allowances.causes |= {finding.cause for finding in verdict.findings}
+
+    def _settle(
+        self, runner: CaseRunner, first: Attempt, confirmed: set[str], allowances: Allowances | None
+    ) -> tuple[CaseResult, Verdict]:
+        """Judge a case. Run it again if it shows a new cause that is not `confirmed`, and timing could explain it."""
+        verdict = self._judge(first.result, allowances)
+        unconfirmed = {one.cause for one in verdict.findings if self._is_new(one)} - confirmed
+        may_be_timing = self._wanted.has_address or first.has_overlapped
+        if unconfirmed and may_be_timing and not runner.outage:
+            second = runner.repeat([first], {})[first.result.name]
+            if not runner.outage:
+                return self._confirmed((first.result, second), allowances)
+        return first.result, verdict
+
+    def _check_setup(self, runner: CaseRunner, case: str) -> None:
+        """Report and correct the kit's topic settings if the server loses records with them."""
+        if runner.setup_check and (failed := runner.setup_check.correct()):
+            self._causes.add_about_setup(failed, runner.topic_settings, case)
 
     def _confirm_slow_ones(
         self, runner: CaseRunner, firsts: Sequence[Attempt], allowances: Allowances | None

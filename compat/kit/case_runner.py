@@ -18,6 +18,7 @@ from compat.kit.differential.overlap import Overlap, Request
 from compat.kit.differential.plan import SILENCES_MAX, Plan
 from compat.kit.differential.step import SILENT, Skipped
 from compat.kit.pairs import Pair
+from compat.kit.setup_check import SetupCheck
 
 
 class Outage(NamedTuple):
@@ -40,17 +41,18 @@ class Attempt(NamedTuple):
     earlier_timeouts: Counter[str]
     has_overlapped: bool
     seconds: float
+    topic_settings: Mapping[str, str]
 
 
 class CaseRunner:
     """Runs cases on both servers, with new topic and group names each time.
 
-    A case can run up to five times, because it is repeated to confirm a finding or after a server outage.
+    A case can run up to seven times: to confirm a finding, after a server outage, and with other topic settings.
     """
 
     def __init__(self, pair: Pair, cases: Mapping[str, CaseFunction], is_short: bool) -> None:
         self._pair, self._cases = pair, cases
-        self._plans = [pair.plan(is_short=is_short, is_first=number == 0) for number in range(5)]
+        self._plans = [pair.plan(is_short=is_short, is_first=number == 0) for number in range(7)]
         self._runs: Counter[str] = Counter()
         self._seconds: dict[str, float] = {}
         self._silences: Counter[str] = Counter()
@@ -58,6 +60,12 @@ class CaseRunner:
             self._silences["CreateTopics"] = SILENCES_MAX
         self._waits = pair.left.waits if isinstance(pair.left, ExternalTarget) else WaitHistory()
         self.outage: Outage | None = None
+        self.setup_check = SetupCheck(pair.left) if isinstance(pair.left, ExternalTarget) else None
+
+    @property
+    def topic_settings(self) -> dict[str, str]:
+        """The settings that the kit now adds to its topics on the tested server."""
+        return self._pair.left.topics.overrides if isinstance(self._pair.left, ExternalTarget) else {}
 
     def run(self, names: Sequence[str], on_result: Callable[[CaseResult], None]) -> dict[str, Attempt]:
         """Run the named cases concurrently, and return their results by case name.
@@ -69,7 +77,7 @@ class CaseRunner:
         timeouts = self._waits.timeouts.copy()
         results = self._run({name: self._plan(name, silent) for name in names}, on_result)
         return {
-            name: Attempt(result, silent, timeouts, len(names) > 1, self._seconds[name])
+            name: Attempt(result, silent, timeouts, len(names) > 1, self._seconds[name], self.topic_settings)
             for name, result in results.items()
         }
 

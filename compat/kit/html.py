@@ -87,6 +87,7 @@ def _head(report: Report) -> Iterator[str]:
     if report["explained"]:
         yield f" {report['explained']:,} differ for a documented reason."
     yield "</p>\n"
+    yield from (f"<p>{escape(line)}</p>\n" for line in text.topic_settings(report))
     for name, why in report["broken"].items():
         yield f'<p class="serious">{escape(name)} failed: {escape(why)}</p>\n'
     if "grades" in report:

@@ -212,6 +212,8 @@ def _create_topics(pair: pairs.Pair, chosen: Mapping[str, Sequence[str]], now_ms
 
     All consumer groups read one shared, prefilled topic. Each producer gets its own.
     """
+    if isinstance(pair.left, ExternalTarget):
+        pair.left.topics.pinned_for_old_records.clear()
     run = Run(pair.left, "libraries", pair.plan())
     run.client.retries = True
     try:

@@ -259,6 +259,8 @@ class PairFacts(Coverage, total=False):
     target_name: str
     against_name: str
     prefix: str
+    topic_settings: dict[str, str]
+    """The settings that the kit added to the topics of the cases on a running server."""
     random: RandomSearch
     left_behind: str
     """A sentence that lists the test resources, such as topics, that the kit could not delete from the server."""
@@ -321,6 +323,7 @@ class Workload(TypedDict):
     """The results of the checks that run under load."""
 
     restarted_brokers: int
+    topic_settings: NotRequired[dict[str, str]]
     checks: list[CheckRow]
 
 

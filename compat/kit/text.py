@@ -7,6 +7,7 @@ from itertools import groupby
 from textwrap import wrap
 
 from compat.clients.uses import NOT_RUN, PASSED
+from compat.harness.topic_setup import settings_text
 from compat.kit.findings.grades import MEANINGS, rank
 from compat.kit.matrix import USES, WORKS
 from compat.kit.report import (
@@ -68,6 +69,8 @@ def table(report: Report) -> str:
 
 def _lines(report: Report) -> Iterator[str]:
     yield "{} against {}".format(*names(report))
+    for line in topic_settings(report):
+        yield from wrap(line, WIDTH)
     yield ""
     yield from _baseline_lines(report)
     yield from _cause_sections(report)
@@ -92,6 +95,14 @@ def _lines(report: Report) -> Iterator[str]:
         yield "causes: " + ", ".join(f"{count} {grade}" for grade, count in report["grades"].items())
     yield f"cases {report['cases']}, responses {report['answers']}: {report['equal']} equal ({share(report)}), " \
           f"{report['explained']} explained, {report['unexplained']} unexplained"  # fmt: skip
+
+
+def topic_settings(report: Report) -> Iterator[str]:
+    """Yield sentences that name the kit's topic settings, which a real client may need to repeat a finding."""
+    if settings := report.get("topic_settings"):
+        yield f"The cases use records dated 2020, and topics with {settings_text(settings)}."
+    if settings := report.get("workload", {}).get("topic_settings"):
+        yield f"The workload uses topics with {settings_text(settings)}."
 
 
 def causes_by_id(report: Report) -> dict[str, tuple[int, Cause]]:

@@ -122,7 +122,7 @@ class Allowances:
         external = [target for target in (pair.left, pair.right) if isinstance(target, ExternalTarget)]
         self.causes: set[str] = set()
         """The ids of the server bugs found in earlier cases. A mismatch that merely follows from one may be allowed."""
-        self._pinned = {name for target in external for name in target.topics.pinned}
+        self._pinned = {name for target in external for name in target.topics.overrides}
         self._has_other_brokers = any(target.server.brokers.keys() != {1} for target in external)
         self._is_cluster = any(len(target.server.brokers) > 1 for target in external)
         self._has_spare_partitions = any(target.topics.auto_created_partitions > 1 for target in external)

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import shlex
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from compat.harness.external import ExternalTarget
+from compat.harness.topic_setup import settings_text
 from compat.kit.differential.comparing import Difference
 from compat.kit.differential.overlap import Request
 from compat.kit.findings import record_sets
@@ -26,6 +27,7 @@ from klamm.system.addresses import address_text
 WORDING: Final = "field/wording"
 OUTAGE: Final = "server/gone"
 UNREACHABLE: Final = "address/unreachable"
+TOPIC_SETUP: Final = "setup/loses-records"
 CREATE_TOPIC: Final = "CreateTopics"
 """The name to give `--exchange` in place of a test case, to repeat the kit's attempt to create its first topic.
 
@@ -101,6 +103,17 @@ class Causes:
             self._of_the_server.append(
                 cause_row("CreateTopics/missing", Grade.UNUSUAL, summary, effect, example, command)
             )
+
+    def add_about_setup(self, failed: Mapping[str, str], replacement: Mapping[str, str], case: str) -> None:
+        """Report that the server loses records with the kit's topic settings `failed`, as noticed in `case`."""
+        summary = f"A topic with {settings_text(failed)} loses a record dated 2020."
+        effect = (
+            "A topic with default settings keeps a current record. "
+            f"The kit has repeated the cases that differed, with {settings_text(replacement) or 'default settings'}."
+        )
+        example: Example = {"api": "Fetch", "target": "no record", "reference": "the record"}
+        command = f"{self._rerun} --no-suites --only {shlex.quote(case)}"
+        self._of_the_server.append(cause_row(TOPIC_SETUP, Grade.SERIOUS, summary, effect, example, command))
 
     def add_about_addresses(self, server: Server) -> None:
         """Add a cause for each problem with the server's advertised addresses, such as an unreachable broker.

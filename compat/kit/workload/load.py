@@ -58,6 +58,7 @@ class Outcome:
     restarted: int = 0
     restart_error: str = ""
     is_server_gone: bool = False
+    topic_settings: dict[str, str] = field(default_factory=dict)
 
 
 class Options(NamedTuple):
@@ -120,6 +121,7 @@ def _prepare(target: ExternalTarget, context: Context, outcome: Outcome) -> list
         return []
     prefix = target.server.guard.prefix if target.server.guard else new_prefix()
     topics = create_topics(target, context, [prefix + name.replace(".", "-").replace("_", "-") for name in names])
+    outcome.topic_settings = target.topics.overrides
     scenes = [Scene(context, topic, Ledger(topic.partitions)) for topic in topics]
     for name, scene in zip(names, scenes, strict=True):
         outcome.checks[name] = CheckRun(scene.ledger, CHECKS[name].clients(scene))

@@ -84,8 +84,10 @@ def create_topics(target: ExternalTarget, context: Context, names: Sequence[str]
 
 def _create(target: ExternalTarget, context: Context, connections: Connections, names: Sequence[str]) -> None:
     server, setup = context.server, target.topics
+    setup.pinned_for_old_records.clear()
     # The server's own minimum of in-sync replicas is part of what is tested.
-    configs = [{"name": key, "value": value} for key, value in setup.pinned.items() if key != "min.insync.replicas"]
+    replicated = {key: value for key, value in setup.pinned.items() if key != "min.insync.replicas"}
+    configs = [{"name": key, "value": value} for key, value in replicated.items()]
 
     def create(fields: dict[str, Any]) -> None:
         broker = server.controller if server.controller in server.brokers else server.home
@@ -94,8 +96,10 @@ def _create(target: ExternalTarget, context: Context, connections: Connections, 
 
     if (replicas := min(len(server.brokers), _REPLICAS_MAX)) > 1:
         with suppress(Failure):
-            return create({"num_partitions": _PARTITIONS, "replication_factor": replicas, "configs": configs})
-    return connections.retrying(lambda: create(setup.fields(_PARTITIONS, {})))
+            create({"num_partitions": _PARTITIONS, "replication_factor": replicas, "configs": configs})
+            setup.pinned = replicated
+            return
+    connections.retrying(lambda: create(setup.fields(_PARTITIONS, {})))
 
 
 def await_leaders(context: Context, names: Sequence[str]) -> list[Topic]:

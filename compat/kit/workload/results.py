@@ -48,6 +48,7 @@ def add_checks(
         report["broken"]["--restart"] = one_line(outcome.restart_error)
     report["workload"] = {
         "restarted_brokers": outcome.restarted,
+        "topic_settings": outcome.topic_settings,
         "checks": [_check_row(name, each) for name, each in outcome.checks.items()],
     }
     rerun += f" --restart {shlex.quote(restart)}" * bool(restart)
