@@ -316,9 +316,12 @@ class Survivor(_ClassicMember, SingleTask):
         self._sees_other = self._other.is_listed_in(joined)
         if self._other.died and self._sees_other and self._has_waited_in_vain(now_s):
             return f"the JoinGroup response for {self.name} still lists the dead member"
-        # Joining again unasked would start another rebalance, which can renew the dead member's session.
-        with suppress(_NoAssignment):
+        try:
             self._sync(joined)
+        except _NoAssignment:
+            # A real client waits for its next heartbeat. Joining at once would start another rebalance, so that a slow
+            # leader's SyncGroup would never succeed.
+            self._schedule.pause(self.session_s / 3)
         self._is_synced = True
         return ""
 

@@ -16,6 +16,7 @@ from compat.harness.targets import KlammTarget
 from compat.kit.guard.client import Client
 from compat.kit.guard.rules import api_of, structs
 from compat.kit.workload import checks, classic_members, load
+from compat.kit.workload.schedule import Schedule
 from compat.kit.workload.test_correct_servers import restart_command
 from klamm.cli.main import main
 from klamm.kproto import errors, records
@@ -269,9 +270,19 @@ def test_a_dead_leader_is_found_on_a_server_that_makes_no_follower_wait(run, pla
     monkeypatch.setitem(
         checks.CHECKS, "load.dead_members", checks.CHECKS["load.dead_members"]._replace(clients=one_pair)
     )
+    pauses = []
+    pause = Schedule.pause
+
+    def noted_pause(schedule, duration_s):
+        pauses.append(duration_s)
+        pause(schedule, duration_s)
+
+    monkeypatch.setattr(Schedule, "pause", noted_pause)
     plant(keeps_the_dead_leader)
     row = run("load.dead_members")[1]["workload"]["checks"][0]
     assert (row["reason"], row["causes"]) == ("", ["load/stuck-member"])
+    if not sync_error:
+        assert classic_members._SESSIONS_S[0] / 3 in pauses, "a follower must leave a slow leader time to assign"
 
 
 def test_a_server_that_crashes_under_load_fails_the_run(run, plant):
