@@ -213,7 +213,8 @@ def _was_out_of_sight(
     """
     before = before or {"grade": "", "responses": 0, "steps": [], "versions": []}
     added = {(api, version) for api, version, _ in now["versions"]} - {(row[0], row[1]) for row in before["versions"]}
-    if added and all(_is_newly_advertised(api, version, advertised) for api, version in added):
+    is_always_sent = old["case"] == "everyday.later_connection"  # in ApiVersions v5, advertised or not
+    if added and not is_always_sent and all(_is_newly_advertised(api, version, advertised) for api, version in added):
         return True
     if "compared_steps" not in old:
         return response_count(old) == 0

@@ -26,7 +26,7 @@ from klamm.proxy.normalize import NormalizedNames
 
 Steps = tuple[list[Step], str]
 """The result of a test case on one server: (its requests and responses, why it ended early or "")."""
-_WITH_WAITING_ROUNDS: Final = ("everyday.rebalance",)
+_WITH_WAITING_ROUNDS: Final = ("everyday.rebalance", "everyday.current_classic_member")
 """The cases that run their repetitions with different API versions ("rounds") concurrently, to save time.
 
 With Kafka's defaults, each round waits three seconds for its new group to form.

@@ -8,7 +8,8 @@ from itertools import groupby
 from typing import Final
 
 _NEWER_GROUPS: Final = (
-    "everyday.consumer_group", "everyday.share_group", "consumer_groups.", "share_", "streams_", "dead_",
+    "everyday.consumer_group", "everyday.current_consumer_member", "everyday.share_group",
+    "consumer_groups.", "share_", "streams_", "dead_",
 )  # fmt: skip
 _RISKY: Final = (("odd_frames.",), ("random_requests.",), _NEWER_GROUPS)
 """The name prefixes of the cases that are most likely to bring a server down, most likely first."""

@@ -43,7 +43,8 @@ class Feature(NamedTuple):
 RECORDS: Final = Feature(
     "Produce and consume", (), "ApiVersions Metadata Produce:3 Fetch:4 ListOffsets",
     "everyday.produce_and_consume everyday.several_partitions everyday.long_poll api_versions.* produce.* fetch* "
-    "list_offsets.* client_batches.* waiting_fetches.* metadata.by_* metadata.everything",
+    "list_offsets.* client_batches.* waiting_fetches.* metadata.by_* metadata.everything "
+    "everyday.large_batch everyday.later_connection everyday.known_leader",
 )  # fmt: skip
 IDEMPOTENCE: Final = Feature(
     "Idempotent producers", (98, 360), "InitProducerId",
@@ -53,22 +54,24 @@ IDEMPOTENCE: Final = Feature(
 TRANSACTIONS: Final = Feature(
     "Transactions", (98, 447), "InitProducerId AddPartitionsToTxn AddOffsetsToTxn TxnOffsetCommit EndTxn",
     "everyday.transactions everyday.zombie_producer everyday.offsets_in_transactions everyday.retried_transaction "
-    "transactions.* pending_offsets.*",
+    "transactions.* pending_offsets.* everyday.transaction_lookups",
 )  # fmt: skip
 CLASSIC_GROUPS: Final = Feature(
     "Classic groups and committed offsets", (62, 394),
     "FindCoordinator JoinGroup SyncGroup Heartbeat LeaveGroup OffsetCommit OffsetFetch",
     "everyday.rebalance everyday.committed_offsets everyday.offsets_of_several_partitions groups.* offsets.* "
-    "subscriptions.* scenarios.*",
+    "subscriptions.* scenarios.* everyday.current_classic_member everyday.validated_position "
+    "everyday.revoked_partition",
 )  # fmt: skip
 CONSUMER_GROUPS: Final = Feature(
-    "Consumer groups", (848,), "ConsumerGroupHeartbeat OffsetCommit:9", "everyday.consumer_group consumer_groups.*"
-)
+    "Consumer groups", (848,), "ConsumerGroupHeartbeat OffsetCommit:9",
+    "everyday.consumer_group everyday.current_consumer_member everyday.assigned_topic_id consumer_groups.*",
+)  # fmt: skip
 _SPECIFIC: Final = (
     IDEMPOTENCE,
     TRANSACTIONS,
     Feature("Produce with acks=0", (), "Produce:3", "everyday.acks_0 produce.acks"),
-    Feature("Transactions, second protocol", (890,), "Produce:12 EndTxn:5", "everyday.transactions_v2"),
+    Feature("Transactions, second protocol", (890,), "Produce:12 EndTxn:5", "everyday.transactions_v2*"),
     Feature("Compacted topics", (71, 135), "CreateTopics", "everyday.compacted_topic produce.compacted"),
     Feature("Fetch sessions", (227,), "Fetch:7", "fetch.session* fetch_kinds.sessions_*"),
     Feature("Static group members", (345,), "JoinGroup:5", "everyday.static_member groups.static_*"),
@@ -76,7 +79,7 @@ _SPECIFIC: Final = (
     CONSUMER_GROUPS,
     Feature("Share groups", (932,), "ShareGroupHeartbeat ShareFetch ShareAcknowledge", "everyday.share_group share_*"),
     Feature("Streams groups", (1071,), "StreamsGroupHeartbeat", "streams_groups.*"),
-    Feature("Creating and deleting topics", (4,), "CreateTopics DeleteTopics", "topics.*"),
+    Feature("Creating and deleting topics", (4,), "CreateTopics DeleteTopics", "topics.* everyday.described_topic"),
     Feature("Topic settings", (133, 339), "DescribeConfigs", "configs.*"),
 )
 FEATURES: Final = (RECORDS, *_SPECIFIC)
@@ -219,8 +222,10 @@ class Matrix:
         """
         client = clients()[name]
         picked = negotiated(client["versions"], advertised)
-        if client["versions"]["ApiVersions"][1] <= advertised.get("ApiVersions", (0, 0))[1]:
-            unused_apis = [*unused_apis, "ApiVersions"]  # the server never has to refuse the client's first request
+        # The cases `api_versions.*` concern a client only if the server has to refuse its first request.
+        is_refused = client["versions"]["ApiVersions"][1] > advertised.get("ApiVersions", (0, 0))[1]
+        if not is_refused:
+            picked["ApiVersions"] = client["versions"]["ApiVersions"][1]
         needed = [api for feature in features for api in _needs(feature) if api not in unused_apis]
         missing = [api for api in dict.fromkeys(needed) if api not in picked]
         met = [
@@ -229,6 +234,7 @@ class Matrix:
             for one in self._findings[feature]
             if one.grade == Grade.SERIOUS
             and one.api in picked.keys() - unused_apis
+            and (is_refused or not one.request[0].startswith("api_versions."))
             and is_sent_by_default(name, *one.request)
             and self._applies(one, picked[one.api])
         ]

@@ -54,7 +54,7 @@ class SetupCheck:
             self._topics = default, with_setup
 
     def correct(self) -> dict[str, str]:
-        """Switch to a finite retention if only the kit's setup has lost its record. Return the failed settings or {}."""
+        """Switch to a finite retention if only the kit's setup has lost its record. Return its settings, or {}."""
         if self._topics is None:
             return {}
         default, with_setup = self._topics

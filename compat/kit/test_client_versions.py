@@ -1,4 +1,4 @@
-"""Checks clients.toml against the requests that each client sends to klamm in the shared scenario."""
+"""Checks clients.toml and client_fields.json against the requests that each client sends to klamm."""
 
 from __future__ import annotations
 
@@ -6,22 +6,20 @@ import tomllib
 from collections import defaultdict
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass
 from pathlib import Path
 
 import confluent_kafka
 import pytest
 
-from compat.clients import scenario
 from compat.clients.client_libraries import IN_CLIENT_TABLE
 from compat.clients.franz_go import suite as franz_go
 from compat.clients.kafkajs import suite as kafkajs
 from compat.clients.sarama import functional as sarama
 from compat.clients.suites import version_of
-from compat.features.proxy.running import RunningProxy
 from compat.harness.targets import KlammTarget
+from compat.kit.client_fields import recorded_fields
+from compat.kit.client_traffic import Request, requests_of, running_broker
 from klamm.kproto.release import KAFKA_VERSION
-from klamm.proxy.trace import REQUEST, read_trace
 
 CLIENTS = tomllib.loads(Path(__file__).with_name("clients.toml").read_text())
 TRANSACTION_APIS = {"AddPartitionsToTxn", "AddOffsetsToTxn", "TxnOffsetCommit", "EndTxn"}
@@ -38,66 +36,32 @@ PINNED = {
 }
 """The version of each library that the kit can run. The Python clients have no pin, so the installed one is used."""
 
-Sent = dict[str, set[int]]
-"""The request versions that a client sent, by API name."""
-
-
-@dataclass(frozen=True)
-class _Proxied:
-    """The scenario's broker, reached through a proxy. It cannot be restarted."""
-
-    bootstrap: str
-
-    def start(self) -> None:
-        raise NotImplementedError
-
-    stop = kill = start
+Sent = list[Request]
+EACH_CLIENT = [pytest.param(name, marks=pytest.mark.needs(*IN_CLIENT_TABLE[name].needs)) for name in PINNED]
 
 
 @pytest.fixture(scope="module")
 def broker() -> Iterator[KlammTarget]:
-    """klamm with a short KIP-848 heartbeat interval, because each rebalance waits for several heartbeats."""
-    target = KlammTarget(
-        {"group.consumer.min.heartbeat.interval.ms": "100", "group.consumer.heartbeat.interval.ms": "100"}
-    )
-    try:
-        with target:
-            yield target
-    finally:
-        target.remove()
-
-
-def _sent_versions(name: str, to: str, directory: Path) -> Sent:
-    """Run the group scenario through a recording proxy, and return the request versions of each API."""
-    library = IN_CLIENT_TABLE[name]
-    protocols = ["eager", "consumer"] if "ConsumerGroupHeartbeat" in CLIENTS[name]["versions"] else ["eager"]
-    trace = directory / "trace"
-    with RunningProxy(to, directory, "--record", str(trace), "--show", "none") as proxy, library.opened() as client:
-        for protocol in protocols:
-            scenario.group_of_two(client, _Proxied(proxy.address), protocol=protocol)
-    sent = defaultdict(set)
-    for event in read_trace(trace.read_text().splitlines()).events:
-        if event.kind == REQUEST:
-            sent[event.fields["api"]].add(event.fields["version"])
-    return sent
+    with running_broker() as target:
+        yield target
 
 
 @pytest.fixture(scope="module")
 def runs(broker: KlammTarget, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Future[Sent]]]:
     """Run the clients three at a time, because the scenario mostly waits for polls and heartbeats."""
     pool = ThreadPoolExecutor(3)
-    yield {name: pool.submit(_sent_versions, name, broker.bootstrap, tmp_path_factory.mktemp(name)) for name in PINNED}
+    yield {name: pool.submit(requests_of, name, broker.bootstrap, tmp_path_factory.mktemp(name)) for name in PINNED}
     pool.shutdown(cancel_futures=True)
 
 
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=pytest.mark.needs(*IN_CLIENT_TABLE[name].needs)) for name in PINNED]
-)
+@pytest.mark.parametrize("name", EACH_CLIENT)
 def test_the_client_sends_the_listed_versions(runs: dict[str, Future[Sent]], name: str) -> None:
     pinned = PINNED[name]
     assert CLIENTS[name]["version"].split(".") == pinned.split(".")[:2], f"update clients.toml for {name} {pinned}"
     ranges = CLIENTS[name]["versions"]
-    sent = runs[name].result()
+    sent = defaultdict(set)
+    for request in runs[name].result():
+        sent[request.api].add(request.version)
     assert ranges.keys() - sent.keys() == TRANSACTION_APIS
     # klamm supports every listed version, so the client must also reach the top of each range.
     wrong = [
@@ -106,3 +70,10 @@ def test_the_client_sends_the_listed_versions(runs: dict[str, Future[Sent]], nam
         if api in sent and (min(sent[api]) < lowest or max(sent[api]) != highest)
     ]
     assert not wrong, f"clients.toml is wrong for {name}: {'; '.join(wrong)}"
+
+
+@pytest.mark.parametrize("name", EACH_CLIENT)
+def test_the_client_fills_only_recorded_fields(runs: dict[str, Future[Sent]], name: str) -> None:
+    """Timing decides whether a client fills some fields, so a field that another client has filled counts too."""
+    filled = {field for request in runs[name].result() for field in request.fields}
+    assert filled - recorded_fields().keys() == set(), "run python -m compat.kit.client_traffic"

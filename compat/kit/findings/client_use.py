@@ -53,6 +53,10 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "offset": "A consumer starts to read at this offset.",
         **dict.fromkeys(("topics", "partitions", "name", "partitionIndex"), _ENTRY),
     },
+    "OffsetForLeaderEpoch": {
+        **dict.fromkeys(("endOffset", "leaderEpoch"), "A consumer checks with it whether the log was truncated."),
+        **dict.fromkeys(("topics", "partitions", "topic", "partition"), _ENTRY),
+    },
     "Metadata": {
         **dict.fromkeys(("brokers", "nodeId", "host", "port", "leaderId", "controllerId"), _ADDRESS),
         **dict.fromkeys(("partitions", "partitionIndex"), "Clients produce to and consume from the listed partitions."),

@@ -12,6 +12,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+from compat.kit.client_fields import SUBSCRIPTION_V3, recorded_fields
 from compat.kit.client_versions import clients
 
 SETUP: Final = "while preparing the case"
@@ -20,6 +21,7 @@ SETUP: Final = "while preparing the case"
 _ALL: Final = ".*"
 NOTES: Final[Mapping[str, str]] = {
     "everyday.compacted_topic": "(?!a record without a key).*",
+    "everyday.produce_and_consume": "(?!a batch that exceeds).*",  # no application sets a limit of 50 bytes
     "api_versions.advertised": _ALL,
     "api_versions.consistent": _ALL,
     "api_versions.too_new": "the newest version that clients send",
@@ -46,7 +48,8 @@ If a case named `everyday.*` is not listed, all of its steps are selected.
 """
 
 _OPTIONAL: Final[Mapping[str, str]] = {
-    "everyday.produce_and_consume": "the offset for a time .*|a gzip batch|a batch that exceeds .*|beyond the end",
+    "everyday.produce_and_consume": "the offset for a time .*|a gzip batch|beyond the end",
+    "everyday.large_batch": _ALL,
     "everyday.committed_offsets": "a new group|another group",  # a member asks only after it has joined
     "everyday.offsets_of_several_partitions": "all offsets of the group",
     "client_batches.stored_as_kafka_stores_them": ".*, codec [1-9].*",
@@ -86,6 +89,32 @@ _OCCASIONAL: Final[Mapping[str, str]] = {
 The format is {test case: regex for the request's label}.
 """
 
+FIELDS_OF_STEPS: Final[Mapping[str, Mapping[str, str]]] = {
+    "everyday.later_connection": {_ALL: "ApiVersions.cluster_id"},
+    "everyday.known_leader": {
+        "the earliest offset.*": "ListOffsets.topics.partitions.current_leader_epoch",
+        "with the leader epoch": "Fetch.topics.partitions.current_leader_epoch",
+        "with the last fetched epoch": "Fetch.topics.partitions.last_fetched_epoch",
+        "with a log start offset": "Fetch.topics.partitions.log_start_offset",
+    },
+    "everyday.revoked_partition": {_ALL: "Fetch.session_id", "without .*": "Fetch.forgotten_topics_data.partitions"},
+    "everyday.current_classic_member": {
+        f"member joins alone|{SETUP}": SUBSCRIPTION_V3,
+        "stable offsets": "OffsetFetch.require_stable",
+        "offsets with the member id": "OffsetFetch.groups.member_id",
+        "a commit with the leader epoch": "OffsetCommit.topics.partitions.committed_leader_epoch",
+        "leaving with a reason": "LeaveGroup.members.reason",
+    },
+    "everyday.current_consumer_member": {
+        "joining with an assignor": "ConsumerGroupHeartbeat.server_assignor",
+        "joining with an empty regex": "ConsumerGroupHeartbeat.subscribed_topic_regex=empty",
+        "offsets with the member id": "OffsetFetch.groups.member_id",
+        "leaving without topics": "ConsumerGroupHeartbeat.subscribed_topic_names=empty",
+    },
+    "everyday.assigned_topic_id": {_ALL: "Metadata.topics.topic_id"},
+}
+"""Selects the steps that concern only the clients that fill a certain field, as {case: {regex for the note: field}}."""
+
 
 def is_ordinary(case: str, note: str) -> bool:
     return _is_listed(NOTES, case, note) or (case.startswith("everyday.") and case not in NOTES)
@@ -96,6 +125,9 @@ def is_sent_by_default(client: str, case: str, note: str) -> bool:
 
     The caller must already know that some real client sends this request.
     """
+    fields = [field for notes, field in FIELDS_OF_STEPS.get(case, {}).items() if re.fullmatch(notes, note)]
+    if any(client not in recorded_fields()[field] for field in fields):
+        return False
     is_of_another_client = case.startswith("client_batches.") and not note.startswith(f"{client}-")
     needs_pipelining = clients()[client].get("has_one_batch_in_flight") and _is_listed(_PIPELINED, case, note)
     return not (is_of_another_client or needs_pipelining or _is_listed(_OPTIONAL, case, note))

@@ -13,13 +13,14 @@ from typing import Any
 
 from compat.kit.differential.cases import CaseFunction, add_case
 from compat.kit.differential.run import NotServed, Run, Show, Topic, batch, records_for
-from compat.kit.guard.client import UnsuitableServer
+from compat.kit.guard.client import UnsuitableServer, error_codes
 from compat.kit.guard.rules import Refused, api_of
 from klamm.kproto import records
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
+from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.messages.produce import ProduceRequest
@@ -186,3 +187,26 @@ def _offset_query(topic: Topic, timestamp: int) -> dict[str, Any]:
 def offset_rows(topic: Topic, offset: int) -> list[dict[str, Any]]:
     row = {"partition_index": 0, "committed_offset": offset, "committed_metadata": f"at {offset}"}
     return [{"name": topic.name, "topic_id": topic.topic_id, "partitions": [row]}]
+
+
+def leader_epoch(app: App, topic: Topic) -> int:
+    """Return partition 0's leader epoch from Metadata, or -1 if the server has none.
+
+    Like the Java client, this ignores the epochs before Metadata v9, which were unreliable.
+    """
+    if max(app.run.plan.sendable(MetadataRequest), default=0) < 9:
+        return -1
+    answer = app.run.quiet(MetadataRequest, 9, topics=[{"name": topic.name}], allow_auto_topic_creation=False)
+    return next((row.leader_epoch for row in answer.topics[0].partitions if row.partition_index == 0), -1)
+
+
+def any_error(answer: Any) -> dict[str, int]:
+    """Reduce a response to one of its error codes, or to 0 if it has no error."""
+    return {"errorCode": max(error_codes(answer), key=abs, default=0)}
+
+
+def batch_epoch(app: App, topic: Topic) -> int:
+    """Return the leader epoch of partition 0's first batch, which a consumer keeps with its position, or -1."""
+    answer = app.quiet(FetchRequest, **_fetch_query(topic, 0))
+    batches = records.batches(answer.responses[0].partitions[0].records or b"")
+    return next((each.partition_leader_epoch for each in batches), -1)

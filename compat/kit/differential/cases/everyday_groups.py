@@ -13,7 +13,10 @@ from typing import Any
 from compat.kit.differential.cases.application import (
     GROUP,
     App,
+    any_error,
     everyday,
+    leader_epoch,
+    offset_rows,
 )
 from compat.kit.differential.run import NotServed, Peer, SetupFailed, Topic, batch
 from klamm.kproto import errors
@@ -23,6 +26,7 @@ from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.leave_group import LeaveGroupRequest
+from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.messages.share_acknowledge import ShareAcknowledgeRequest
@@ -233,6 +237,48 @@ def static_member(app: App) -> None:
     app.run.quiet(LeaveGroupRequest, 3, group_id=group, member_id=new.member_id, members=leaving)
 
 
+class _CurrentConsumer(_Consumer):
+    """A member that subscribes in format 3 (KIP-881), and says why it joins and leaves (KIP-800)."""
+
+    def _join_values(self) -> dict[str, Any]:
+        subscription = b"\0\3" + ConsumerProtocolSubscription(topics=[self._topic.name]).encode(3)
+        protocols = [{"name": "range", "metadata": subscription}]
+        reason = "it has received a member id" if self.member_id else ""
+        return super()._join_values() | {"protocols": protocols, "reason": reason}
+
+    def leave(self) -> None:
+        members = [{"member_id": self.member_id, "reason": "the consumer is closing"}]
+        note = "leaving with a reason"
+        self._app.ask(LeaveGroupRequest, note, group_id=self._group, member_id=self.member_id, members=members)
+
+
+def _offsets_of_member(app: App, note: str, group: str, topic: Topic, member_id: str, epoch: int) -> None:
+    topics = [{"name": topic.name, "topic_id": topic.topic_id, "partition_indexes": [0]}]
+    groups = [{"group_id": group, "member_id": member_id, "member_epoch": epoch, "topics": topics}]
+    app.ask(OffsetFetchRequest, note, groups=groups, require_stable=True)
+
+
+@everyday(
+    JoinGroupRequest, SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetFetchRequest
+)
+def current_classic_member(app: App) -> None:
+    """A member of a classic group fills the optional fields that current clients fill."""
+    topic = app.filled_topic()
+    group = app.find_coordinator(GROUP, "group")
+    with_epoch = offset_rows(topic, 2)
+    with_epoch[0]["partitions"][0]["committed_leader_epoch"] = leader_epoch(app, topic)
+    member = _CurrentConsumer(app, group, topic, "member")
+    member.join_alone()
+    _sync("alone", member)
+    member.commit("a commit", topic, 1)
+    app.committed("stable offsets", group, topic, require_stable=True)
+    if app.versions[OffsetFetchRequest] >= 9:
+        _offsets_of_member(app, "offsets with the member id", group, topic, member.member_id, member.generation)
+    identity = {"member_id": member.member_id, "generation_id_or_member_epoch": member.generation}
+    app.ask(OffsetCommitRequest, "a commit with the leader epoch", group_id=group, topics=with_epoch, **identity)
+    member.leave()
+
+
 def _reconcile(app: App, note: str, group: str, topic: Topic, members: dict[str, dict[str, Any]]) -> None:
     """Send heartbeats until the topic's two partitions are evenly assigned, or one of them has two owners.
 
@@ -273,6 +319,43 @@ def consumer_group(app: App) -> None:
     app.commit("a member's commit", group, topic, 5, member_id=first,
                generation_id_or_member_epoch=members[first]["epoch"])  # fmt: skip
     app.committed("after a member's commit", group, topic)
+
+
+@everyday(ConsumerGroupHeartbeatRequest)
+def current_consumer_member(app: App) -> None:
+    """Members of KIP-848 groups fill the optional fields that current clients fill."""
+    topic = app.filled_topic()
+    member_id = uuid_text(b"\1" * 16)
+    heartbeat = partial(app.ask, ConsumerGroupHeartbeatRequest, show=any_error, member_id=member_id)
+    joining = {"rebalance_timeout_ms": 30000, "subscribed_topic_names": [topic.name], "topic_partitions": []}
+    for note, fields in (
+        ("an assignor", {"server_assignor": "range"}),
+        ("an empty regex", {"subscribed_topic_regex": ""}),
+    ):
+        group = app.find_coordinator(GROUP, "group")
+        heartbeat(f"joining with {note}", group_id=group, **joining, **fields)
+        heartbeat("leaving", group_id=group, member_epoch=-1)
+    group = app.find_coordinator(GROUP, "group")
+    state: dict[str, Any] = {"epoch": 0, "owned": []}
+    _reconcile(app, "one member", group, topic, {member_id: state})
+    for version in app.run.versions(OffsetCommitRequest, low=9):
+        app.versions |= {OffsetCommitRequest: version}
+        app.commit("a commit", group, topic, 5, member_id=member_id, generation_id_or_member_epoch=state["epoch"])
+    for version in app.run.versions(OffsetFetchRequest, low=9):
+        app.versions |= {OffsetFetchRequest: version}
+        _offsets_of_member(app, "offsets with the member id", group, topic, member_id, state["epoch"])
+    heartbeat("leaving without topics", group_id=group, member_epoch=-1, subscribed_topic_names=[])
+
+
+@everyday()
+def assigned_topic_id(app: App) -> None:
+    """A KIP-848 assignment has only topic ids, so a member looks up their names."""
+    run = app.run
+    if not (run.advertises(ConsumerGroupHeartbeatRequest) and run.plan.allows(MetadataRequest, 12)):
+        raise NotServed("ConsumerGroupHeartbeat and Metadata v12 are not advertised by both servers")
+    topics = [{"name": None, "topic_id": run.topic().topic_id}]
+    for version in run.versions(MetadataRequest, low=12):
+        run.ask(MetadataRequest, version, "a topic by its id", topics=topics, allow_auto_topic_creation=False)
 
 
 @everyday(ShareFetchRequest, ShareGroupHeartbeatRequest, ShareAcknowledgeRequest)

@@ -7,19 +7,30 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
+from compat.harness.access import connect
+from compat.harness.bounded_wire import InvalidResponse
 from compat.kit.differential.cases.application import (
     EARLIEST,
     LATEST,
     App,
+    any_error,
+    batch_epoch,
     everyday,
+    leader_epoch,
 )
-from compat.kit.differential.run import TIMESTAMP, batch, records_for
+from compat.kit.differential.run import TIMESTAMP, NotServed, batch, records_for
+from compat.kit.differential.step import Sent, failure_of
+from compat.kit.guard.client import UnsuitableServer
+from klamm.kproto import errors
+from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.kproto.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
 from klamm.kproto.messages.produce import ProduceRequest
 
 
@@ -153,3 +164,101 @@ def several_partitions(app: App) -> None:
     ends = rows("name", "partitions", lambda _, index: {"partition_index": index, "timestamp": LATEST})
     ends = [{"name": row["name"], "partitions": row["partitions"]} for row in ends]
     app.ask(ListOffsetsRequest, "the latest offsets of four partitions", replica_id=-1, topics=ends)
+
+
+@everyday(FetchRequest)
+def large_batch(app: App) -> None:
+    """A consumer gets the first batch even if it exceeds the consumer's limit (KIP-74)."""
+    topic = app.run.topic()
+    app.quiet(ProduceRequest, **records_for(topic, batch(b"a" * 20_000)))
+    app.fetch("a batch of 20 kB with a limit of 16 KiB", topic, limit=16 << 10)
+
+
+@everyday()
+def later_connection(app: App) -> None:
+    """Once a client has metadata, it opens each connection with the cluster and node that it expects (KIP-1242).
+
+    It cannot know that connection's versions yet, so a server without ApiVersions v5 gets this request too.
+    """
+    run = app.run
+    node_id = run.target.node_id
+    cluster = run.quiet(MetadataRequest, 4, topics=[], allow_auto_topic_creation=False)
+    if not cluster.cluster_id:
+        raise NotServed("the server has no cluster id")
+    address = run.target.bootstrap
+    if run.server and run.server.brokers:
+        if node_id not in run.server.reachable():
+            raise UnsuitableServer(f"broker {node_id} cannot be reached at its advertised address")
+        address = run.server.address(node_id)
+    request = ApiVersionsRequest(
+        client_software_name="compat", client_software_version="1.0", cluster_id=cluster.cluster_id, node_id=node_id
+    )
+    note = "with the cluster id and node id from Metadata"
+    run.note_response(Sent("ApiVersions", 5, request, frozenset()), None)
+    try:
+        with connect(address, run.plan.timeout_s, "compat", run.access) as wire, run.turn("ApiVersions", 5):
+            code = wire.ask_api_versions(request, 5).error_code
+    except (OSError, InvalidResponse) as error:
+        run.record("ApiVersions", 5, note, failure_of(error), getattr(error, "detail", ""))
+        return
+    falls_back = code == errors.UNSUPPORTED_VERSION
+    run.record("ApiVersions", 5, note, {"errorCode": errors.NONE if falls_back else code})
+
+
+@everyday()
+def known_leader(app: App) -> None:
+    """A consumer sends back what it has learned from Metadata and from earlier fetches (KIP-320)."""
+    run = app.run
+    topic = app.filled_topic()
+    current = {"current_leader_epoch": leader_epoch(app, topic)}
+    for version in run.versions(ListOffsetsRequest, low=4):
+        topics = [{"name": topic.name, "partitions": [{"partition_index": 0, "timestamp": EARLIEST, **current}]}]
+        note = "the earliest offset, with the leader epoch"
+        run.ask(ListOffsetsRequest, version, note, replica_id=-1, timeout_ms=30000, topics=topics)
+    for note, since, fields in (
+        ("with the leader epoch", 9, current),
+        ("with the last fetched epoch", 12, {**current, "last_fetched_epoch": batch_epoch(app, topic)}),
+        ("with a log start offset", 5, {"log_start_offset": 0}),
+    ):
+        row = {"partition": 0, "fetch_offset": 5, "partition_max_bytes": 1 << 20, **fields}
+        wanted = [{"topic": topic.name, "topic_id": topic.topic_id, "partitions": [row]}]
+        for version in run.versions(FetchRequest, low=since):
+            run.ask(FetchRequest, version, note, max_wait_ms=10, min_bytes=1, max_bytes=50 << 20, topics=wanted)
+
+
+@everyday(OffsetForLeaderEpochRequest)
+def validated_position(app: App) -> None:
+    """A consumer that resumes at a committed offset first checks that the log was not truncated (KIP-320)."""
+    topic = app.filled_topic()
+    epochs = {"current_leader_epoch": leader_epoch(app, topic), "leader_epoch": batch_epoch(app, topic)}
+    if min(epochs.values()) < 0:
+        raise NotServed("consumers validate their position only if Metadata and the batches have leader epochs")
+    # The epochs are those of partition 0. The other partition has the same history.
+    topics = [{"topic": topic.name, "partitions": [{"partition": index, **epochs} for index in range(2)]}]
+    app.ask(OffsetForLeaderEpochRequest, "the end of the current epoch", replica_id=-1, topics=topics)
+
+
+@everyday()
+def revoked_partition(app: App) -> None:
+    """A consumer removes a partition from its fetch session, or sends a full fetch if it was given no session."""
+    topic = app.filled_topic()
+    named = {"topic": topic.name, "topic_id": topic.topic_id}
+    rows = [{"partition": index, "partition_max_bytes": 1 << 20} for index in range(2)]
+    for version in app.run.versions(FetchRequest, low=7):
+        fetch = partial(app.run.ask, FetchRequest, version, show=any_error, max_wait_ms=10, min_bytes=1)
+        session_id = fetch("a new session", session_epoch=0, topics=[{**named, "partitions": rows}]).session_id
+        session: dict[str, Any] = {"session_id": session_id, "session_epoch": 0}
+        if session_id:
+            session |= {"session_epoch": 1, "forgotten_topics_data": [{**named, "partitions": [1]}]}
+        fetch("without a revoked partition", topics=[{**named, "partitions": rows[:1]}], **session)
+        if session_id:
+            app.run.quiet(FetchRequest, version, session_id=session_id, session_epoch=-1, topics=[])
+
+
+@everyday()
+def described_topic(app: App) -> None:
+    """An admin client describes a topic, and asks for its own permissions on it."""
+    asked = {"topics": [{"name": app.run.topic().name}], "allow_auto_topic_creation": False}
+    for version in app.run.versions(MetadataRequest, low=8):
+        note = "with authorized operations"
+        app.run.ask(MetadataRequest, version, note, show=any_error, include_topic_authorized_operations=True, **asked)

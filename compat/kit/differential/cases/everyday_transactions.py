@@ -22,7 +22,9 @@ from klamm.kproto.messages.add_partitions_to_txn import AddPartitionsToTxnReques
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.end_txn import EndTxnRequest
 from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
+from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.txn_offset_commit import TxnOffsetCommitRequest
@@ -109,13 +111,37 @@ def transactions(app: App) -> None:
 
 
 @everyday()
+def transaction_lookups(app: App) -> None:
+    """Find a transaction's coordinator and the last stable offset, in each version that can ask for them."""
+    if not app.run.advertises(EndTxnRequest):
+        raise NotServed("EndTxn is not advertised by both servers")
+    topic = app.filled_topic()
+    for version in app.run.versions(FindCoordinatorRequest, low=1):
+        app.versions |= {FindCoordinatorRequest: version}
+        app.find_coordinator(TRANSACTION, "transaction")
+    for version in app.run.versions(ListOffsetsRequest, low=2):
+        app.versions |= {ListOffsetsRequest: version}
+        app.list_offset("read_committed without a transaction", topic, LATEST, COMMITTED)
+
+
+@everyday()
 def transactions_v2(app: App) -> None:
-    if not (app.run.plan.allows(ProduceRequest, 12) and app.run.plan.allows(EndTxnRequest, 5)):
-        raise NotServed("Produce v12 and EndTxn v5 are not advertised by both servers")
+    _commit_and_abort_v2(app, 12)
+
+
+@everyday()
+def transactions_v2_by_topic_id(app: App) -> None:
+    _commit_and_abort_v2(app, 13)
+
+
+def _commit_and_abort_v2(app: App, produce_version: int) -> None:
+    if not (app.run.plan.allows(ProduceRequest, produce_version) and app.run.plan.allows(EndTxnRequest, 5)):
+        raise NotServed(f"Produce v{produce_version} and EndTxn v5 are not advertised by both servers")
     features = app.run.quiet(ApiVersionsRequest, 3, client_software_name="compat", client_software_version="1")
     if not any(row.name == "transaction.version" and row.max_version_level >= 2 for row in features.finalized_features):
         raise NotServed("clients use this protocol only if the server has finalized transaction.version 2")
-    _commit_and_abort(App(app.run, {ProduceRequest: 12, EndTxnRequest: 5, InitProducerIdRequest: 5}), is_v2=True)
+    app.versions |= {ProduceRequest: produce_version, EndTxnRequest: 5, InitProducerIdRequest: 5}
+    _commit_and_abort(app, is_v2=True)
 
 
 @everyday(InitProducerIdRequest, AddPartitionsToTxnRequest, EndTxnRequest, highest=_CLASSIC_TRANSACTIONS)
