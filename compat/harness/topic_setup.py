@@ -35,6 +35,8 @@ KAFKA_TOPIC_DEFAULTS: Final[Mapping[str, str]] = {
 """The topic settings that affect responses to Produce, Fetch or ListOffsets, with their values in Kafka."""
 _KEEP_FOREVER: Final = {"retention.ms": "-1"}
 """The config that disables retention for the cases. Their records are dated 2020, and would otherwise be deleted."""
+FINITE_RETENTION: Final = {"retention.ms": str(50 * 365 * 86_400_000)}
+"""The replacement for a server that rejects or mishandles -1. Fifty years ago is still a positive timestamp."""
 _DENIED: Final = (errors.POLICY_VIOLATION, errors.TOPIC_AUTHORIZATION_FAILED, errors.CLUSTER_AUTHORIZATION_FAILED)
 _FAILURES: Final = (OSError, ProtocolError, KafkaError, IndexError)
 _TIMED_OUT: Final = "timed out"
@@ -113,6 +115,13 @@ def creation_failure(server: Server, setup: TopicSetup, version: int, timeout_s:
     return _failure_of(server, timeout_s, "CreateTopics", version, topics=[row], timeout_ms=30000)
 
 
+def _needs_override(key: str, default: str | None) -> bool:
+    """Return whether the kit must replace a server's topic default with Kafka's. It never shortens the retention."""
+    if key == "retention.ms":
+        return default is not None and default.isdecimal() and int(default) < int(KAFKA_TOPIC_DEFAULTS[key])
+    return default != KAFKA_TOPIC_DEFAULTS[key]
+
+
 def settings_text(settings: Mapping[str, str]) -> str:
     return ", ".join(f"{name}={value}" for name, value in settings.items())
 
@@ -160,13 +169,20 @@ class _Probe:
             self._delete(name)
         if not setup.auto_created_partitions:
             self._find_assignment()
-            differing = {key: value for key, value in KAFKA_TOPIC_DEFAULTS.items() if defaults.get(key, value) != value}
-            for key, value in differing.items():
-                if self._create({key: value})[1] == errors.NONE:
-                    setup.pinned[key] = value
-            if self._create(_KEEP_FOREVER)[1] == errors.NONE:
-                setup.pinned_for_old_records = dict(_KEEP_FOREVER)
+            self._find_overrides(defaults)
         return setup
+
+    def _find_overrides(self, defaults: Mapping[str, str]) -> None:
+        for key, value in KAFKA_TOPIC_DEFAULTS.items():
+            if _needs_override(key, defaults.get(key, value)) and self._accepts({key: value}):
+                self._setup.pinned[key] = value
+        for retention in (_KEEP_FOREVER, FINITE_RETENTION):
+            if self._accepts(retention):
+                self._setup.pinned_for_old_records = dict(retention)
+                return
+
+    def _accepts(self, configs: Mapping[str, str]) -> bool:
+        return self._create(configs)[1] == errors.NONE
 
     def _versions(self, key: int) -> range:
         """Return the versions of an API that both the server and the kit know, newest first."""

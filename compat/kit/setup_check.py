@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from compat.harness.external import ExternalTarget
-from compat.harness.topic_setup import creation_failure, trial_topic_name
+from compat.harness.topic_setup import FINITE_RETENTION, creation_failure, trial_topic_name
 from compat.kit.differential.run import TIMESTAMP, Topic, batch, records_for
 from compat.kit.guard.client import Client, UnsuitableServer, error_codes
 from compat.kit.guard.rules import Refused
@@ -24,11 +24,11 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 
 RECORD_APIS: Final = ("Produce", "Fetch", "ListOffsets", "ShareFetch", "DeleteRecords", "OffsetForLeaderEpoch")
 """The APIs whose responses change if a topic loses its records."""
-FINITE_RETENTION: Final = {"retention.ms": str(50 * 365 * 86_400_000)}
-"""Fifty years keep the records of the cases, and a server that subtracts them from the time gets no negative number."""
 _FAILURES: Final = (OSError, ProtocolError, KafkaError, IndexError, Refused, UnsuitableServer)
 _TIMEOUT_S: Final = 3.0
 _ATTEMPTS: Final = 20
+_READS: Final = 5
+"""A record counts as lost after this many fetches without it, because a slow server may return an empty response."""
 _PAUSE_S: Final = 0.1
 
 
@@ -44,7 +44,8 @@ class SetupCheck:
     def begin(self) -> None:
         """Create both topics with one record each. Later calls do nothing."""
         setup = self._target.topics
-        if self._has_begun or not setup.overrides:
+        may_delete_old_records = not setup.pinned_for_old_records  # the server has rejected every long retention
+        if self._has_begun or may_delete_old_records:
             return
         self._has_begun = True
         fields = setup.fields(1, {})
@@ -54,7 +55,10 @@ class SetupCheck:
             self._topics = default, with_setup
 
     def correct(self) -> dict[str, str]:
-        """Switch to a finite retention if only the kit's setup has lost its record. Return its settings, or {}."""
+        """Switch to a finite retention if only the kit's setup has lost its record.
+
+        Return the settings that have failed, or {} if nothing has changed.
+        """
         if self._topics is None:
             return {}
         default, with_setup = self._topics
@@ -67,10 +71,11 @@ class SetupCheck:
         self._topics = None  # also after a failure, because each further try could cost another timeout
         if not is_due_to_setup:
             return {}
-        failed = self._target.topics.overrides
-        self._target.topics.pinned_for_old_records = dict(FINITE_RETENTION)
-        if creation_failure(self._target.server, self._target.topics, self._target.topics.version, _TIMEOUT_S):
-            self._target.topics.pinned_for_old_records.clear()
+        setup = self._target.topics
+        failed = setup.overrides
+        setup.pinned_for_old_records = dict(FINITE_RETENTION)
+        if creation_failure(self._target.server, setup, setup.version, _TIMEOUT_S):
+            setup.pinned_for_old_records.clear()
         return failed
 
     def _filled_topic(self, client: Client, fields: dict[str, Any], timestamp_ms: int) -> str:
@@ -86,7 +91,11 @@ class SetupCheck:
 
 def _has_record(client: Client, topic: str) -> bool:
     topics = [{"topic": topic, "partitions": [{"partition": 0, "partition_max_bytes": 1 << 20}]}]
-    row = client.call("Fetch", 11, max_wait_ms=500, min_bytes=1, topics=topics).responses[0].partitions[0]
-    if row.error_code not in (errors.NONE, errors.OFFSET_OUT_OF_RANGE):
-        raise KafkaError(row.error_code, "the topic cannot be read")
-    return bool(row.records)
+    for _ in range(_READS):
+        row = client.call("Fetch", 11, max_wait_ms=500, min_bytes=1, topics=topics).responses[0].partitions[0]
+        if row.error_code not in (errors.NONE, errors.OFFSET_OUT_OF_RANGE):
+            raise KafkaError(row.error_code, "the topic cannot be read")
+        if row.records:
+            return True
+        time.sleep(_PAUSE_S)
+    return False

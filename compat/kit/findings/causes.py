@@ -109,7 +109,8 @@ class Causes:
         summary = f"A topic with {settings_text(failed)} loses a record dated 2020."
         effect = (
             "A topic with default settings keeps a current record. "
-            f"The kit has repeated the cases that differed, with {settings_text(replacement) or 'default settings'}."
+            f"From the case {case} on, the kit used {settings_text(replacement) or 'default settings'}. "
+            "Other causes that show missing records may be consequences of this one."
         )
         example: Example = {"api": "Fetch", "target": "no record", "reference": "the record"}
         command = f"{self._rerun} --no-suites --only {shlex.quote(case)}"
