@@ -16,15 +16,18 @@ import pytest
 from compat.harness import external
 from compat.harness.external import ExternalTarget
 from compat.harness.kafka_jars import ROOT
+from compat.kit.differential.overlap import Overlap
+from compat.kit.differential.run import Run
 from compat.kit.guard import client as guarded_client
 from compat.kit.guard.client import Client, Server
 from compat.kit.guard.gate import gated
 from compat.kit.guard.owner import Owner
+from compat.kit.pairs import PairSpec, running
 from klamm.kproto import apis, errors, records
 from klamm.kproto.catalog import message_class
 from klamm.kproto.messages.api_versions import ApiVersionsResponse
 from klamm.kproto.messages.fetch import FetchResponse
-from klamm.kproto.messages.metadata import MetadataResponse
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.messages.offset_commit import OffsetCommitResponse
 from klamm.kproto.record_encoding import Record
 from klamm.proxy.addresses import endpoints
@@ -540,6 +543,17 @@ def test_a_case_runs_while_another_waits_and_a_crash_names_its_own_case(tmp_path
         ("DescribeCluster/closed", "metadata.describe_cluster"),
     ]
     assert "The first request without a response was DescribeCluster v" in report["causes"][0]["summary"]
+
+
+def test_a_crash_names_no_request_whose_response_came_later():
+    overlap = Overlap()
+    with Cluster() as cluster, running(PairSpec(cluster.bootstrap_servers, "recorded")) as pair:
+        peer = Run(pair.left, "case", pair.plan()._replace(overlap=overlap)).client
+        first = peer.send(MetadataRequest, 4, topics=[])
+        peer.send(MetadataRequest, 5, topics=[])
+        peer.receive(MetadataResponse, 4, first)
+        peer.close()
+    assert [request.version for request in overlap.turns(pair.left).unanswered()] == [5]
 
 
 def test_an_api_that_always_fails_costs_one_timeout_for_each_run(tmp_path):

@@ -56,8 +56,8 @@ class Turns:
         """The requests sent after the last one that got a response."""
 
     @contextmanager
-    def take(self, case: str, api: str, version: int, *, awaits_response: bool = True) -> Iterator[None]:
-        """Wait until it is this case's turn to send a request.
+    def take(self, case: str, api: str, version: int, *, awaits_response: bool = True) -> Iterator[int]:
+        """Wait until it is this case's turn to send a request, and yield the request's number.
 
         The `with` block must send exactly one request, and must raise an exception if the response does not arrive.
         """
@@ -74,15 +74,21 @@ class Turns:
             self._changed.notify_all()
         is_answered = False
         try:
-            yield
+            yield number
             is_answered = awaits_response
         finally:
             with self._changed:
-                while is_answered and self._unanswered and self._unanswered[0].number <= number:
-                    self._unanswered.popleft()
+                if is_answered:
+                    self.note_response(number)
                 if number == self._count:
                     self._free_at = 0.0
                     self._changed.notify_all()
+
+    def note_response(self, number: int) -> None:
+        """Record that a request got its response, so that neither it nor an earlier one is blamed for a crash."""
+        with self._changed:
+            while self._unanswered and self._unanswered[0].number <= number:
+                self._unanswered.popleft()
 
     def unanswered(self) -> list[Request]:
         """Return the requests that were sent after the most recent answered one, oldest first.

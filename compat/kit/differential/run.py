@@ -144,7 +144,8 @@ class Peer:
         self.timeout_s = run.plan.timeout_s
         self.retries = False
         """Whether `ask` repeats a request after a transient error, as real clients do."""
-        self._pending: dict[int, Sent] = {}
+        self._pending: dict[int, tuple[Sent, int]] = {}
+        """The requests that await `receive`, each with the number of its turn."""
         self._wire: WireClient | Client | None = None
 
     def versions(self, request: type[Message], low: int = 0, high: int = 99) -> Sequence[int]:
@@ -172,22 +173,24 @@ class Peer:
     def send(self, cls: type[Message], version: int, **values: Any) -> int:
         """Build a request from `values`, and send it without waiting. Return the number to pass to `receive`."""
         sent = self._run.prepare(self._name(cls), cls, version, values, self._plan)
-        with self._run.turn(sent.api, sent.version, awaits_response=False):
+        with self._run.turn(sent.api, sent.version, awaits_response=False) as turn:
             number = self.wire().send(sent.request, sent.version)
-        self._pending[number] = sent
+        self._pending[number] = sent, turn
         return number
 
     def receive(
         self, response: type[M], version: int, number: int, note: str = "", show: Show | None = None
     ) -> M | None:
         """Wait for the response to a request from `send`, and record it. Returns None if no valid response came."""
-        sent = self._pending.pop(number, None)
-        if sent is None:  # an earlier failure has closed the connection
+        if number not in self._pending:  # an earlier failure has closed the connection
             self._run.record(self._name(response), version, note, CLOSED)
             return None
+        sent, turn = self._pending.pop(number)
         answer: M | None = self._record(
             sent, version, note, show, lambda: self.wire().receive(response, sent.version, number)
         )
+        if answer is not None and (overlap := self._run.plan.overlap):
+            overlap.turns(self._run.target).note_response(turn)
         return answer
 
     def ask(self, cls: type[Message], version: int, note: str = "", show: Show | None = None, **values: Any) -> Any:
@@ -353,11 +356,11 @@ class Run:
         self.last_sent, self.last_response = Sent(api, nearest, fit(cls, nearest, **values), own), None
         return self.last_sent
 
-    def turn(self, api: str, version: int, *, awaits_response: bool = True) -> AbstractContextManager[None]:
+    def turn(self, api: str, version: int, *, awaits_response: bool = True) -> AbstractContextManager[int]:
         """Return a context manager that waits for this case's turn to send, as concurrent cases share the server."""
         overlap = self.plan.overlap
         if overlap is None:
-            return nullcontext()
+            return nullcontext(0)
         if overlap.is_stopped:
             raise CaseEnded
         return overlap.turns(self.target).take(self.case, api, version, awaits_response=awaits_response)
