@@ -314,7 +314,9 @@ class Survivor(_ClassicMember, SingleTask):
         self._is_synced = False
         joined = self._join()
         self._sees_other = self._other.is_listed_in(joined)
-        if self._other.died and self._sees_other and self._has_waited_in_vain(now_s):
+        died = self._other.died
+        is_long_dead = died is not None and died.time_s < now_s - self._patience_s  # it may die after the load ends
+        if is_long_dead and self._sees_other and self._has_waited_in_vain(now_s):
             return f"the JoinGroup response for {self.name} still lists the dead member"
         try:
             self._sync(joined)
