@@ -46,6 +46,7 @@ def ordinary_requests():
     return requests
 
 
+@pytest.mark.soak("replays all ordinary cases")
 def test_the_kit_fills_each_field_in_each_version_in_which_a_client_does(ordinary_requests):
     filled = {
         (field, sent.version) for sent in ordinary_requests for field in filled_fields(sent.request, sent.version)
@@ -60,6 +61,7 @@ def test_the_kit_fills_each_field_in_each_version_in_which_a_client_does(ordinar
     assert sorted(needed - filled) == []
 
 
+@pytest.mark.soak("replays all ordinary cases")
 def test_no_ordinary_fetch_has_a_tiny_limit(ordinary_requests):
     rows = [row for sent in ordinary_requests if sent.api == "Fetch" for row in structs(sent.request)]
     assert min(row.partition_max_bytes for row in rows if hasattr(row, "partition_max_bytes")) >= 1000

@@ -72,6 +72,7 @@ def test_the_client_sends_the_listed_versions(runs: dict[str, Future[Sent]], nam
     assert not wrong, f"clients.toml is wrong for {name}: {'; '.join(wrong)}"
 
 
+@pytest.mark.soak("a retry on a slow machine can fill a field that the recording lacks")
 @pytest.mark.parametrize("name", EACH_CLIENT)
 def test_the_client_fills_only_recorded_fields(runs: dict[str, Future[Sent]], name: str) -> None:
     """Timing decides whether a client fills some fields, so a field that another client has filled counts too."""

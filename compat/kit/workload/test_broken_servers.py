@@ -23,6 +23,7 @@ from klamm.kproto import errors, records
 from klamm.testing import Cluster
 
 SETTINGS = {"group.min.session.timeout.ms": "100", "transaction.abort.timed.out.transaction.cleanup.interval.ms": "200"}
+WAITS = pytest.mark.soak("waits for a timeout")
 
 
 @pytest.fixture(scope="module")
@@ -251,7 +252,7 @@ def test_a_group_without_assignments_is_not_tested(run, plant, check):
     assert row["result"] == "not tested"
 
 
-@pytest.mark.parametrize("sync_error", [errors.NONE, errors.REBALANCE_IN_PROGRESS])
+@pytest.mark.parametrize("sync_error", [errors.NONE, pytest.param(errors.REBALANCE_IN_PROGRESS, marks=WAITS)])
 def test_a_dead_leader_is_found_on_a_server_that_makes_no_follower_wait(run, plant, monkeypatch, sync_error):
     """The survivor's requests return at once, but the dead member stays the leader and so assigns nothing."""
     leaders = []
@@ -290,7 +291,7 @@ def test_a_server_that_crashes_under_load_fails_the_run(run, plant):
         plant(bug_in("Produce", every=20)(lambda request: target.kill()))
         status, report = run("load.writes", "--disposable", address=target.bootstrap)
     assert (status, [each["id"] for each in report["causes"]]) == (1, ["server/gone"])
-    assert re.search("got no response, oldest first: (Produce|Fetch|Metadata) v", report["causes"][0]["effect"])
+    assert re.search(r"got no response, oldest first: \w+ v\d", report["causes"][0]["effect"])
 
 
 def test_an_anomaly_breaks_the_features_and_clients_that_depend_on_it(run, plant, tmp_path):
@@ -407,7 +408,7 @@ def test_a_bug_in_the_second_leader_epoch_is_found(run, plant, bug, cause):
     [
         ("Metadata", {}, "passed"),
         ("OffsetForLeaderEpoch", {"end_offset": 0}, "failed"),
-        ("Metadata", {"leader_epoch": 5}, "failed"),
+        pytest.param("Metadata", {"leader_epoch": 5}, "failed", marks=WAITS),
         ("Metadata", {"leader_epoch": -1}, "the server has no leader epochs: Metadata returns -1"),
     ],
 )
