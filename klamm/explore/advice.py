@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from klamm.explore.verdicts import CRASHED, DUPLICATED, LOST, READ_ABORTED, STUCK, WRONG_VALUE
+from klamm.explore.verdicts import Verdict
 
 if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
@@ -132,7 +132,7 @@ def advice_for(kind: str, verdict: str, behaviour: Behaviour, *, has_jumped: boo
     With `has_jumped`, a consumer without an offset has begun at the end of a partition. With `is_total`, the finding
     is about the last value of a key.
     """
-    if verdict == LOST and not (has_jumped or kind == "offset-out-of-range"):
+    if verdict == Verdict.LOST and not (has_jumped or kind == "offset-out-of-range"):
         if kind == "empty-disk" or (is_total and kind.startswith(("kill", "graceful", "second"))):
             return _KEEP_STATE
         if not behaviour.inputs and kind.startswith(("kill", "graceful")):
@@ -142,21 +142,21 @@ def advice_for(kind: str, verdict: str, behaviour: Behaviour, *, has_jumped: boo
     if (chosen := _with_details(kind, verdict, behaviour, has_jumped=has_jumped)) is not None:
         general, details = chosen
         return f"{general} {details[behaviour.client]}" if behaviour.client in details else general
-    if verdict in (DUPLICATED, WRONG_VALUE):
+    if verdict in (Verdict.DUPLICATED, Verdict.WRONG_VALUE):
         return _AT_LEAST_ONCE
-    if verdict == CRASHED and (kind in _OUTAGES or kind not in _BY_KIND):
+    if verdict == Verdict.CRASHED and (kind in _OUTAGES or kind not in _BY_KIND):
         return "This is fine if something restarts the application."
     return _BY_KIND.get(kind, _RECOVER)
 
 
 def _with_details(kind: str, verdict: str, behaviour: Behaviour, *, has_jumped: bool) -> _Advice | None:
-    if verdict == READ_ABORTED:
+    if verdict == Verdict.READ_ABORTED:
         return _READ_COMMITTED
-    if verdict == DUPLICATED and kind == "lost-response":
+    if verdict == Verdict.DUPLICATED and kind == "lost-response":
         return _IDEMPOTENCE
-    if verdict == STUCK and kind in ("lost-response", "broker-removed") and behaviour.commits_in_transaction:
+    if verdict == Verdict.STUCK and kind in ("lost-response", "broker-removed") and behaviour.commits_in_transaction:
         return _TIME_LIMIT
-    if verdict != LOST:
+    if verdict != Verdict.LOST:
         return None
     if kind == "offset-out-of-range" or has_jumped:
         return _EARLIEST

@@ -7,12 +7,14 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.names import partition_names
-from klamm.explore import verdicts
 from klamm.explore.advice import advice_for
 from klamm.explore.behaviour import has_jumped_to_the_end
+from klamm.explore.ending import Result
+from klamm.explore.output_facts import shortage
 from klamm.explore.outputs import ROWS
 from klamm.explore.run import last_output
 from klamm.explore.steps import Step, steps_of
+from klamm.explore.verdicts import FINDINGS, Verdict
 from klamm.proxy.secrets import redact_data
 from klamm.schemas.record_json import as_shown
 from klamm.tuples import NamedTuple
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
     from klamm.schemas.record_json import DecodedRecord
 
 _RECORDS_MAX: Final = 100
-_DIRECTIONS: Final = {verdicts.LOST: "low", verdicts.DUPLICATED: "high", verdicts.READ_ABORTED: "high"}
+_DIRECTIONS: Final = {Verdict.LOST: "low", Verdict.DUPLICATED: "high", Verdict.READ_ABORTED: "high"}
 
 
 class Outcome(NamedTuple):
@@ -50,24 +52,24 @@ class Outcome(NamedTuple):
     former_verdict: str = ""
 
 
-def outcome_of(run: Run, fault: Fault, verdict: verdicts.Verdict, expectation: Expectation) -> Outcome:
+def outcome_of(run: Run, fault: Fault, verdict: Result, expectation: Expectation) -> Outcome:
     assert run.behaviour is not None
     name, difference = verdict.name, verdict.difference
     affected = {
-        verdicts.DUPLICATED: difference.repeated,
-        verdicts.READ_ABORTED: difference.repeated + difference.unknown,
+        Verdict.DUPLICATED: difference.repeated,
+        Verdict.READ_ABORTED: difference.repeated + difference.unknown,
     }
     records = affected.get(name, difference.missing)
-    wrong = difference.wrong_values("other" if name == verdicts.WRONG_VALUE else _DIRECTIONS.get(name, ""))
-    if wrong and not (verdicts.shortage(difference, fault) if name == verdicts.LOST else difference.repeated):
+    wrong = difference.wrong_values("other" if name == Verdict.WRONG_VALUE else _DIRECTIONS.get(name, ""))
+    if wrong and not (shortage(difference, fault) if name == Verdict.LOST else difference.repeated):
         records, effect = [each.expected for each in wrong], _wrong_value(wrong)
     else:
         wrong, effect = [], _effect(run, verdict, records)
     output = run.exits[-1].lines if run.exits else []
-    if name == verdicts.STUCK and not run.exits:
+    if name == Verdict.STUCK and not run.exits:
         output = [line for each in run.launches for line in last_output(each)]
     advice = ""
-    if name in verdicts.FINDINGS:
+    if name in FINDINGS:
         has_jumped = has_jumped_to_the_end(run.cluster) or (
             run.behaviour.starts_at_latest and not run.behaviour.committed
         )
@@ -104,46 +106,46 @@ def _wrong_value(wrong: Sequence[WrongValue]) -> str:
     return f"The last value of {key} in {actual.topic} is {found}, not {right}.{how}{others}"
 
 
-def _effect(run: Run, verdict: verdicts.Verdict, records: Sequence[DecodedRecord]) -> str:
+def _effect(run: Run, verdict: Result, records: Sequence[DecodedRecord]) -> str:
     assert run.behaviour is not None
     topics = ", ".join(sorted({record.topic for record in records}))
     counted = f"{len(records)} record{'s' * (len(records) != 1)}"
     if verdict.check_output is not None:
         return "The application came to rest, but the command of --check failed."
     match verdict.name:
-        case verdicts.LOST:
+        case Verdict.LOST:
             passed = "has moved past its input" if run.behaviour.inputs else "went on"
             passed = "has acknowledged its input" if run.attempts else passed
             return f"The application {passed}, but never wrote {counted} to {topics}."
-        case verdicts.STUCK if run.refuses_input and not run.is_crash_looping:
+        case Verdict.STUCK if run.refuses_input and not run.is_crash_looping:
             return "The application stopped acknowledging its input."
-        case verdicts.STUCK:
+        case Verdict.STUCK:
             behind = partition_names((row["topic"], row["partition"]) for row in run.positions if row["lag"])
             state = (
                 "It never got past that point" if run.is_crash_looping else "The application stopped making progress"
             )
             unwritten = f", and did not write {counted} to {topics}" if records else ""
             return f"{state}{behind and ' in '}{behind}{unwritten}."
-        case verdicts.DUPLICATED:
+        case Verdict.DUPLICATED:
             return f"The application wrote {counted} to {topics} again."
-        case verdicts.READ_ABORTED:
+        case Verdict.READ_ABORTED:
             return f"The application processed an aborted record, and wrote {counted} to {topics} for it."
-        case verdicts.CRASHED:
+        case Verdict.CRASHED:
             return "It then finished its work."
-        case verdicts.UNKNOWN if verdict.difference.unjudged:
+        case Verdict.UNKNOWN if verdict.difference.unjudged:
             return f"klamm cannot tell whether records are missing in {', '.join(verdict.difference.unjudged)}."
-        case verdicts.UNKNOWN if records:
+        case Verdict.UNKNOWN if records:
             others = ", ".join(sorted({each.topic for each in verdict.difference.unknown}))
             return f"The application did not write {counted} to {topics}, but wrote other records to {others}."
-        case verdicts.UNKNOWN:
+        case Verdict.UNKNOWN:
             return "The application wrote other records than in the clean runs."
-        case verdicts.UNFINISHED if run.has_input and run.hung_items:
+        case Verdict.UNFINISHED if run.has_input and run.hung_items:
             return f"The call for item {run.hung_items[0]} hung, and then failed. No acknowledged item is missing."
-        case verdicts.UNFINISHED if run.attempts:
+        case Verdict.UNFINISHED if run.attempts:
             return "The application never acknowledged the last item."
-        case verdicts.UNFINISHED:
+        case Verdict.UNFINISHED:
             return "The test ended before the application had finished its work."
-        case verdicts.NOT_REACHED:
+        case Verdict.NOT_REACHED:
             return "The run did not reach the point of the fault."
     return "The application finished its work."
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from klamm.explore.findings import record_text
 from klamm.explore.text import grouped_gaps, headline, remarks, totals
-from klamm.explore.verdicts import DUPLICATED, READ_ABORTED
+from klamm.explore.verdicts import Verdict
 
 _TITLES: Final = {"input": "Input", "application": "Application", "dependency": "Dependencies", "output": "Output"}
 """The lanes, from left to right."""
@@ -120,7 +120,7 @@ def _section(number: int, finding: Mapping[str, Any], topics: Mapping[str, str])
     switch, steps = f"all-{number}", finding["timeline"]
     yield f"<input type=checkbox id={switch}> <label for={switch}>Show all {len(steps)} events</label>"
     yield from _diagram(steps, topics, switch)
-    is_surplus = finding["verdict"] in (DUPLICATED, READ_ABORTED)
+    is_surplus = finding["verdict"] in (Verdict.DUPLICATED, Verdict.READ_ABORTED)
     for title, lines in (
         ("Affected records" if is_surplus else "Expected records", [*map(record_text, finding["records"])]),
         ("Last output", finding["output"]),

@@ -6,10 +6,12 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from klamm.explore import faults, verdicts
+from klamm.explore import faults
+from klamm.explore.ending import Ending
 from klamm.explore.findings import Outcome, outcome_of
 from klamm.explore.gaps import Gap, gaps_of_clean_runs
 from klamm.explore.options import ExploreError, Options
+from klamm.explore.verdicts import FAILURES, FINDINGS, Verdict
 from klamm.system import real_time
 from klamm.testing import ClusterError
 from klamm.tuples import NamedTuple
@@ -35,7 +37,7 @@ class Baseline(NamedTuple):
 
 def judge_run(run: Run, fault: faults.Fault, baseline: Baseline) -> Outcome:
     """Inject a fault into a run that has not begun, and return the explained verdict."""
-    judge = verdicts.Judge(run, baseline.behaviour, baseline.expectation, fault)
+    judge = Ending(run, baseline.behaviour, baseline.expectation, fault)
     try:
         has_struck = fault.strike(run)
     except (ExploreError, ClusterError) as error:  # for example, the topic does not allow large records
@@ -48,7 +50,7 @@ def judge_run(run: Run, fault: faults.Fault, baseline: Baseline) -> Outcome:
 
 def incomplete(fault: faults.Fault, error: Exception) -> Outcome:
     reason = str(error).partition("\n")[0].rstrip(".")
-    return Outcome(fault.name, verdicts.NOT_REACHED, "", f"klamm could not complete the run: {reason}.")
+    return Outcome(fault.name, Verdict.NOT_REACHED, "", f"klamm could not complete the run: {reason}.")
 
 
 class Search:
@@ -95,7 +97,7 @@ class Search:
                 outcome = self._once(fault) if self.is_replay else self._confirmed(fault)
                 with self._changed:
                     self._outcomes[index] = outcome
-                    if outcome.verdict in verdicts.FAILURES:
+                    if outcome.verdict in FAILURES:
                         self._failed.update(filter(None, (fault.name, fault.base)))
             finally:
                 with self._changed:
@@ -124,12 +126,12 @@ class Search:
 
     def _confirmed(self, fault: faults.Fault) -> Outcome:
         """Make a run, and repeat it if it has a finding. A verdict that does not come again is no finding."""
-        if (first := self._once(fault)).verdict not in verdicts.FINDINGS:
+        if (first := self._once(fault)).verdict not in FINDINGS:
             return first
         if (second := self._once(fault)).verdict == first.verdict:
             return first
         effect = f"The first run's verdict was {first.verdict}, and the second's {second.verdict}."
-        return first._replace(verdict=verdicts.UNCONFIRMED, effect=effect)
+        return first._replace(verdict=Verdict.UNCONFIRMED, effect=effect)
 
     @property
     def outcomes(self) -> list[Outcome]:
@@ -158,9 +160,9 @@ class Search:
             outcomes = dict(self._outcomes)
         for index, outcome in sorted(outcomes.items()):
             # How many writes a run has depends on batching, so a deeper fault is not expected to strike each time.
-            if outcome.verdict in _REMEDIES and (index < len(self.faults) or outcome.verdict != verdicts.NOT_REACHED):
+            if outcome.verdict in _REMEDIES and (index < len(self.faults) or outcome.verdict != Verdict.NOT_REACHED):
                 remedy = _REMEDIES[outcome.verdict] if outcome.action else "Remove that cause, or accept this gap."
-                if outcome.verdict == verdicts.UNFINISHED and baseline.abilities.is_test:
+                if outcome.verdict == Verdict.UNFINISHED and baseline.abilities.is_test:
                     remedy += " A test should start a command with cluster.run."
                 yield Gap(outcome.fault, outcome.effect, remedy)
         yield from (Gap(fault.name, *fault.obstacle) for fault in self.faults if fault.obstacle)
@@ -184,9 +186,9 @@ class Search:
 
 
 _REMEDIES = {
-    verdicts.NOT_REACHED: "Replay the fault to see its timeline.",
-    verdicts.UNKNOWN: "Judge the output with `klamm explore --check COMMAND`.",
-    verdicts.UNCONFIRMED: "Replay the fault a few times: the application may have a race.",
-    verdicts.UNFINISHED: "Replay the fault to see its timeline.",
+    Verdict.NOT_REACHED: "Replay the fault to see its timeline.",
+    Verdict.UNKNOWN: "Judge the output with `klamm explore --check COMMAND`.",
+    Verdict.UNCONFIRMED: "Replay the fault a few times: the application may have a race.",
+    Verdict.UNFINISHED: "Replay the fault to see its timeline.",
 }
 """How to close the gap that a run leaves if it ends without a verdict on the application."""

@@ -9,10 +9,11 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Final, Literal
 
 from klamm.control.tracking.timeline import Entry, Event
-from klamm.explore import decisive, verdicts
+from klamm.explore import decisive
 from klamm.explore.behaviour import COMMITS, FETCHES, is_changelog
 from klamm.explore.faults.in_the_log import ODD_KEY
 from klamm.explore.history import requests_of, timeline_of
+from klamm.explore.verdicts import Verdict
 from klamm.proxy.secrets import redact
 from klamm.tuples import NamedTuple
 
@@ -75,7 +76,7 @@ class Step(NamedTuple):
 def steps_of(run: Run, verdict: str, records: Sequence[DecodedRecord], expectation: Expectation) -> list[Step]:
     """Return the timeline of a run whose verdict concerns these output records."""
     requests = requests_of(run.cluster, "|".join([*_REQUESTS, "OffsetFetch"]))
-    lost_items = {item for each in records if verdict == verdicts.LOST for item in expectation.items_in(each)}
+    lost_items = {item for each in records if verdict == Verdict.LOST for item in expectation.items_in(each)}
     cause, reason = (None, "") if lost_items else _decisive_request(run, verdict, records, requests, expectation)
     # Until `_shortened`, `seconds` holds the wall time in milliseconds.
     steps = [
@@ -93,15 +94,15 @@ def _decisive_request(
 ) -> tuple[Request | None, str]:
     """Return the request that explains a verdict, and how it does so."""
     assert run.behaviour is not None
-    if verdict == verdicts.READ_ABORTED:  # the aborted record is a copy, so no write is clearly its output
+    if verdict == Verdict.READ_ABORTED:  # the aborted record is a copy, so no write is clearly its output
         fetch = decisive.uncommitted_fetch(requests, [*map(run.actual, run.behaviour.inputs)])
         return fetch, "The consumer fetches with read_uncommitted, so it also gets aborted records."
-    if verdict == verdicts.DUPLICATED and records:
+    if verdict == Verdict.DUPLICATED and records:
         copies = expectation.copies_of(records[0], run.output.get(records[0].topic, ()))
         writes = (decisive.storing_request(requests, each._replace(topic=run.actual(each.topic))) for each in copies)
         # A write without a known offset has had no response, so it was the earlier one.
         return max(filter(None, writes), key=lambda each: each.time, default=None), "This write repeats a record."
-    if verdict != verdicts.LOST or not records:
+    if verdict != Verdict.LOST or not records:
         return None, ""
     inputs, between = (
         [record._replace(topic=run.actual(topic)) for topic in topics for record in run.records_of(topic)]
@@ -134,8 +135,8 @@ def _shortened(steps: Sequence[Step]) -> list[Step]:
 
 def _entry_steps(run: Run, verdict: str) -> Iterator[Step]:
     judged_ms, exits, is_stopped = run.judged_ms or math.inf, iter(run.exits), False
-    has_crashes = verdict == verdicts.CRASHED or (verdict == verdicts.STUCK and run.is_crash_looping)
-    again = ", and again after each restart" * (verdict == verdicts.STUCK)
+    has_crashes = verdict == Verdict.CRASHED or (verdict == Verdict.STUCK and run.is_crash_looping)
+    again = ", and again after each restart" * (verdict == Verdict.STUCK)
     for entry in timeline_of(run.cluster):
         is_late = entry.time > judged_ms
         if entry.kind == "control":

@@ -8,7 +8,7 @@ from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.explore.verdicts import CRASHED, FAILURES, FINDINGS, NOT_REACHED
+from klamm.explore.verdicts import FAILURES, FINDINGS, Verdict
 from klamm.system.text_files import decode_text
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ def summarize(
 ) -> dict[str, Any]:
     """Return the findings, worst first, all runs and the gaps. `replay_of` returns the command that repeats a fault."""
     baseline, outcomes = search.baseline, search.outcomes
-    failing = {*FINDINGS} - {CRASHED} if is_exactly_once else FAILURES
+    failing = {*FINDINGS} - {Verdict.CRASHED} if is_exactly_once else FAILURES
     bases = {name: fault.base for name, fault in search.plan.by_name.items()}
     findings = []
     for outcome in findings_in(outcomes):
@@ -80,7 +80,7 @@ def summarize(
     for gap in search.gaps():  # a harder form that is skipped because of an accepted finding is accepted too
         is_accepted = (UNTESTED, gap.subject) in accepted or bases.get(gap.subject) in known
         gaps.append(gap._asdict() | {"is_accepted": is_accepted, "is_failure": is_strict and not is_accepted})
-    struck = [each.fault for each in outcomes if each.verdict != NOT_REACHED]
+    struck = [each.fault for each in outcomes if each.verdict != Verdict.NOT_REACHED]
     notes = [f"The search was interrupted. Faults not tried: {len(search.untried)}."] * search.is_interrupted
     notes += [each["reason"] for each in gaps if each["subject"].partition(":")[0] == "output"]  # as in klamm 0.2
     # Under pytest, one file serves all tests.
@@ -126,7 +126,7 @@ def _tested(search: Search, struck: Sequence[str]) -> str:
 
 
 def has_struck(summary: Mapping[str, Any]) -> bool:
-    return any(each["verdict"] != NOT_REACHED for each in summary["runs"])
+    return any(each["verdict"] != Verdict.NOT_REACHED for each in summary["runs"])
 
 
 def has_failed(summary: Mapping[str, Any]) -> bool:

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from klamm.explore.findings import record_text
 from klamm.explore.outputs import ROWS
-from klamm.explore.verdicts import CRASHED, FINDINGS
+from klamm.explore.verdicts import FINDINGS, Verdict
 
 _WIDTH: Final = 100
 _RECORDS_SHOWN: Final = 3
@@ -32,7 +32,7 @@ def report(summary: Mapping[str, Any], *, has_timelines: bool, option: str = "--
         lines += ["", f"Notes ({option} FAULT explains one):"]
         for finding in brief:
             lines += [f"  {_title(finding)}"]
-            lines += _last_error(finding) if finding["verdict"] == CRASHED else ()
+            lines += _last_error(finding) if finding["verdict"] == Verdict.CRASHED else ()
     lines += ["", *_wrapped(f"Tested: {summary['tested']}", "")]
     for subjects, explanation in grouped_gaps(summary):
         lines += [*_wrapped(f"Not tested: {subjects}", ""), *_wrapped(explanation, "  ")]

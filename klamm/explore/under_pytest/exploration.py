@@ -15,7 +15,7 @@ from klamm.explore.names import Names
 from klamm.explore.options import AUTO_COMMIT_S, ExploreError, Options
 from klamm.explore.search import Baseline, judge_run
 from klamm.explore.under_pytest.repetition import Repetition
-from klamm.explore.verdicts import NOT_REACHED
+from klamm.explore.verdicts import Verdict
 
 if TYPE_CHECKING:
     from klamm.explore.under_pytest.first_run import Follower, Script
@@ -75,7 +75,7 @@ class Exploration:
         )
         self._repeat(repetition)
         if not repetition.result.done():
-            return Outcome(fault.name, NOT_REACHED, "", "A fixture of the test has failed.")
+            return Outcome(fault.name, Verdict.NOT_REACHED, "", "A fixture of the test has failed.")
         return repetition.result.result()
 
 
