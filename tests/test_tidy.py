@@ -52,6 +52,7 @@ FILES_ALLOWED = (
     "presets/",
     "server/security/",
     "explore/command_run.py",
+    "explore/workspace.py",
 )
 """Certificates, login modules and the directories of an explored application are no files of the log."""
 # Calls that only some operating systems have. `mypy --platform win32` finds missing names, but not other behaviour.

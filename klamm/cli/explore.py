@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import argparse
-import contextlib
 import json
 import os
 import re
-import shlex
 import sys
 import warnings
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from klamm.cli.connecting import plain, report
 from klamm.explore.options import APPLICATION, VARIABLES, ExploreError, Options
+from klamm.system.command_lines import join_command
 from klamm.system.durations import DURATIONS, parse_duration_ms
 
 _EPILOG: Final = """\
@@ -38,7 +37,7 @@ _REPEATED: Final = (
     "config", "seed", "input", "items", "output", "check", "before", "jobs", "port", "registry", "engine", *_TIMES,
 )  # fmt: skip
 """The options with one value that a replay needs too."""
-_LISTS: Final = ("service", "dependency", "env", "override", "ignore")
+_LISTS: Final = ("service", "dependency", "env", "override", "ignore", "totals", "events", "fail_on")
 _ABBREVIATIONS: Final = {
     "--se": "seed", "--st": "start_timeout", "--c": "check", "--b": "before", "--i": "ignore", "--o": "override",
     "--en": "engine",
@@ -48,11 +47,15 @@ _INTERRUPTED: Final = 130
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.epilog, add, defaults = _EPILOG, parser.add_argument, Options._field_defaults
+    parser.epilog = _EPILOG
+    add = parser.add_argument
+    defaults = Options._field_defaults
     many: dict[str, Any] = {"action": "append", "default": []}
     add("--config", type=Path, metavar="FILE", help="these options as a TOML file; the command line overrides it")
     add("--exactly-once", action="store_true", help="also fail for duplicates and for reading aborted records")
     add("--strict", action="store_true", help="also fail if anything could not be tested")
+    text = "also fail for this verdict, such as reordered or blocked; can be repeated"
+    add("--fail-on", **many, metavar="VERDICT", help=text)
     add("--accept", type=Path, metavar="FILE", help="known findings that do not fail, as lines or as a --json file")
     add("--replay", action="append", metavar="FAULT", help="run only this fault, and print its timeline")
     add("--json", type=Path, metavar="FILE", help="write the findings as JSON; their records are not redacted")
@@ -74,6 +77,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--check", metavar="COMMAND", help="a shell command that judges each run")
     add("--before", metavar="COMMAND", help="a shell command to run before each run, for example to clear a database")
     add("--ignore", **many, metavar="TOPIC", help="a topic that is no output; can be repeated")
+    add("--totals", **many, metavar="TOPIC", help="an output in which only each key's last value counts")
+    add("--events", **many, metavar="TOPIC", help="an output in which each record counts")
     add("--service", **many, metavar="NAME=COMMAND", help="a further service; can be repeated")
     add(
         "--dependency",
@@ -102,26 +107,25 @@ def _option(name: str) -> str:
 
 
 def run(given: argparse.Namespace) -> int:
-    from klamm.explore import html, text
+    from klamm.explore import html, progress, text
     from klamm.explore.command_search import explore
-    from klamm.explore.summary import NOTHING_TESTED, has_failed, has_struck, read_accepted, summarize
+    from klamm.explore.policy import NOTHING_TESTED, Policy, read_accepted, read_verdicts
+    from klamm.explore.summary import has_failed, has_struck, summarize
     from klamm.system.processes import interrupt_once_on_stop
     from klamm.testing import ClusterError, KlammWarning
 
     try:
         args = _with_settings_file(given)
-        options, accepted = _options(args), read_accepted("--accept", args.accept)
+        _check_arguments(args)
+        _check_result_files(args)
+        options = _options(args)
+        accepted = read_accepted("--accept", args.accept)
+        policy = Policy(accepted, args.exactly_once, args.strict, read_verdicts(args.fail_on))
         interrupt_once_on_stop()
         warnings.simplefilter("ignore", KlammWarning)  # these warnings concern klamm's own control calls
-        with _progress_bar() as on_progress:
+        with progress.on_standard_error() as on_progress:
             search = explore(options, args.replay or (), on_progress)
-        summary = summarize(
-            search,
-            accepted,
-            lambda fault: _replay(given, fault),
-            is_exactly_once=args.exactly_once,
-            is_strict=args.strict,
-        )
+        summary = summarize(search, policy, lambda fault: _replay(given, fault))
         try:
             sys.stdout.write(text.report(summary, has_timelines=bool(args.replay)))
         finally:  # the reader of standard output may be gone
@@ -165,12 +169,9 @@ def _with_settings_file(given: argparse.Namespace) -> argparse.Namespace:
     return merged
 
 
-def _options(args: argparse.Namespace) -> Options:
-    """Check the arguments before the first run. Raises ValueError or OSError."""
-    from klamm.control.seed import Seed
-    from klamm.launch.seed_file import read_seed
-    from klamm.server.config.broker_config import parse_overrides
-
+def _check_arguments(args: argparse.Namespace) -> None:
+    if both := set(args.totals).intersection(args.events):
+        raise ValueError(f"{min(both)} cannot have both --totals and --events")
     for name in "jobs", "items":
         if (count := getattr(args, name)) is not None and count < 1:
             raise ValueError(f"--{name} must be at least 1, not {count}")
@@ -183,6 +184,9 @@ def _options(args: argparse.Namespace) -> Options:
         raise ValueError("--budget has no effect with --replay")
     if (args.jobs or 1) > 1 and (args.port or args.registry):
         raise ValueError("--jobs cannot be above 1 with a fixed port, because each run has its own cluster")
+
+
+def _check_result_files(args: argparse.Namespace) -> None:
     for path in filter(None, (args.json, args.html)):
         if path.is_dir() or not os.access(path.parent, os.W_OK):
             raise ValueError(f"cannot write {path}: it is a directory, or its directory is missing or read-only")
@@ -192,6 +196,14 @@ def _options(args: argparse.Namespace) -> Options:
     is_shared = args.json and args.html and args.json.resolve() == args.html.resolve()
     if is_shared and (args.json.is_file() or not args.json.exists()):  # a device or a pipe takes both
         raise ValueError("--json and --html need different files")
+
+
+def _options(args: argparse.Namespace) -> Options:
+    """Read the seed, and parse the other arguments. Raises ValueError or OSError."""
+    from klamm.control.seed import Seed
+    from klamm.launch.seed_file import read_seed
+    from klamm.server.config.broker_config import parse_overrides
+
     seed = Seed() if args.seed is None else read_seed(args.seed)
     values: dict[str, Any] = {name: getattr(args, name) for name in ("input", "items", "output", "check", "before")}
     for name in (*_TIMES, "budget"):
@@ -201,13 +213,21 @@ def _options(args: argparse.Namespace) -> Options:
             values[f"{name}_s"] = time_ms / 1000
     services = _services(args)
     return Options(
-        services, seed, **{name: value for name, value in values.items() if value is not None},
+        services,
+        seed,
+        **{name: value for name, value in values.items() if value is not None},
         dependencies=_dependencies(args.dependency, services),
         variables=_pairs("--env", args.env, "KEY=VALUE", r"[^=\0]+"),
-        directory=args.config and str(args.config.parent), jobs=args.jobs, port=args.port or 0,
-        registry=args.registry or args.registry == 0 or bool(seed.schemas), settings=parse_overrides(args.override),
-        engine=args.engine or "klamm", ignored=args.ignore,
-    )  # fmt: skip
+        directory=args.config and str(args.config.parent),
+        jobs=args.jobs,
+        port=args.port or 0,
+        registry=args.registry or args.registry == 0 or bool(seed.schemas),
+        settings=parse_overrides(args.override),
+        engine=args.engine or "klamm",
+        ignored=args.ignore,
+        totals=args.totals,
+        events=args.events,
+    )
 
 
 def _pairs(option: str, texts: Sequence[str], form: str, name_pattern: str = r"[A-Za-z][\w-]*") -> dict[str, str]:
@@ -257,17 +277,9 @@ def _replay(args: argparse.Namespace, fault: str) -> str:
         if (value := getattr(args, name)) is not None:
             words += [_option(name), str(value)]
     words += [word for name in _LISTS for value in getattr(args, name) for word in (_option(name), value)]
-    words += ["--exactly-once"] * args.exactly_once
-    return shlex.join(without_secrets([*words, "--replay", fault, *["--"] * bool(args.words), *args.words]))
-
-
-@contextlib.contextmanager
-def _progress_bar() -> Iterator[Callable[[int, int], None]]:
-    """Show the progress on standard error, if that is a terminal."""
-    from rich.console import Console
-    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeElapsedColumn
-
-    columns = "{task.description}", BarColumn(), MofNCompleteColumn(), TimeElapsedColumn()
-    with Progress(*columns, console=Console(stderr=True), transient=True, disable=not sys.stderr.isatty()) as bar:
-        task = bar.add_task("clean runs", total=None)
-        yield lambda done, total: bar.update(task, description="faults", completed=done, total=total)
+    if args.exactly_once:
+        words.append("--exactly-once")
+    words += ["--replay", fault]
+    if args.words:
+        words += ["--", *args.words]
+    return join_command(without_secrets(words))

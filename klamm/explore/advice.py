@@ -1,10 +1,12 @@
-"""What usually fixes a finding, in general and with each client library."""
+"""What usually fixes a finding, chosen by the evidence of its run, with the details for each client library."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from klamm.explore.faults.fault import ABORTS, OFFSET_GAPS, Kind
 from klamm.explore.verdicts import Verdict
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
@@ -71,51 +73,30 @@ _AT_LEAST_ONCE: Final = (
     "At-least-once processing allows this. To avoid it, write the output and the offsets in one transaction, or let "
     "the readers ignore a record that they have seen."
 )
-_REBALANCE: Final = "Expect a commit to fail after a rebalance: keep polling, and process the records again."
+_REBALANCE: Final = "After a rebalance, expect a commit to fail: keep polling, and go on from the committed offsets."
 _KEEP_STATE: Final = (
     "Keep the state where it survives a restart on another machine, such as in a changelog topic or a database, and "
     "store it before the offsets."
 )
 _ACKNOWLEDGE_LAST: Final = (
-    "Respond to the caller, or mark a row as sent, only after Kafka has acknowledged the write. If the service also "
-    "writes to a database, store the event in an outbox table in the same transaction."
+    "Respond to the caller, or mark a row as sent, only when the event is safe: acknowledged by Kafka, or stored for a "
+    "retry."
 )
-_AT_A_DEPENDENCY: Final = {
-    **dict.fromkeys(
-        ("dependency-down", "dependency-stall", "cut-request", "cut-response"),
-        "If a call to the dependency fails, retry it or exit. Do not commit or acknowledge the input.",
-    ),
-    **dict.fromkeys(
-        ("kill-before-request", "kill-after-request"),
-        "Commit or acknowledge the input only after the dependency has confirmed the write.",
-    ),
-}
+_RESUME: Final = "Store a position only after its output is written, and resume from exactly that position."
+_REWIND: Final = "If a transaction fails, abort it and go back to the committed offsets, or exit."
+_RETRY_THE_CALL: Final = "If a call to the dependency fails, retry it or exit. Do not commit or acknowledge the input."
+_RECOVER: Final = (
+    "After an error, either retry or exit, so that the application is restarted. Look for a loop, task or thread that "
+    "has ended while the process kept running."
+)
+_STARTS_AGAIN: Final = "The application fails again after each restart. Its last output shows the error."
+_NO_EVIDENCE: Final = "klamm has not seen why. The replay shows the timeline."
+_KEEP_ORDER: Final = "If the order matters, hold back a key's later records until its failed one has been written."
+_TIMEOUT: Final = "Give each call to the dependency a timeout. If it has a longer one, raise --patience."
 _GAPS: Final = (
     "Do not assume that offsets are consecutive, or that each fetch has a record. If the client library stops here, "
     "update it."
 )
-_OUTAGES: Final = "broker-down", "broker-restart", "leader-change", "broker-removed"
-_CONCURRENT: Final = "Protect what the handlers share, including the producer if its library is not made for that."
-_RECONNECT: Final = "Keep retrying while a broker is unreachable, or exit, so that the application is restarted."
-_BY_KIND: Final = {
-    "tombstone": "Handle a record whose value is null: skip it, or treat it as a deletion.",
-    "garbage": "Catch errors of parsing, and skip the record or write it to a dead-letter topic.",
-    **dict.fromkeys(("markers-and-gaps", "lone-markers", "compacted-batch"), _GAPS),
-    **dict.fromkeys(("aborted-record", "repeated-aborts", "lone-abort"), _GAPS),
-    **dict.fromkeys(_OUTAGES, _RECONNECT),
-    "fenced-member": "After a rebalance, go on from the committed offsets. If the client does not rejoin, update it.",
-    "concurrent-items": _CONCURRENT,
-    "refused-write-and-commit": "After a failed write, go back to its record or exit, also if the commit fails.",
-    "backlog": "Keep polling until the end of the log: one fetch may return only a part of it.",
-    "large-records": "Let the fetch size and the producer's request size allow for the largest record of the topic.",
-    "empty-disk": _KEEP_STATE,
-    "transaction-timeout": "If a transaction fails, abort it and go back to the committed offsets, or exit.",
-    "rebalance-at-write": _REBALANCE,
-    "rebalance-at-commit": _REBALANCE,
-    "second-member": "Finish or drop a partition's work before it is revoked, and resume from the committed offset.",
-    "offset-out-of-range": "Decide what happens if retention has deleted the record at the committed offset.",
-}
-_RECOVER: Final = "After an error, either retry the record or exit, so that the application is restarted."
 _TIME_LIMIT: Final[_Advice] = (
     "Exit if a call of a transaction takes longer than a few seconds, so that the application is restarted.",
     {
@@ -124,42 +105,95 @@ _TIME_LIMIT: Final[_Advice] = (
         "metadata.recovery.strategy=none avoids the second case.",
     },
 )
+_FOR_THE_INPUT: Final = {
+    Kind.TOMBSTONE: "Handle a record whose value is null: skip it, or treat it as a deletion.",
+    Kind.GARBAGE: "Catch errors of parsing, and skip the record or write it to a dead-letter topic.",
+    Kind.ODD_FIELD: "Validate the fields of a record, and skip an invalid one or write it to a dead-letter topic.",
+    **dict.fromkeys((*OFFSET_GAPS, *ABORTS), _GAPS),
+    Kind.BACKLOG: "Keep polling until the end of the log: one fetch may return only a part of it.",
+    Kind.LARGE_RECORDS: "Let the fetch size and the producer's request size allow for the largest record of the topic.",
+    Kind.OFFSET_OUT_OF_RANGE: "Decide what happens if retention has deleted the record at the committed offset.",
+    Kind.CONCURRENT_ITEMS: "Protect what the handlers share, including the producer if it is not made for that.",
+}
+"""In these faults, nothing fails, so the input itself is the evidence."""
+_REBALANCES: Final = (Kind.REBALANCE_AT_WRITE, Kind.REBALANCE_AT_COMMIT, Kind.FENCED_MEMBER, Kind.SECOND_MEMBER)
+_FAILED_CALLS: Final = (Kind.DEPENDENCY_DOWN, Kind.DEPENDENCY_STALL, Kind.CUT_REQUEST, Kind.CUT_RESPONSE)
 
 
-def advice_for(kind: str, verdict: str, behaviour: Behaviour, *, has_jumped: bool, is_total: bool) -> str:
-    """Return what usually fixes this verdict after a fault of this kind.
+class Evidence(NamedTuple):
+    """What has happened in a run.
 
-    With `has_jumped`, a consumer without an offset has begun at the end of a partition. With `is_total`, the finding
-    is about the last value of a key.
+    - `was_interrupted`: a process has exited, or the fault has stopped it.
+    - `has_skipped`: a consumer without a valid offset has begun behind its records.
+    - `is_total`: the finding is about the last value of a key.
     """
-    if verdict == Verdict.LOST and not (has_jumped or kind == "offset-out-of-range"):
-        if kind == "empty-disk" or (is_total and kind.startswith(("kill", "graceful", "second"))):
-            return _KEEP_STATE
-        if not behaviour.inputs and kind.startswith(("kill", "graceful")):
-            return _ACKNOWLEDGE_LAST
-        if kind in _AT_A_DEPENDENCY:
-            return _AT_A_DEPENDENCY[kind]
-    if (chosen := _with_details(kind, verdict, behaviour, has_jumped=has_jumped)) is not None:
-        general, details = chosen
-        return f"{general} {details[behaviour.client]}" if behaviour.client in details else general
-    if verdict in (Verdict.DUPLICATED, Verdict.WRONG_VALUE):
-        return _AT_LEAST_ONCE
-    if verdict == Verdict.CRASHED and (kind in _OUTAGES or kind not in _BY_KIND):
-        return "This is fine if something restarts the application."
-    return _BY_KIND.get(kind, _RECOVER)
+
+    kind: Kind
+    was_interrupted: bool = False
+    keeps_exiting: bool = False
+    has_skipped: bool = False
+    is_total: bool = False
+    has_refused_write: bool = False
+    has_unanswered_write: bool = False
+    is_idempotent: bool = False
+    has_failed_transaction: bool = False
+    has_open_transaction: bool = False
 
 
-def _with_details(kind: str, verdict: str, behaviour: Behaviour, *, has_jumped: bool) -> _Advice | None:
-    if verdict == Verdict.READ_ABORTED:
-        return _READ_COMMITTED
-    if verdict == Verdict.DUPLICATED and kind == "lost-response":
-        return _IDEMPOTENCE
-    if verdict == Verdict.STUCK and kind in ("lost-response", "broker-removed") and behaviour.commits_in_transaction:
-        return _TIME_LIMIT
-    if verdict != Verdict.LOST:
-        return None
-    if kind == "offset-out-of-range" or has_jumped:
+def advice_for(verdict: Verdict, evidence: Evidence, behaviour: Behaviour) -> str:
+    advice = _choose(verdict, evidence, behaviour)
+    if isinstance(advice, str):
+        return advice
+    general, details = advice
+    return f"{general} {details[behaviour.client]}" if behaviour.client in details else general
+
+
+def _choose(verdict: Verdict, evidence: Evidence, behaviour: Behaviour) -> _Advice | str:
+    match verdict:
+        case Verdict.LOST:
+            return _for_a_loss(evidence, behaviour)
+        case Verdict.STUCK:
+            return _for_a_standstill(evidence)
+        case Verdict.READ_ABORTED:
+            return _READ_COMMITTED
+        case Verdict.DUPLICATED | Verdict.WRONG_VALUE:
+            has_retried = evidence.has_unanswered_write and not evidence.was_interrupted
+            return _IDEMPOTENCE if has_retried and not evidence.is_idempotent else _AT_LEAST_ONCE
+        case Verdict.REORDERED:
+            return _KEEP_ORDER
+        case Verdict.BLOCKED:
+            return _TIMEOUT
+    if evidence.kind in _REBALANCES:
+        return _REBALANCE
+    return _FOR_THE_INPUT.get(evidence.kind, "This is fine if something restarts the application.")
+
+
+def _for_a_loss(evidence: Evidence, behaviour: Behaviour) -> _Advice | str:
+    if evidence.has_skipped:
         return _EARLIEST
-    if kind in ("refused-write", "lost-response", "replicas-down", *_OUTAGES):
+    has_changed_process = evidence.was_interrupted or evidence.kind == Kind.SECOND_MEMBER
+    if evidence.is_total and has_changed_process:
+        return _KEEP_STATE
+    if evidence.was_interrupted:  # the work was only in the process's memory, but was already marked as done
+        if not behaviour.inputs:
+            return _ACKNOWLEDGE_LAST
+        return _COMMIT_LAST if behaviour.committed else _RESUME
+    if evidence.has_failed_transaction:
+        return _REWIND
+    if evidence.has_refused_write or evidence.has_unanswered_write:
         return _CHECK_WRITES if behaviour.inputs else (_ACKNOWLEDGE_LAST, _CHECK_WRITES[1])
-    return _COMMIT_LAST if kind.startswith(("kill", "graceful")) else None
+    if evidence.kind in _FAILED_CALLS:
+        return _RETRY_THE_CALL
+    if evidence.kind in _REBALANCES:
+        return _REBALANCE
+    return _FOR_THE_INPUT.get(evidence.kind, _NO_EVIDENCE)
+
+
+def _for_a_standstill(evidence: Evidence) -> _Advice | str:
+    if evidence.kind in _FOR_THE_INPUT:
+        return _FOR_THE_INPUT[evidence.kind]
+    if evidence.keeps_exiting:
+        return _STARTS_AGAIN
+    if evidence.has_open_transaction:
+        return _TIME_LIMIT
+    return _REBALANCE if evidence.kind in _REBALANCES else _RECOVER

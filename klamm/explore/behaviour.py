@@ -33,51 +33,60 @@ _MARGIN_MAX_S: Final = 10.0
 class Behaviour(NamedTuple):
     """What an application has done in its clean runs."""
 
-    inputs: list[str]
+    inputs: Sequence[str] = ()
     """The topics with input records that it has read."""
-    written: list[str]
-    replicated: list[str]
+    written: Sequence[str] = ()
+    replicated: Sequence[str] = ()
     """The topics that it has written only with acks=all."""
-    committed: list[str]
+    committed: Sequence[str] = ()
     """The topics in which it has committed offsets."""
-    internal: list[str]
+    internal: Sequence[str] = ()
     """The topics that it has both written and read, and the changelogs of its state stores."""
-    empty_inputs: list[str]
+    empty_inputs: Sequence[str] = ()
     """The topics that it has read, but that had no records."""
-    groups: Mapping[str, list[str]]
+    groups: Mapping[str, list[str]] = {}
     """Its groups, each with the topics in which it has committed offsets."""
-    write_counts: Mapping[str, int]
+    write_counts: Mapping[str, int] = {}
     """The number of its Produce requests, by topic."""
-    commit_count: int
-    is_member: bool
-    is_classic_member: bool
+    commit_count: int = 0
+    is_member: bool = False
+    is_classic_member: bool = False
     """Whether it joins a group with the classic protocol."""
-    is_share_member: bool
-    is_transactional: bool
-    commits_in_transaction: bool
-    starts_at_latest: bool
-    is_batch: bool
+    is_share_member: bool = False
+    is_transactional: bool = False
+    commits_in_transaction: bool = False
+    starts_at_latest: bool = False
+    is_batch: bool = False
     """Whether it has exited by itself."""
-    is_streams: bool
-    commit_delay_s: float
+    is_streams: bool = False
+    commit_delay_s: float = 0
     """The time from its first write, or else from its first input, to its first commit."""
-    pause_s: float
+    pause_s: float = 0
     """The longest time between two of its writes, or between its first input and its first write."""
-    client: str
+    client: str = ""
     startup_s: float = 0
     """The time from its start to its first fetch or write."""
     resting_lag: int = 0
     """The largest lag that it leaves in a partition, for example 1 if it commits one too low."""
     samples: Mapping[str, Mapping[str, Any]] = {}
-    """A record of each input topic, as arguments of `produce`. No input record follows it in its partition."""
+    """The last record of each input topic's later part, as arguments of `produce`."""
+    first_values: Mapping[str, bytes | None] = {}
+    """The value of each input topic's first record."""
+    partitions: Mapping[str, Sequence[int]] = {}
+    """The partitions that it has written, by topic."""
+    batched: Sequence[str] = ()
+    """The topics to which it has written several records with one request."""
+    writes_at_stop: bool = False
+    """Whether it writes a last batch only when it is stopped."""
     ignores_sigterm: bool = False
     has_fixed_groups: bool = True
     """Whether its groups have the same ids in each run."""
     naming: Naming = Naming()
+    is_known: bool = True
 
     @property
     def commits_promptly(self) -> bool:
-        """Whether it commits every record, so that lag measures progress. A lag of 1 allows for one too low."""
+        """Whether the application commits every record, so that lag measures progress. It may commit one too low."""
         return bool(self.committed) and self.resting_lag <= 1
 
     def quiet_s(self, options: Options) -> float:
@@ -86,29 +95,30 @@ class Behaviour(NamedTuple):
 
     def renamed(self, stable: Callable[[str], str]) -> Behaviour:
         """Return this behaviour with other topic names."""
-        lists = ("inputs", "written", "replicated", "committed", "internal", "empty_inputs")
+        lists = ("inputs", "written", "replicated", "committed", "internal", "empty_inputs", "batched")
         changes: dict[str, Any] = {field: sorted(map(stable, getattr(self, field))) for field in lists}
-        for field in "write_counts", "samples":
+        for field in "write_counts", "samples", "first_values", "partitions":
             changes[field] = {stable(topic): each for topic, each in getattr(self, field).items()}
         groups = {group: sorted(map(stable, topics)) for group, topics in self.groups.items()}
         return self._replace(groups=groups, **changes)
 
 
+NOT_YET_KNOWN: Final = Behaviour(is_known=False)
+"""Stands for the behaviour in a run that is to learn it."""
+
+
 def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored: Iterable[str] = ()) -> Behaviour:
-    fetches, commits = requests_of(cluster, FETCHES), requests_of(cluster, COMMITS)
+    fetches = requests_of(cluster, FETCHES)
+    commits = requests_of(cluster, COMMITS)
     produces = requests_of(cluster, "Produce")
-    writes = [each for each in produces if {*each.topics}.difference(ignored)]
-    read, written = _topics(fetches), _topics(writes).difference(ignored)
-    inputs = sorted(read & {*seeded})
-    groups = {group: set[str]() for each in requests_of(cluster, GROUP_APIS) for group in each.groups}
-    for each in commits:
-        groups.get(next(iter(each.groups), ""), set()).update(each.topics)
+    writes = [each for each in produces if set(each.topics).difference(ignored)]
+    batches = [batch for each in writes for batch in each.content.batches]
+    read = _topics(fetches)
+    written = _topics(writes).difference(ignored)
+    inputs = sorted(read.intersection(seeded))
     write_times = [each.time for each in writes]
     first_input = sorted(each.response_time or 0 for each in fetches if each.delivered)[:1]
     began = write_times[:1] or first_input
-    starts = [offset for (topic, _), offset in first_fetch_offsets(fetches).items() if topic in inputs]
-    shared = [each for each in fetches if each.api == "ShareFetch"]  # these name no offset
-    has_skipped = bool(shared) and not any(each.delivered for each in shared)
     return Behaviour(
         inputs=inputs,
         written=sorted(written),
@@ -116,21 +126,35 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
         committed=sorted(_topics(commits)),
         internal=internal_topics(written, read),
         empty_inputs=sorted(topic for topic in read.difference(inputs, written, ignored) if not is_generated(topic)),
-        groups={group: sorted(groups[group]) for group in sorted(groups)},
+        groups=_groups(cluster, commits),
         write_counts=Counter(topic for each in writes for topic in each.topics),
         commit_count=len(commits),
         is_member=bool(requests_of(cluster, JOINS)),
         is_classic_member=bool(requests_of(cluster, "JoinGroup")),
-        is_share_member=bool(shared),
+        is_share_member=any(each.api == "ShareFetch" for each in fetches),
         is_transactional=bool(requests_of(cluster, "EndTxn")),
         commits_in_transaction=any(each.api == "TxnOffsetCommit" for each in commits),
-        starts_at_latest=any(starts) or has_skipped,
+        starts_at_latest=_has_skipped_input(fetches, inputs),
         is_batch=is_batch,
         is_streams=any(map(is_from_streams, fetches)),
         commit_delay_s=max(commits[0].time - began[0], 0) / 1000 if commits and began else 0,
         pause_s=max([0, *(later - earlier for earlier, later in pairwise(first_input + write_times))]) / 1000,
         client=_client(cluster, writes or fetches),
+        partitions={topic: sorted({each.partition for each in batches if each.topic == topic}) for topic in written},
+        batched=sorted({each.topic for each in batches if (each.records or 0) > 1}),
     )
+
+
+def _groups(cluster: Cluster, commits: Sequence[Request]) -> dict[str, list[str]]:
+    names = {group for each in requests_of(cluster, GROUP_APIS) for group in each.groups}
+    return {name: sorted(_topics(each for each in commits if name in each.groups)) for name in sorted(names)}
+
+
+def _has_skipped_input(fetches: Sequence[Request], inputs: Sequence[str]) -> bool:
+    shared = [each for each in fetches if each.api == "ShareFetch"]  # these name no offset
+    if shared and not any(each.delivered for each in shared):
+        return True
+    return any(offset > 0 for (topic, _), offset in first_fetch_offsets(fetches).items() if topic in inputs)
 
 
 def internal_topics(written: set[str], read: set[str]) -> list[str]:

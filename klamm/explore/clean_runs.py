@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from klamm.explore.names import Names, naming_of, topics_in_order
-from klamm.explore.options import AUTO_COMMIT_S, STREAMS_COMMIT_S, ExploreError
-from klamm.explore.outputs import ROWS, Expectation, Output
-from klamm.explore.run import last_output
+from klamm.client.producing import NewRecord
+from klamm.explore.items import item_numbers
+from klamm.explore.names import Names, Naming, naming_of, topics_in_order
+from klamm.explore.options import AUTO_COMMIT_S, STREAMS_COMMIT_S, ExploreError, Options
+from klamm.explore.outputs import ROWS, Expectation, Output, record_count
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
     from klamm.explore.run import Run
     from klamm.observations.facts import Observation
+    from klamm.schemas.record_json import DecodedRecord
 
 
 class CleanRun(NamedTuple):
@@ -25,115 +27,190 @@ class CleanRun(NamedTuple):
     output: Output
     topics: list[str]
     observations: list[Observation]
+    inputs: list[DecodedRecord]
+
+    def names(self, naming: Naming) -> Names:
+        names = Names(naming)
+        names.add(self.topics)
+        return names
 
 
 def conclude(run: Run, earlier: CleanRun | None) -> CleanRun:
     """Stop an application that is at rest, and return what it has done. Raises ExploreError."""
+    observer = run.observer
     behaviour = run.observe()
+    lags = [row["lag"] for row in observer.positions if row["topic"] in behaviour.committed]
+    count_before_stop = record_count(observer.output)
+    has_exited = run.processes.stop()
+    observer.look(is_final=True)
     behaviour = behaviour._replace(
-        startup_s=run.startup_s,
-        resting_lag=max((row["lag"] for row in run.positions if row["topic"] in behaviour.committed), default=0),
-        samples={topic: _sample(run, topic) for topic in behaviour.inputs},
-        ignores_sigterm=not run.stop(),
+        startup_s=observer.startup_s,
+        resting_lag=max(lags, default=0),
+        samples={topic: sample_of(run, topic) for topic in behaviour.inputs},
+        first_values={topic: _first_value(run, topic) for topic in behaviour.inputs},
+        ignores_sigterm=not has_exited,
+        written=run.observe().written,  # it may write a last batch when it stops
+        writes_at_stop=record_count(observer.output) > count_before_stop,
     )
-    run.look()
-    written = run.observe().written  # it may write a last batch when it stops
-    # A topic that it reads and writes is output if there is no other.
-    output = {topic: run.records_of(topic) for topic in written if topic not in behaviour.internal}
+    output = {topic: observer.records_of(topic) for topic in behaviour.written if topic not in behaviour.internal}
     has_skipped = behaviour.starts_at_latest and earlier is None
     if not has_skipped and (check := run.failed_check()):
-        raise ExploreError(f"--check fails without a fault: {check.error}")
+        raise failure(run, f"--check fails without a fault: {check.error}")
     output[ROWS] = run.read_outside_output()
-    observations = run.cluster.report()["observations"]
-    return CleanRun(behaviour._replace(written=written), output, topics_in_order(run.cluster), observations)
+    inputs = [record for topic in behaviour.inputs for record in observer.records_of(topic)]
+    return CleanRun(behaviour, output, topics_in_order(run.cluster), run.cluster.report()["observations"], inputs)
 
 
-def _sample(run: Run, topic: str) -> dict[str, Any]:
-    records = run.cluster.records(topic)
-    last = [each for each in records if each.partition == run.last_partitions.get(topic)] or records
+def sample_of(run: Run, topic: str) -> dict[str, Any]:
+    """Return the record that was written to a topic last, as arguments of `produce`."""
     fields = ("key", "value", "headers", "partition")
-    return {field: getattr(last[-1], field) for field in fields} if last else dict.fromkeys(fields)
+    records = run.cluster.records(topic)
+    if not records:
+        return dict.fromkeys(fields)
+    candidates = [each for each in records if each.partition == run.feed.last_partitions.get(topic)] or records
+    return {field: getattr(candidates[-1], field) for field in fields}
 
 
-def combine(runs: Sequence[CleanRun], items: Collection[str] = ()) -> tuple[Behaviour, Expectation]:
+def _first_value(run: Run, topic: str) -> bytes | None:
+    """Return a topic's first value. A copy of the last one could stand in for its original, and so hide a hang."""
+    seeded = run.options.seed.records.get(topic, ())
+    if seeded and isinstance(seeded[0], NewRecord):
+        return seeded[0].value
+    records = run.cluster.records(topic)
+    return records[0].value if records else None
+
+
+def with_stable_names(output: Output, names: Names) -> Output:
+    renamed = {names.stable(topic): records for topic, records in output.items()}
+    return {topic: [each._replace(topic=topic) for each in records] for topic, records in renamed.items()}
+
+
+def combine(runs: Sequence[CleanRun], options: Options) -> tuple[Behaviour, Expectation]:
     """Return the behaviour and the expected output of two or more clean runs, with stable topic names."""
-    naming, outputs, behaviours = naming_of(runs[0].topics, runs[1].topics), [], []
-    for run in runs:
-        (names := Names(naming)).add(run.topics)
-        renamed = {names.stable(topic): records for topic, records in run.output.items()}
-        outputs.append({topic: [each._replace(topic=topic) for each in renamed[topic]] for topic in renamed})
-        behaviours.append(run.behaviour.renamed(names.stable))
+    naming = naming_of(runs[0].topics, runs[1].topics)
+    behaviours = [each.behaviour.renamed(each.names(naming).stable) for each in runs]
     behaviour = behaviours[0]._replace(
         naming=naming,
         has_fixed_groups=all(each.groups.keys() == behaviours[0].groups.keys() for each in behaviours),
         startup_s=max(each.startup_s for each in behaviours),  # the later runs are side by side, like those with faults
     )
-    return behaviour, Expectation(outputs, items, may_merge=behaviour.is_streams)
+    expectation = Expectation(
+        [with_stable_names(each.output, each.names(naming)) for each in runs],
+        item_numbers(options),
+        may_merge=behaviour.is_streams,
+        inputs=runs[0].inputs,
+        totals=options.totals,
+        events=options.events,
+    )
+    return behaviour, expectation
 
 
 def wait(run: Run, condition: Callable[[], object]) -> None:
     """Wait in a clean run, where any crash and any wait without end is the user's error."""
-    options, began_s = run.options, real_time.monotonic()
-    while not run.until(lambda: run.exits or condition(), 1) and not run.has_finished:
-        if (not run.has_connected or not run.has_input) and run.is_stuck and run.running_s > options.start_timeout_s:
-            raise ExploreError(_why_nothing_happens(run))
-        # Kafka Streams needs a commit interval for each step of its topology, and a usual one has up to three.
+    options = run.options
+    observer = run.observer
+    exits = run.processes.exits
+    began_s = real_time.monotonic()
+    while not run.until(lambda: exits or condition(), 1) and not run.has_finished:
+        has_started = observer.has_connected and run.feed.is_delivered
+        if not has_started and run.is_stuck and observer.running_s > options.start_timeout_s:
+            raise failure(run, _why_nothing_happens(run))
         limit_s = options.start_timeout_s + 2 * max(options.patience_s, options.quiet_s)
-        limit_s += 3 * STREAMS_COMMIT_S * run.is_streams
+        if observer.is_streams:  # each step of a topology needs a commit interval, and a usual one has up to three
+            limit_s += 3 * STREAMS_COMMIT_S
         if real_time.monotonic() - began_s > limit_s:
-            raise ExploreError(
+            raise failure(
+                run,
                 f"the application has not come to rest within {limit_s:g} s: it keeps writing or committing. If it is "
                 "only slow, use a smaller seed or raise --patience. If it writes heartbeats or metrics, pass their "
-                f"topic as --ignore.{_last_output(run)}"
+                "topic as --ignore.",
             )
-    if run.exits:
-        service, how, lines, _ = run.exits[0]
-        which = f"the service {service}" if len(options.services) > 1 else "it"
-        output = "\n".join([". Its last output:", *lines]) if lines else ", and has printed nothing"
-        raise ExploreError(f"the application fails without a fault: {which} has exited with {how}{output}")
-    if run.has_finished and not run.has_connected:
-        raise ExploreError(f"the application has exited before it has connected to the cluster.{_last_output(run)}")
+    if exits:
+        which = f"the service {exits[0].service}" if len(options.services) > 1 else "it"
+        text = f"the application fails without a fault: {which} has exited with {exits[0].how}."
+        raise failure(run, text, exits[0].lines)
+    if run.has_finished and not observer.has_connected:
+        raise failure(run, "the application has exited before it has connected to the cluster.")
+
+
+def settle(run: Run) -> None:
+    """Wait until the application seems to be done with its input so far. Raises ExploreError."""
+    wait(run, lambda: run.feed.is_delivered and run.observer.is_working)
+    run.until(lambda: run.processes.exits or run.is_settled())
+
+
+def failure(run: Run, text: str, output: Sequence[str] | None = None) -> ExploreError:
+    """Return the error for a clean run, with the causes that the cluster has seen and the application's output."""
+    if output is None:
+        output = run.processes.last_output()
+    lines = [text, *run.cluster.report()["causes"]]
+    if output:
+        lines += ["The application's last output:", *output]
+    return ExploreError("\n".join(lines))
 
 
 def _why_nothing_happens(run: Run) -> str:
-    if run.attempts and (last := run.attempts[-1]).error:
-        return f"the command of --input keeps failing without a fault, for item {last.item}: {last.error}"
-    if run.has_connected:
-        return f"the command of --input does not end. It must send one item, and exit.{_last_output(run)}"
-    if causes := run.cluster.report()["causes"]:  # such as a failed TLS handshake
-        return f"the application has not sent a request. {' '.join(causes)}{_last_output(run)}"
+    attempts = run.feed.attempts
+    if attempts and attempts[-1].error:
+        return (
+            f"the command of --input keeps failing without a fault, for item {attempts[-1].item}: {attempts[-1].error}"
+        )
+    if run.observer.has_connected:
+        return "the command of --input does not end. It must send one item, and exit."
+    if run.cluster.report()["causes"]:  # such as a failed TLS handshake
+        return "the application has not sent a request."
     return (
         f"the application has not connected within {run.options.start_timeout_s:g} s. It must take the address from "
         "KAFKA_BOOTSTRAP_SERVERS or from {bootstrap_servers} in the command; otherwise use --port. If it starts "
-        f"slowly, raise --start-timeout.{_last_output(run)}"
+        "slowly, raise --start-timeout."
     )
 
 
 def is_at_rest(run: Run, earlier: CleanRun | None) -> bool:
     """Return whether the application has done its work. `earlier` is the first clean run, if this is a later one."""
-    options, written = run.options, sum(map(len, run.output.values()))
-    if not run.has_input or (earlier is not None and earlier.behaviour.is_batch):
+    observer = run.observer
+    if not run.feed.is_delivered:
         return False
-    if not run.has_fetched and not run.has_written:  # a service can connect at once, and then warm up for long
-        return run.has_connected and run.running_s > options.start_timeout_s
-    read = [*{row["topic"] for row in run.positions}]
-    is_behind = not read or run.unread(read) != []
-    if earlier is not None and any(earlier.output.values()) and not options.has_outside_output:
-        # Only the total counts, because the topics may have other names in each run.
-        if written >= sum(map(len, earlier.output.values())) and not (is_behind and earlier.behaviour.is_streams):
-            return run.quiet_s >= options.quiet_s / 3
-        if run.running_s < 2 * earlier.behaviour.startup_s or run.quiet_s < earlier.behaviour.quiet_s(options):
-            return False  # one of several services may still be starting
-    if run.is_streams and is_behind:  # its cache holds the output until the next commit
-        return run.quiet_s >= STREAMS_COMMIT_S
-    if earlier is None and run.has_received and not written and not any(row["offset"] for row in run.positions):
+    if earlier is not None and earlier.behaviour.is_batch:
+        return False
+    if not observer.is_working:  # a service can connect at once, and then warm up for long
+        return observer.has_connected and observer.running_s > run.options.start_timeout_s
+    if earlier is None:
+        return observer.quiet_s >= _first_quiet_s(run)
+    if not any(earlier.output.values()) or run.options.has_outside_output:
+        return observer.quiet_s >= _usual_quiet_s(run)
+    # Only the total counts, because the topics may have other names in each run.
+    is_complete = record_count(observer.output) >= record_count(earlier.output)
+    may_have_cached_output = earlier.behaviour.is_streams and _is_behind(run)
+    if is_complete and not may_have_cached_output:
+        return observer.quiet_s >= run.options.quiet_s / 3
+    if observer.running_s < 2 * earlier.behaviour.startup_s:  # one of several services may still be starting
+        return False
+    return observer.quiet_s >= max(earlier.behaviour.quiet_s(run.options), _usual_quiet_s(run))
+
+
+def _first_quiet_s(run: Run) -> float:
+    """Return how long the application must be quiet while nothing is known about its output."""
+    observer = run.observer
+    usual_s = _usual_quiet_s(run)
+    if not observer.has_received or any(observer.output.values()):
+        return usual_s
+    if not any(row["offset"] for row in observer.positions):
         # Its client has fetched the input, but nothing shows that the application has begun to work on it.
-        return run.quiet_s >= min(options.start_timeout_s, STREAMS_COMMIT_S)
+        return max(usual_s, min(run.options.start_timeout_s, STREAMS_COMMIT_S))
+    if run.options.has_outside_output:
+        return usual_s
     # An application that has only committed so far may write later, for example when a window closes.
-    may_write = earlier is None and run.has_received and not written and not options.has_outside_output
-    return run.quiet_s >= (max(options.quiet_s, AUTO_COMMIT_S) if is_behind or may_write else options.quiet_s)
+    return max(usual_s, AUTO_COMMIT_S, run.options.patience_s)
 
 
-def _last_output(run: Run) -> str:
-    lines = [line for each in run.launches for line in last_output(each)]
-    return "\n".join(["\nIts last output:", *lines]) if lines else ""
+def _usual_quiet_s(run: Run) -> float:
+    if not _is_behind(run):
+        return run.options.quiet_s
+    # The cache of Kafka Streams holds the output until the next commit.
+    return max(run.options.quiet_s, STREAMS_COMMIT_S if run.observer.is_streams else AUTO_COMMIT_S)
+
+
+def _is_behind(run: Run) -> bool:
+    read = [row["topic"] for row in run.observer.positions]
+    return not read or run.observer.unread(read) != []

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.explore.baseline import learn
 from klamm.explore.command_run import new_run
-from klamm.explore.search import Search, incomplete, judge_run
+from klamm.explore.search import OnProgress, Search, incomplete, judge_run
 from klamm.system import real_time
 from klamm.testing import ClusterError
 
@@ -34,13 +34,13 @@ def _await(futures: Sequence[Future[Any]]) -> None:
             each.result()
 
 
-def explore(options: Options, replay: Sequence[str], on_progress: Callable[[int, int], None]) -> Search:
+def explore(options: Options, replay: Sequence[str], on_progress: OnProgress) -> Search:
     """Search for bugs, or with `replay` run only the faults with these names. Raises ExploreError.
 
-    `on_progress` gets the number of faults that are done, and their total. After Ctrl-C, the search is returned as far
-    as it has come.
+    After Ctrl-C, the search is returned as far as it has come.
     """
-    cancelled, deadline_s = threading.Event(), real_time.monotonic() + options.budget_s
+    cancelled = threading.Event()
+    deadline_s = real_time.monotonic() + options.budget_s
     pool = ThreadPoolExecutor(1)  # so that Ctrl-C interrupts only the waiting, and each run can clean up
 
     def once(fault: Fault) -> Outcome:
@@ -53,18 +53,16 @@ def explore(options: Options, replay: Sequence[str], on_progress: Callable[[int,
                 return incomplete(fault, error)  # the user's settings, such as `listeners`, may suit only one broker
             return judge_run(run, fault, baseline)
 
-    def show_progress() -> None:
-        on_progress(done := len(search.outcomes), done + len(search.untried))
-
     try:
-        _await([learning := pool.submit(learn, options, cancelled)])
+        learning = pool.submit(learn, options, cancelled)
+        _await([learning])
         setup, baseline = learning.result()
         search = Search(baseline, once, replay, deadline_s)
         pool.shutdown()
         pool = ThreadPoolExecutor(baseline.jobs)
-        show_progress()
+        on_progress(0, len(search.faults))
         try:
-            _await([pool.submit(search.work, show_progress) for _ in range(baseline.jobs)])
+            _await([pool.submit(search.work, on_progress) for _ in range(baseline.jobs)])
         except KeyboardInterrupt:
             if not search.outcomes:
                 raise

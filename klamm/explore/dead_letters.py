@@ -21,7 +21,9 @@ class _Content:
     """A record's words and text. `subjects` are further names that an id may have, such as `order`."""
 
     def __init__(self, record: DecodedRecord, subjects: Collection[str]) -> None:
-        self.record, self.words, self._subjects = record, words_of(record), subjects
+        self.record = record
+        self.words = words_of(record)
+        self._subjects = subjects
         self.bare_words = {word for _, word in self.words}
         self.value = frozenset(word for field, word in self.words if word and not field.startswith("key"))
         self.key = {word for field, word in self.words if word and field.startswith("key") and record.key is not None}

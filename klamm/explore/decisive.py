@@ -54,7 +54,9 @@ def passing_request(requests: Sequence[Request], record: DecodedRecord) -> Reque
     That is a commit beyond the record, or the first fetch of a consumer that starts beyond it without such a commit.
     A request does not count if the consumer comes back to the record later.
     """
-    found, is_starting, partition = None, True, (record.topic, record.partition)
+    found = None
+    is_starting = True
+    partition = (record.topic, record.partition)
     readers = (
         each for each in requests if any((row.topic, row.partition) == partition for row in each.content.offsets)
     )
@@ -67,7 +69,8 @@ def passing_request(requests: Sequence[Request], record: DecodedRecord) -> Reque
                 continue
             if request.api == "OffsetFetch":
                 if row.offset <= record.offset:  # so no commit so far has been stored, such as one that klamm has held
-                    found, is_starting = None, True
+                    found = None
+                    is_starting = True
             elif found is None and row.offset > record.offset and not _is_aborted(request, requests[index:]):
                 found = request
         for fetch in request.content.fetches:
@@ -77,7 +80,8 @@ def passing_request(requests: Sequence[Request], record: DecodedRecord) -> Reque
                 found = None
             elif is_starting and record.offset < fetch.offset != positions.get(request.connection):
                 found = found or request
-            is_starting, positions[request.connection] = False, max(fetch.end, fetch.offset)
+            is_starting = False
+            positions[request.connection] = max(fetch.end, fetch.offset)
     return found
 
 

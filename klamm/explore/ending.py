@@ -1,19 +1,20 @@
-"""Lets a run with a fault come to rest, and collects the facts for the judge."""
+"""Gives a run its ending after the fault, and records the facts for the judge. `verdicts.py` describes the phases."""
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Final
 
-from klamm.explore.output_facts import output_facts, shortage
-from klamm.explore.outputs import ROWS, Doubts
-from klamm.explore.verdicts import Check, OutputFacts, RunFacts, Verdict, judge, judge_output
+from klamm.explore.options import AUTO_COMMIT_S
+from klamm.explore.output_facts import output_facts, work_left
+from klamm.explore.outputs import NO_DOUBTS, ROWS
+from klamm.explore.verdicts import Check, Help, Input, Phase, RunFacts, Verdict, WaitEnd, judge_halt
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.explore.behaviour import Behaviour
     from klamm.explore.faults import Fault
-    from klamm.explore.outputs import Difference, Expectation
+    from klamm.explore.outputs import Difference, Doubts, Expectation, Output, RecordId
     from klamm.explore.run import Run
     from klamm.schemas.record_json import DecodedRecord
 
@@ -21,110 +22,207 @@ _LAST_WRITE_S: Final = 0.2
 """How long an application that has written and committed everything gets to write a duplicate."""
 
 
-class Result(NamedTuple):
-    """The outcome of a run.
+class OutputParts(NamedTuple):
+    """The expected records that the first part of the input causes, and those that need the last part."""
 
-    `check_output` has the last lines of a `--check` command that has failed. `former_name` is the verdict that klamm
-    0.2 gave, if that was another one. Accept files may still have it.
-    """
+    first: Collection[RecordId] = ()
+    last: Collection[RecordId] = ()
 
-    name: str
+
+class Sighting(NamedTuple):
+    """A phase, with the details for explaining it. `difference` is from after the stop."""
+
+    phase: Phase
     difference: Difference
-    check_output: list[str] | None = None
-    former_name: str = ""
+    waited_s: float = 0
+    """How long the application had made no progress when klamm stopped it."""
+    lagging: Sequence[tuple[str, int]] = ()
+    last_output: Sequence[str] = ()
+    """What the application had printed before the stop."""
+    has_written_at_stop: bool = False
+    check: Check = Check.NO_COMPLAINT
+    check_output: Sequence[str] = ()
+
+
+class Ended(NamedTuple):
+    """A run that is over. Without a restart, `final` is `unaided`."""
+
+    facts: RunFacts
+    unaided: Sighting
+    final: Sighting
+    was_interrupted: bool = False
+    """Whether the fault has stopped or killed the application, or has made it exit."""
 
 
 class Ending:
     """Ends one run. Create it before the fault strikes."""
 
-    def __init__(self, run: Run, behaviour: Behaviour, expectation: Expectation, fault: Fault) -> None:
-        self._run, self._behaviour, self._expectation, self._fault = run, behaviour, expectation, fault
-        self._quiet_s = behaviour.quiet_s(run.options)
-        self._rows: list[DecodedRecord] = []
-        # Duplicates are no progress: an application can write the same record forever.
-        run.progress = lambda output: expectation.count - self._work_left(expectation.compare(output))
+    def __init__(self, run: Run, expectation: Expectation, parts: OutputParts, fault: Fault) -> None:
+        self._run = run
+        self._expectation = expectation
+        self._parts = parts
+        self._fault = fault
+        self._has_output = bool(expectation.topics or run.options.check)
+        run.observer.measure_output = self._work_done
 
-        self._check_output: list[str] | None = None
-
-    def verdict(self, *, has_struck: bool) -> Result:
-        facts = self._facts(has_struck=has_struck)
-        verdict = judge(facts)
-        former_name = Verdict.LOST if verdict is Verdict.STUCK and facts.stops_fetching_after_restart else ""
-        check_output = self._check_output if verdict is judge_output(facts.output) else None
-        return Result(verdict, self._difference(self._run.doubts()), check_output, former_name)
-
-    def _facts(self, *, has_struck: bool) -> RunFacts:
+    def carry_out(self, *, has_struck: bool) -> Ended:
         run = self._run
         run.judged_ms = real_time.time_ns() / 1e6
-        if not has_struck and not (run.is_crash_looping and self._fault.shifts_offsets):
-            return RunFacts(has_struck=False)
-        run.write_later()
-        has_rested = run.until(self._is_at_rest) or run.has_finished
-        if run.is_crash_looping and run.exits[-1].is_error:
-            return RunFacts(keeps_crashing=True)
-        has_finished = run.has_finished
-        facts = RunFacts(has_rested=has_rested, has_input=run.has_input, refuses_input=run.refuses_input)
-        output = self._after_a_stop()
-        has_output = bool(run.options.check or self._expectation.topics)
-        is_check_unclear = output.has_aborted_input and output.check is not Check.NO_COMPLAINT
-        facts = facts._replace(
-            output=output,
-            has_work_left=judge_output(output) is Verdict.LOST or self._work_left(self._difference(run.doubts())) > 0,
-            lags=self._lags(),
-            only_lag_tells=run.is_crash_looping or not has_output or is_check_unclear,
-            can_tell_stuck=run.can_tell_stuck,
-            ends_with_odd_record=run.ends_with_odd_record,
-            lacks_a_restart=not run.can_restart and (run.is_behind or not self._behaviour.committed),
-            has_hung_call=bool(run.hung_items),
-        )
-        may_resume = run.can_restart and (not has_finished or run.is_behind)
-        if not (facts.has_input and has_rested and facts.has_work_left and may_resume):
-            return facts
-        run.start()
-        run.until(lambda: self._is_at_rest() and run.quiet_s >= self._quiet_s)
-        has_finished = run.has_finished
-        output = self._after_a_stop()
-        return facts._replace(output=output, stops_fetching_after_restart=not has_finished and run.has_unfetched_input)
+        # A fault in the log can cause a crash loop before klamm has seen it strike. Any other fault cannot be to blame.
+        is_to_blame = run.processes.is_crash_looping and self._fault.shifts_offsets
+        if not has_struck and not is_to_blame:
+            nothing = Sighting(Phase(), self._difference())
+            return Ended(RunFacts(has_struck=False), nothing, nothing)
+        was_signalled = run.processes.was_signalled
+        self._send_further_input()
+        unaided = self._wait_and_stop()
+        restarted = None
+        if self._needs_restart(unaided):
+            run.restart()
+            restarted = self._wait_and_stop()
+        was_interrupted = was_signalled or bool(run.processes.exits)
+        return Ended(self._facts(unaided, restarted), unaided, restarted or unaided, was_interrupted)
 
-    def _after_a_stop(self) -> OutputFacts:
+    def _send_further_input(self) -> None:
+        """If the fault has used up the later part, send the last part: a hang matters more than the restart."""
+        feed = self._run.feed
+        if feed.has_later_part or self._fault.is_in_the_log:  # input already follows a fault in the log
+            feed.write_later()
+        else:
+            feed.write_last()
+
+    def _needs_restart(self, unaided: Sighting) -> bool:
         run = self._run
-        run.stop()
-        run.look()
-        self._rows = [*run.read_outside_output()]
-        facts = output_facts(self._difference(run.doubts()), self._expectation, self._fault, self._inputs())
-        self._check_output = None
-        if check := run.failed_check():
-            self._check_output = check.last_lines()
-            is_duplicate = check.output.lower().lstrip().startswith(Verdict.DUPLICATED)
-            facts = facts._replace(check=Check.FOUND_DUPLICATES if is_duplicate else Check.FAILED)
-        return facts._replace(has_crashed=bool(run.exits))
-
-    def _inputs(self) -> list[DecodedRecord]:
-        return [record for topic in self._behaviour.inputs for record in self._run.records_of(topic)]
-
-    def _lags(self) -> bool:
-        return self._behaviour.commits_promptly and self._run.is_behind
-
-    def _difference(self, doubts: Doubts | None = None) -> Difference:
-        return self._expectation.compare({**self._run.output, ROWS: self._rows}, doubts or Doubts())
-
-    def _work_left(self, difference: Difference) -> int:
-        """Count the records and totals that further work could still put right."""
-        return shortage(difference, self._fault) + len(difference.wrong_values("low", "other"))
-
-    def _is_at_rest(self) -> bool:
-        run, behaviour = self._run, self._behaviour
-        if behaviour.is_batch:  # it shows the end of its work by exiting
+        if not run.processes.can_restart or judge_halt(unaided.phase, self._facts(unaided, None)) is not None:
             return False
-        if not run.has_input or (behaviour.inputs and not run.has_fetched):  # it is silent because it is starting
+        # A job that has finished would only begin anew, unless it has left input for its next start.
+        may_resume = unaided.phase.end is not WaitEnd.FINISHED or run.observer.is_behind
+        return run.feed.has_last_part or (unaided.phase.is_overdue and may_resume)
+
+    # -- one phase --
+
+    def _wait_and_stop(self) -> Sighting:
+        run = self._run
+        observer = run.observer
+        phase = Phase(self._wait(), self._input(), observer.has_unread_input)
+        lagging = [(row["topic"], row["partition"]) for row in observer.positions if row["lag"]]
+        seen = Sighting(phase, self._difference(), observer.idle_s, lagging, run.processes.last_output())
+        if phase.end is WaitEnd.KEPT_CRASHING:
+            return seen
+        left_before_stop = self._work_left_in_topics()
+        run.processes.stop()
+        observer.look(is_final=True)
+        difference = self._difference(run.read_outside_output(), run.feed.doubts())
+        check, check_output = self._check()
+        lacks_output = check is Check.FAILED and not self._fault.adds_copies
+        phase = phase._replace(
+            has_committed=observer.has_committed, is_overdue=lacks_output or work_left(difference, self._fault) > 0
+        )
+        return seen._replace(
+            phase=phase,
+            difference=difference,
+            has_written_at_stop=self._work_left_in_topics() < left_before_stop,
+            check=check,
+            check_output=check_output,
+        )
+
+    def _wait(self) -> WaitEnd:
+        run = self._run
+        seems_done = run.until(self._seems_done)
+        if run.processes.is_crash_looping:
+            return WaitEnd.KEPT_CRASHING if run.processes.exits[-1].is_error else WaitEnd.KEPT_RETURNING
+        if run.has_finished:
+            return WaitEnd.FINISHED
+        return WaitEnd.SEEMED_DONE if seems_done else WaitEnd.NO_PROGRESS
+
+    def _seems_done(self) -> bool:
+        """Guess whether waiting longer is useless. If a verdict would depend on this guess, the run is repeated."""
+        run = self._run
+        is_starting = bool(run.behaviour.inputs) and not run.observer.has_fetched
+        if run.behaviour.is_batch or is_starting or not run.feed.is_delivered:  # a job shows its end by exiting
             return False
-        # klamm sees the output outside Kafka only after a stop, so it cannot know yet whether that is complete.
-        is_visible = bool(self._expectation.topics) and not run.options.has_outside_output
-        is_complete = is_visible and not self._work_left(self._difference())
-        if is_complete and run.quiet_s >= self._quiet_s:  # there is no need to wait for its next automatic commit
-            return True
-        if not behaviour.commits_promptly:
-            # Nothing shows how far it has come. Half the patience is longer than the usual backoff of a retry, and
-            # ends before the run counts as stuck.
-            return run.quiet_s >= max(self._quiet_s, run.options.patience_s / 2)
-        return run.quiet_s >= (_LAST_WRITE_S if is_complete else self._quiet_s) and not run.is_behind
+        needed_s = self._needed_quiet_s()
+        return needed_s is not None and run.observer.quiet_s >= needed_s
+
+    def _needed_quiet_s(self) -> float | None:
+        """Return how long the application must be quiet to seem done, or None if it clearly is not done."""
+        run = self._run
+        usual_s = run.behaviour.quiet_s(run.options)
+        are_topics_complete = self._work_left_in_topics() == 0
+        sees_all_output = self._has_output and not run.options.has_outside_output
+        if sees_all_output and are_topics_complete:
+            if run.observer.has_committed:
+                return _LAST_WRITE_S
+            if run.behaviour.commits_promptly and run.feed.has_last_part:
+                return max(usual_s, AUTO_COMMIT_S)  # a restart before its automatic commit would cause duplicates
+            return usual_s
+        if self._fault.is_patient:
+            return None
+        if run.behaviour.commits_promptly:
+            return usual_s if run.observer.has_committed else None
+        if not self._has_output:  # only a crash can show, and a framework takes a few seconds to exit
+            return max(usual_s, run.options.patience_s / 2)
+        return usual_s if are_topics_complete else None
+
+    def _input(self) -> Input:
+        if self._run.feed.is_refused:
+            return Input.REFUSED
+        return Input.ACCEPTED if self._run.feed.is_delivered else Input.INCOMPLETE
+
+    def _check(self) -> tuple[Check, Sequence[str]]:
+        command = self._run.failed_check()
+        if command is None:
+            return Check.NO_COMPLAINT, ()
+        if command.output.lower().lstrip().startswith(Verdict.DUPLICATED):
+            return Check.FOUND_DUPLICATES, command.last_lines()
+        return Check.FAILED, command.last_lines()
+
+    # -- the output --
+
+    def _work_done(self, output: Output) -> int:
+        """Count the expected records. Duplicates are no progress: an application can write one record forever."""
+        return self._expectation.count - work_left(self._expectation.compare(output), self._fault)
+
+    def _difference(self, rows: Sequence[DecodedRecord] | None = None, doubts: Doubts = NO_DOUBTS) -> Difference:
+        """Compare the output with what is due. Without `rows`, only the topics are compared."""
+        difference = self._expectation.compare({**self._run.observer.output, ROWS: rows or ()}, doubts)
+        if rows is None:
+            difference = difference.without({each for each in difference.outstanding if each.topic == ROWS})
+        if self._run.feed.has_last_part:
+            difference = difference.without(self._parts.last)
+        return difference
+
+    def _work_left_in_topics(self) -> int:
+        return work_left(self._difference(), self._fault)
+
+    def _help(self, unaided: Sighting, restarted: Sighting | None) -> Help:
+        if restarted is not None and unaided.phase.is_overdue:
+            has_less_left = work_left(restarted.difference, self._fault) < work_left(unaided.difference, self._fault)
+            if has_less_left or not restarted.phase.is_overdue:
+                brought = unaided.difference.outstanding - restarted.difference.outstanding
+                if brought and brought.issubset(self._parts.first):
+                    return Help.RESTART_FOR_EARLIER_INPUT
+                return Help.RESTART_FOR_FURTHER_INPUT
+        if unaided.has_written_at_stop and not self._run.behaviour.writes_at_stop:
+            return Help.STOP
+        return Help.NONE
+
+    def _facts(self, unaided: Sighting, restarted: Sighting | None) -> RunFacts:
+        run = self._run
+        final = restarted or unaided
+        output = output_facts(final.difference, self._expectation, self._fault, run.observer.input_records())
+        # A check that fails after an added copy does not show whether the application has read too much or too little.
+        is_check_unclear = self._fault.adds_copies and final.check is not Check.NO_COMPLAINT
+        return RunFacts(
+            unaided=unaided.phase,
+            restarted=None if restarted is None else restarted.phase,
+            help=self._help(unaided, restarted),
+            output=output._replace(check=final.check),
+            has_crashed=bool(run.processes.exits),
+            was_blocked=run.blocked_s > 0,
+            has_hung_call=bool(run.feed.hung_items),
+            can_see_output=self._has_output and not is_check_unclear,
+            can_restart=run.processes.can_restart,
+            can_blame=run.processes.can_blame,
+            ends_with_odd_record=run.feed.ends_with_odd_record,
+        )

@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Final
 
 from klamm.control.names import partition_names
-from klamm.explore.advice import advice_for
+from klamm.explore.advice import Evidence, advice_for
 from klamm.explore.behaviour import has_jumped_to_the_end
-from klamm.explore.ending import Result
-from klamm.explore.output_facts import shortage
+from klamm.explore.history import requests_of
+from klamm.explore.output_facts import lacks_only_intermediate_values, shortage
 from klamm.explore.outputs import ROWS
-from klamm.explore.run import last_output
+from klamm.explore.phrases import RecordJson, as_json, counted, shown
 from klamm.explore.steps import Step, steps_of
-from klamm.explore.verdicts import FINDINGS, Verdict
-from klamm.proxy.secrets import redact_data
-from klamm.schemas.record_json import as_shown
+from klamm.explore.verdicts import FINDINGS, Check, Help, Judgement, Reason, Verdict, WaitEnd
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from klamm.explore.ending import Ended
     from klamm.explore.faults import Fault
     from klamm.explore.last_values import WrongValue
     from klamm.explore.outputs import Expectation
@@ -27,138 +25,268 @@ if TYPE_CHECKING:
     from klamm.schemas.record_json import DecodedRecord
 
 _RECORDS_MAX: Final = 100
-_DIRECTIONS: Final = {Verdict.LOST: "low", Verdict.DUPLICATED: "high", Verdict.READ_ABORTED: "high"}
 
 
 class Outcome(NamedTuple):
     """A run with a fault, explained.
 
-    - `action` says what klamm did, `effect` what the application did, and `advice` what usually fixes that.
+    - `action` says what klamm did, and `effect` what the application did.
+    - `advice` says what usually fixes a finding, or how to close a gap.
     - `records` are the affected output records, and `output` the last lines that the application or the check printed.
     - `timeline` counts its seconds from the beginning of the run.
     - `new_topics` are the output topics that the clean runs have not written, such as one for dead letters.
-    - `former_verdict` is another verdict under which the finding can be accepted.
+    - `former_verdict` is what an earlier release called this finding, so accept files may have it.
+    - `reason` and `also` are those of the `Judgement`.
     """
 
     fault: str
-    verdict: str
+    verdict: Verdict
     action: str
     effect: str
     advice: str = ""
-    records: Sequence[dict[str, Any]] = ()
+    records: Sequence[RecordJson] = ()
     output: Sequence[str] = ()
     timeline: Sequence[Step] = ()
     new_topics: Sequence[str] = ()
-    former_verdict: str = ""
+    former_verdict: Verdict | None = None
+    reason: Reason | None = None
+    also: Sequence[Verdict] = ()
 
 
-def outcome_of(run: Run, fault: Fault, verdict: Result, expectation: Expectation) -> Outcome:
-    assert run.behaviour is not None
-    name, difference = verdict.name, verdict.difference
-    affected = {
-        Verdict.DUPLICATED: difference.repeated,
-        Verdict.READ_ABORTED: difference.repeated + difference.unknown,
-    }
-    records = affected.get(name, difference.missing)
-    wrong = difference.wrong_values("other" if name == Verdict.WRONG_VALUE else _DIRECTIONS.get(name, ""))
-    if wrong and not (shortage(difference, fault) if name == Verdict.LOST else difference.repeated):
-        records, effect = [each.expected for each in wrong], _wrong_value(wrong)
-    else:
-        wrong, effect = [], _effect(run, verdict, records)
-    output = run.exits[-1].lines if run.exits else []
-    if name == Verdict.STUCK and not run.exits:
-        output = [line for each in run.launches for line in last_output(each)]
-    advice = ""
-    if name in FINDINGS:
-        has_jumped = has_jumped_to_the_end(run.cluster) or (
-            run.behaviour.starts_at_latest and not run.behaviour.committed
+class Explanation:
+    def __init__(self, run: Run, fault: Fault, ended: Ended, judgement: Judgement, expectation: Expectation) -> None:
+        self._run = run
+        self._fault = fault
+        self._ended = ended
+        self._judgement = judgement
+        self._verdict = judgement.verdict
+        self._expectation = expectation
+        # If klamm's help has completed the output, only the state before that shows what went wrong.
+        was_helped = judgement.reason in (Reason.NEEDED_THE_STOP, Reason.NEEDED_THE_RESTART)
+        self._seen = ended.unaided if was_helped else ended.final
+        self._difference = self._seen.difference
+        self._wrong = self._wrong_values()
+        self._records = self._affected_records()
+        self._topics = _topics_of(self._records)
+        self._to_topics = f"{counted(len(self._records), 'record')} to {self._topics}"
+        self._has_options = bool(run.options.services)
+        """False under pytest, which lacks options such as `--patience`."""
+
+    def outcome(self) -> Outcome:
+        traced = [] if self._wrong else self._records
+        new_topics = {each.topic for each in self._difference.unknown}.difference(self._expectation.topics, [ROWS])
+        # Earlier releases took the missing output of an application that commits rarely for a loss.
+        was_called_lost = self._verdict is Verdict.STUCK and not self._run.behaviour.commits_promptly
+        return Outcome(
+            fault=self._fault.name,
+            verdict=self._verdict,
+            action=f"klamm {self._fault.description}.",
+            effect=" ".join([*self._exits(), self._effect(), *self._further_effects(), *self._doubts()]),
+            advice=self._advice(),
+            records=[as_json(record) for record in self._records[:_RECORDS_MAX]],
+            output=self._output(),
+            timeline=steps_of(self._run, self._verdict, traced, self._expectation),
+            new_topics=sorted(new_topics),
+            former_verdict=Verdict.LOST if was_called_lost else None,
+            reason=self._judgement.reason,
+            also=self._judgement.also,
         )
-        advice = advice_for(fault.kind, name, run.behaviour, has_jumped=has_jumped, is_total=bool(wrong))
-    return Outcome(
-        fault=fault.name,
-        verdict=name,
-        action=f"klamm {fault.description}.",
-        effect=_exits(run) + effect,
-        advice=advice,
-        records=[_as_json(record) for record in records[:_RECORDS_MAX]],
-        output=verdict.check_output or output,
-        timeline=steps_of(run, name, [] if wrong else records, expectation),
-        new_topics=sorted({each.topic for each in difference.unknown}.difference(expectation.topics, [ROWS])),
-        former_verdict=verdict.former_name,
-    )
 
+    def _wrong_values(self) -> list[WrongValue]:
+        """Return the wrong last values, unless missing or repeated records explain the verdict."""
+        match self._verdict:
+            case Verdict.LOST if shortage(self._difference, self._fault) == 0:
+                return self._difference.wrong_values("low")
+            case Verdict.DUPLICATED | Verdict.READ_ABORTED if not self._difference.repeated:
+                return self._difference.wrong_values("high")
+            case Verdict.WRONG_VALUE:
+                return self._difference.wrong_values("other")
+        return []
 
-def _exits(run: Run) -> str:
-    if not run.exits:
+    def _affected_records(self) -> Sequence[DecodedRecord]:
+        if self._wrong:
+            return [each.expected for each in self._wrong]
+        match self._verdict:
+            case Verdict.DUPLICATED:
+                return self._difference.repeated
+            case Verdict.READ_ABORTED:
+                return self._difference.repeated + self._difference.unknown
+            case Verdict.REORDERED:
+                return self._difference.overtaken
+        return self._difference.missing
+
+    def _output(self) -> Sequence[str]:
+        exits = self._run.processes.exits
+        if self._judgement.reason is None and self._seen.check_output:
+            return self._seen.check_output
+        if exits:
+            return exits[-1].lines
+        return self._seen.last_output if self._verdict is Verdict.STUCK else []
+
+    # -- the effect --
+
+    def _exits(self) -> Iterator[str]:
+        exits = self._run.processes.exits
+        if not exits:
+            return
+        last = exits[-1]
+        subject = f"The service {last.service}" if len(self._run.options.services) > 1 else "The application"
+        count = sum(each.service == last.service for each in exits)
+        exited = "exited" if count == 1 else f"exited {count} times"
+        yield f"{subject} {exited} with {last.how}, and klamm restarted it."
+
+    def _effect(self) -> str:
+        if self._judgement.reason is not None:
+            return self._halt(self._judgement.reason)
+        if self._seen.check is not Check.NO_COMPLAINT:
+            return "The application came to rest, but the command of --check failed."
+        if self._wrong:
+            return _wrong_value(self._wrong)
+        match self._verdict:
+            case Verdict.LOST:
+                return self._loss()
+            case Verdict.DUPLICATED:
+                return f"The application wrote {self._to_topics} again."
+            case Verdict.READ_ABORTED:
+                return f"The application processed an aborted record, and wrote {self._to_topics} for it."
+            case Verdict.REORDERED:
+                return self._reordering()
+            case Verdict.BLOCKED:
+                return self._blocking()
+            case Verdict.NOT_REACHED:
+                return "The run did not reach the point of the fault."
+        if self._verdict is Verdict.UNKNOWN or self._ended.facts.output.has_other_records:
+            return self._unknown_output()
+        if not self._ended.facts.can_see_output:
+            return "The application kept running, but klamm has no output to compare."
+        return "It then finished its work." if self._run.processes.exits else "The application finished its work."
+
+    def _loss(self) -> str:
+        if self._run.feed.attempts:
+            return f"The application has acknowledged its input, but never wrote {self._to_topics}."
+        if self._seen.phase.has_committed:
+            return f"The application has moved past its input, but never wrote {self._to_topics}."
+        return f"The application never wrote {self._to_topics}."
+
+    def _reordering(self) -> str:
+        records = self._ended.final.difference.overtaken
+        what = f"{counted(len(records), 'record')} to {_topics_of(records)}"
+        return f"The application wrote {what} after a newer record with the same key."
+
+    def _blocking(self) -> str:
+        return f"The application was still waiting after {self._run.blocked_s:g} s, when klamm cut the connection."
+
+    def _unknown_output(self) -> str:
+        if self._ended.facts.output.may_be_merged:
+            return (
+                f"Each key in {self._topics} has the right last value, but some earlier values are missing. That is "
+                "right for totals, and a loss for events."
+            )
+        if self._difference.unjudged:
+            return f"klamm cannot tell whether records are missing in {', '.join(self._difference.unjudged)}."
+        if self._records:
+            others = _topics_of(self._difference.unknown)
+            return f"The application did not write {self._to_topics}, but wrote other records to {others}."
+        return "The application wrote other records than in the clean runs."
+
+    def _halt(self, reason: Reason) -> str:
+        feed = self._run.feed
+        match reason:
+            case Reason.KEEPS_EXITING:
+                return self._standstill("It never got past that point")
+            case Reason.INPUT_UNREAD:
+                return self._standstill("The application stopped making progress")
+            case Reason.NEEDED_THE_RESTART if self._records:
+                return f"The application kept running, but did not write {self._to_topics} until klamm restarted it."
+            case Reason.NEEDED_THE_RESTART:
+                return "The application kept running, but did not finish its work until klamm restarted it."
+            case Reason.NEEDED_THE_STOP:
+                return "The application wrote a part of its output only when klamm stopped it."
+            case Reason.HUNG_CALL:
+                return f"The call for item {feed.hung_items[0]} hung, and then failed. No acknowledged item is missing."
+            case Reason.INPUT_NOT_ACCEPTED if self._verdict is Verdict.STUCK:
+                return "The application stopped acknowledging its input."
+            case Reason.INPUT_NOT_ACCEPTED if feed.attempts:
+                return "The application never acknowledged the last item."
+            case Reason.TOO_EARLY:
+                return "klamm stopped the application before it had finished its work."
+        return "The test ended before the application had finished its work."
+
+    def _standstill(self, text: str) -> str:
+        if self._seen.lagging:
+            text += f" in {partition_names(self._seen.lagging)}"
+        if self._records:
+            text += f", and did not write {self._to_topics}"
+        return f"{text}."
+
+    def _further_effects(self) -> Iterator[str]:
+        facts = self._ended.facts
+        has_hung = facts.help is Help.RESTART_FOR_FURTHER_INPUT and facts.unaided.end is WaitEnd.NO_PROGRESS
+        if self._verdict is Verdict.LOST and has_hung:
+            yield "Its further input came out only after klamm had restarted it."
+        if Verdict.REORDERED in self._judgement.also:
+            yield self._reordering()
+        if Verdict.BLOCKED in self._judgement.also:
+            yield self._blocking()
+
+    def _doubts(self) -> Iterator[str]:
+        """Yield what else could explain a failure, with the option that decides it."""
+        if not self._has_options:
+            return
+        has_timed_out = self._seen.phase.end is WaitEnd.NO_PROGRESS
+        waited = f"klamm waited for {self._seen.waited_s:.0f} s."
+        if has_timed_out and self._verdict in (Verdict.LOST, Verdict.STUCK, Verdict.UNFINISHED):
+            yield f"{waited} The output may only be late: if a lease or a backoff lasts longer, raise --patience."
+        elif self._verdict is Verdict.LOST and self._run.options.dependencies:
+            yield f"{waited} If the application writes later than that, as from an outbox, raise --quiet."
+        if self._verdict is Verdict.LOST and lacks_only_intermediate_values(self._difference, self._expectation):
+            yield f"Each key has the right last value: if only that counts, pass --totals {self._records[0].topic}."
+
+    # -- the advice --
+
+    def _advice(self) -> str:
+        if self._verdict in FINDINGS:
+            return advice_for(self._verdict, self._evidence(), self._run.behaviour)
+        if self._verdict is Verdict.UNKNOWN and self._ended.facts.output.may_be_merged:
+            topic = self._records[0].topic
+            return f"Tell `klamm explore` which it is, with --totals {topic} or --events {topic}."
         return ""
-    service, how, _, _ = run.exits[-1]
-    subject = f"The service {service}" if len(run.options.services) > 1 else "The application"
-    count = sum(each.service == service for each in run.exits)
-    return f"{subject} exited{f' {count} times' * (count > 1)} with {how}, and klamm restarted it. "
+
+    def _evidence(self) -> Evidence:
+        run = self._run
+        requests = requests_of(run.cluster, "Produce|EndTxn|Fetch")
+        writes = [each for each in requests if each.api == "Produce"]
+        ends = [each for each in requests if each.api == "EndTxn"]
+        always_skips = run.behaviour.starts_at_latest and not run.behaviour.committed and self._ended.was_interrupted
+        was_out_of_range = any("OFFSET_OUT_OF_RANGE" in each.errors for each in requests)
+        last_write_ms = max((each.time for each in writes), default=0)
+        last_end_ms = max((each.time for each in ends), default=0)
+        return Evidence(
+            kind=self._fault.kind,
+            was_interrupted=self._ended.was_interrupted,
+            keeps_exiting=self._judgement.reason is Reason.KEEPS_EXITING,
+            has_skipped=always_skips or was_out_of_range or has_jumped_to_the_end(run.cluster),
+            is_total=bool(self._wrong),
+            has_refused_write=any(each.errors for each in writes),
+            has_unanswered_write=any(each.content.expects_response and not each.has_response for each in writes),
+            is_idempotent=any(batch.producer_id >= 0 for each in writes for batch in each.content.batches),
+            has_failed_transaction=any(each.errors or not each.content.commits_transaction for each in ends),
+            has_open_transaction=run.behaviour.commits_in_transaction and last_write_ms > last_end_ms,
+        )
+
+
+def _topics_of(records: Sequence[DecodedRecord]) -> str:
+    return ", ".join(sorted({record.topic for record in records}))
 
 
 def _wrong_value(wrong: Sequence[WrongValue]) -> str:
     expected, actual, direction = wrong[0]
-    found, right = (_shown(_as_json(each)["value"]) for each in (actual, expected))
-    how = {"low": " An update is missing.", "high": " An update counts twice.", "other": ""}[direction]
-    others = f" {len(wrong)} keys are wrong." * (len(wrong) > 1)
-    key = _shown(_as_json(actual)["key"])
-    return f"The last value of {key} in {actual.topic} is {found}, not {right}.{how}{others}"
-
-
-def _effect(run: Run, verdict: Result, records: Sequence[DecodedRecord]) -> str:
-    assert run.behaviour is not None
-    topics = ", ".join(sorted({record.topic for record in records}))
-    counted = f"{len(records)} record{'s' * (len(records) != 1)}"
-    if verdict.check_output is not None:
-        return "The application came to rest, but the command of --check failed."
-    match verdict.name:
-        case Verdict.LOST:
-            passed = "has moved past its input" if run.behaviour.inputs else "went on"
-            passed = "has acknowledged its input" if run.attempts else passed
-            return f"The application {passed}, but never wrote {counted} to {topics}."
-        case Verdict.STUCK if run.refuses_input and not run.is_crash_looping:
-            return "The application stopped acknowledging its input."
-        case Verdict.STUCK:
-            behind = partition_names((row["topic"], row["partition"]) for row in run.positions if row["lag"])
-            state = (
-                "It never got past that point" if run.is_crash_looping else "The application stopped making progress"
-            )
-            unwritten = f", and did not write {counted} to {topics}" if records else ""
-            return f"{state}{behind and ' in '}{behind}{unwritten}."
-        case Verdict.DUPLICATED:
-            return f"The application wrote {counted} to {topics} again."
-        case Verdict.READ_ABORTED:
-            return f"The application processed an aborted record, and wrote {counted} to {topics} for it."
-        case Verdict.CRASHED:
-            return "It then finished its work."
-        case Verdict.UNKNOWN if verdict.difference.unjudged:
-            return f"klamm cannot tell whether records are missing in {', '.join(verdict.difference.unjudged)}."
-        case Verdict.UNKNOWN if records:
-            others = ", ".join(sorted({each.topic for each in verdict.difference.unknown}))
-            return f"The application did not write {counted} to {topics}, but wrote other records to {others}."
-        case Verdict.UNKNOWN:
-            return "The application wrote other records than in the clean runs."
-        case Verdict.UNFINISHED if run.has_input and run.hung_items:
-            return f"The call for item {run.hung_items[0]} hung, and then failed. No acknowledged item is missing."
-        case Verdict.UNFINISHED if run.attempts:
-            return "The application never acknowledged the last item."
-        case Verdict.UNFINISHED:
-            return "The test ended before the application had finished its work."
-        case Verdict.NOT_REACHED:
-            return "The run did not reach the point of the fault."
-    return "The application finished its work."
-
-
-def _as_json(record: DecodedRecord) -> dict[str, Any]:
-    key, value = (as_shown(each) if isinstance(each, bytes) else each for each in (record.key, record.value))
-    return {"topic": record.topic, "key": key, "value": value}
-
-
-def _shown(value: object) -> str:
-    return json.dumps(redact_data(value), ensure_ascii=False)[:120]
-
-
-def record_text(record: dict[str, Any]) -> str:
-    key = "" if record["key"] is None else f"{_shown(record['key'])} -> "
-    return f"{record['topic']}: {key}{_shown(record['value'])}"
+    text = f"The last value of {shown(actual.key)} in {actual.topic} is {shown(actual.value)}, "
+    text += f"not {shown(expected.value)}."
+    if direction == "low":
+        text += " An update is missing."
+    elif direction == "high":
+        text += " An update counts twice."
+    if len(wrong) > 1:
+        text += f" {len(wrong)} keys are wrong."
+    return text

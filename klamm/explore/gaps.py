@@ -28,9 +28,10 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
         yield Gap(f"input:{topic}", "The application reads this topic, but it has no records.", remedy)
     for topic in sorted(options.seed.records.keys() - {*behaviour.inputs, *options.ignored}):
         yield Gap(f"input:{topic}", "The application has not read this topic of the seed.", "Check the topic's name.")
-    for topic in () if options.services else options.ignored:  # under pytest, klamm has chosen these itself
-        reason = f"The application keeps writing to {topic}, so klamm ignores that topic."
-        yield Gap(_output(topic), reason, "If it has only heartbeats or metrics, accept this gap.")
+    if not options.services:  # under pytest, klamm has chosen the ignored topics itself
+        for topic in options.ignored:
+            reason = f"The application keeps writing to {topic}, so klamm ignores that topic."
+            yield Gap(_output(topic), reason, "If it has only heartbeats or metrics, accept this gap.")
     for topic in expectation.varying:
         yield Gap(
             _output(topic),
@@ -56,7 +57,8 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
         yield Gap(
             "output",
             "klamm has no output to compare, so it cannot tell whether records are lost.",
-            "If the output goes to a database or a file, print it with `klamm explore --output COMMAND`.",
+            "If the output goes to a database or a file, print it with `klamm explore --output COMMAND`. If it comes "
+            "late, as when a window closes, raise --quiet. If it needs a full batch, add input.",
         )
 
 

@@ -3,23 +3,30 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.client import configs, topics
 from klamm.client.routing import send_to_coordinator
+from klamm.control.errors import ControlError
 from klamm.control.reporting.report import timeline_entries
 from klamm.control.requests.listing import request_facts
 from klamm.control.tracking.timeline import Entry, Event, note
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
+from klamm.system import real_time
 
 if TYPE_CHECKING:
     from klamm.control.requests.decoding import Request
     from klamm.testing import Cluster
 
 _GROUP: Final = "klamm-explore"
+
+
+def now_ms() -> int:
+    """Return the wall time, as the timeline and the request log have it."""
+    return real_time.time_ns() // 1_000_000
 
 
 def timeline_of(cluster: Cluster) -> list[Entry]:
@@ -67,3 +74,17 @@ def load_coordinator(cluster: Cluster) -> None:
     with cluster._client() as client, contextlib.suppress(KafkaError):  # the group does not exist
         request = DescribeGroupsRequest(groups=[_GROUP])
         client.run(send_to_coordinator(_GROUP, request, lambda response: response.groups, is_creating=True))
+
+
+def transactional_inits(cluster: Cluster) -> list[Request]:
+    return [each for each in requests_of(cluster, "InitProducerId") if each.content.transactional_id]
+
+
+def transactional_ids(cluster: Cluster) -> set[str]:
+    return {each.content.transactional_id for each in transactional_inits(cluster)}
+
+
+def abort_transactions(cluster: Cluster, ids: Iterable[str]) -> None:
+    for transactional_id in sorted(ids):
+        with contextlib.suppress(ControlError):  # it has no open transaction
+            cluster.end_transaction(transactional_id, commit=False)

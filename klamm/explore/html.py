@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 from itertools import groupby
-from typing import Any, Final
+from typing import Final
 
-from klamm.explore.findings import record_text
+from klamm.explore.phrases import counted, record_text
+from klamm.explore.summary import FindingJson, RunJson, StepJson, Summary
 from klamm.explore.text import grouped_gaps, headline, remarks, totals
 from klamm.explore.verdicts import Verdict
 
 _TITLES: Final = {"input": "Input", "application": "Application", "dependency": "Dependencies", "output": "Output"}
 """The lanes, from left to right."""
-_BEFORE, _AFTER = 4, 2
+_BEFORE: Final = 4
+_AFTER: Final = 2
 """How many steps around the fault and the decisive one are shown at first."""
 _HEAD: Final = """<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
@@ -77,7 +79,7 @@ summary, label { cursor: pointer }
 <h1>klamm explore</h1>"""
 
 
-def page(summary: Mapping[str, Any]) -> str:
+def page(summary: Summary) -> str:
     findings = summary["findings"]
     parts = [_HEAD, *(f"<p>{escape(text)}</p>" for text in (headline(summary), *remarks(summary)))]
     parts += [f"<h2>{escape(totals(summary))}</h2>", *_overview(summary)]
@@ -85,14 +87,15 @@ def page(summary: Mapping[str, Any]) -> str:
     if gaps := grouped_gaps(summary):
         parts.append("<h2>Not tested</h2><dl>")
         parts += [*(f"<dt>{escape(subjects)}<dd>{escape(text)}" for subjects, text in gaps), "</dl>"]
-    parts.append("<h2>Findings</h2>" * bool(findings))
+    if findings:
+        parts.append("<h2>Findings</h2>")
     topics = {"input": ", ".join(summary["inputs"]), "output": ", ".join(summary["outputs"])}
     for number, finding in enumerate(findings):
         parts += _section(number, finding, topics)
     return "\n".join([*parts, "</html>\n"])
 
 
-def _overview(summary: Mapping[str, Any]) -> Iterator[str]:
+def _overview(summary: Summary) -> Iterator[str]:
     """Yield the table of the findings, and the folded one of the other runs."""
     yield "<table>"
     for number, each in enumerate(summary["findings"]):
@@ -101,28 +104,31 @@ def _overview(summary: Mapping[str, Any]) -> Iterator[str]:
     yield "</table>"
     found = {(each["verdict"], each["fault"]) for each in summary["findings"]}
     if others := [each for each in summary["runs"] if (each["verdict"], each["fault"]) not in found]:
-        yield f"<details><summary>{len(others)} run{'s' * (len(others) > 1)} without a finding</summary><table>"
+        yield f"<details><summary>{counted(len(others), 'run')} without a finding</summary><table>"
         yield from (f"<tr><td>{_badge(run)}<td>{escape(run['fault'])}<td>{escape(run['effect'])}" for run in others)
         yield "</table></details>"
 
 
-def _badge(run: Mapping[str, Any]) -> str:
-    text = f"{run['verdict']}{' (accepted)' * run.get('is_accepted', False)}"
-    return f'<span class="verdict{" failure" * run.get("is_failure", False)}">{escape(text)}</span>'
+def _badge(run: RunJson) -> str:
+    text = f"{run['verdict']} (accepted)" if run.get("is_accepted") else run["verdict"]
+    classes = "verdict failure" if run.get("is_failure") else "verdict"
+    return f'<span class="{classes}">{escape(text)}</span>'
 
 
-def _section(number: int, finding: Mapping[str, Any], topics: Mapping[str, str]) -> Iterator[str]:
-    yield f"<details class=finding{' open' * (finding['is_failure'] or number == 0)}>"
+def _section(number: int, finding: FindingJson, topics: Mapping[str, str]) -> Iterator[str]:
+    is_open = finding["is_failure"] or number == 0
+    yield "<details class=finding open>" if is_open else "<details class=finding>"
     yield f"<summary>{_badge(finding)} {escape(finding['fault'])}</summary>"
     # A browser opens the details when a link leads into them.
     yield f"<p id=finding-{number}>{escape(finding['action'])} {escape(finding['effect'])}</p>"
     yield f"<p><b>Fix:</b> {escape(finding['advice'])}</p>"
-    switch, steps = f"all-{number}", finding["timeline"]
+    switch = f"all-{number}"
+    steps = finding["timeline"]
     yield f"<input type=checkbox id={switch}> <label for={switch}>Show all {len(steps)} events</label>"
     yield from _diagram(steps, topics, switch)
-    is_surplus = finding["verdict"] in (Verdict.DUPLICATED, Verdict.READ_ABORTED)
+    are_written = finding["verdict"] in (Verdict.DUPLICATED, Verdict.READ_ABORTED, Verdict.REORDERED)
     for title, lines in (
-        ("Affected records" if is_surplus else "Expected records", [*map(record_text, finding["records"])]),
+        ("Affected records" if are_written else "Expected records", [*map(record_text, finding["records"])]),
         ("Last output", finding["output"]),
         ("Replay", [finding["replay"]]),
     ):
@@ -131,7 +137,7 @@ def _section(number: int, finding: Mapping[str, Any], topics: Mapping[str, str])
     yield "</details>"
 
 
-def _diagram(steps: Sequence[Mapping[str, Any]], topics: Mapping[str, str], switch: str) -> Iterator[str]:
+def _diagram(steps: Sequence[StepJson], topics: Mapping[str, str], switch: str) -> Iterator[str]:
     """Yield a sequence diagram. Each lane is two columns of a grid, and its line runs between them.
 
     `switch` is the id of the checkbox that shows all steps.
@@ -148,12 +154,12 @@ def _diagram(steps: Sequence[Mapping[str, Any]], topics: Mapping[str, str], swit
         chosen = [steps[index] for index in group]
         yield from (_row(step, middles, lines, is_shown=is_shown) for step in chosen)
         if not is_shown and not all(step["is_routine"] for step in chosen):
-            text = f"{len(chosen)} more event{'s' * (len(chosen) > 1)}"
+            text = counted(len(chosen), "more event")
             yield f'<div class="row skipped">{lines}<label for={switch}>{text}</label></div>'
     yield "</div>"
 
 
-def _important(steps: Sequence[Mapping[str, Any]]) -> set[int]:
+def _important(steps: Sequence[StepJson]) -> set[int]:
     """Return the indexes of the faults, of the decisive step, and of the steps around these that are not routine.
 
     A fault that repeats, such as each exit of a crash loop, counts only the first time.
@@ -167,14 +173,23 @@ def _important(steps: Sequence[Mapping[str, Any]]) -> set[int]:
     return {index for at, index in enumerate(usual) if at in shown or at in alone or not marked}
 
 
-def _row(step: Mapping[str, Any], middles: Mapping[str, int], lines: str, *, is_shown: bool) -> str:
-    own, application = middles[step["lane"]], middles["application"]
-    shape, columns, text = "box", f"{own - 1}/{own + 1}", step["text"]
+def _row(step: StepJson, middles: Mapping[str, int], lines: str, *, is_shown: bool) -> str:
+    own = middles[step["lane"]]
+    application = middles["application"]
+    shape = "box"
+    columns = f"{own - 1}/{own + 1}"
+    text = step["text"]
     if step["direction"]:
         shape = "right" if (own > application) == (step["direction"] == "to") else "left"
-        columns, text = f"{min(own, application)}/{max(own, application)}", text.removeprefix("the application ")
-    flags = {"fault": step["is_fault"], "decisive": step["decisive"], "routine": step["is_routine"]}
-    classes = " ".join(["row", *(name for name, is_set in flags.items() if is_set), *["minor"] * (not is_shown)])
-    reason = f"<strong>{escape(step['decisive'])}</strong>" * bool(step["decisive"])
+        columns = f"{min(own, application)}/{max(own, application)}"
+        text = text.removeprefix("the application ")
+    flags = {
+        "fault": step["is_fault"],
+        "decisive": step["decisive"],
+        "routine": step["is_routine"],
+        "minor": not is_shown,
+    }
+    classes = " ".join(["row", *(name for name, is_set in flags.items() if is_set)])
+    reason = f"<strong>{escape(step['decisive'])}</strong>" if step["decisive"] else ""
     content = f'<div class={shape} style="grid-column:{columns}">{escape(text)}</div>{reason}'
     return f'<div class="{classes}"><time>{step["seconds"]:.3f} s</time>{lines}{content}</div>'

@@ -28,12 +28,15 @@ class Launcher:
     def __init__(
         self, options: Options, variables: Mapping[str, str], cancelled: threading.Event, shell_s: float
     ) -> None:
-        self._options, self._cancelled, self._shell_s = options, cancelled, shell_s
+        self._options = options
+        self._cancelled = cancelled
+        self._shell_s = shell_s
         self._environment = {"PYTHONUNBUFFERED": "1", **os.environ, **variables}
         self._left_to_the_user = () if options.has_all_placeholders else ("port", "state_dir")
         """klamm 0.2 lacked these placeholders, so a command may use their names and variables for something else."""
         self._launches: list[CommandLaunch] = []
-        self._lock, self._is_closed = threading.Lock(), False
+        self._lock = threading.Lock()
+        self._is_closed = False
 
     def start(self, command: Sequence[str], places: Mapping[str, str], **variables: str) -> CommandLaunch:
         """Start a service. Raises ExploreError."""

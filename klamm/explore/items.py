@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from typing import TYPE_CHECKING, Final
 
@@ -28,7 +28,9 @@ _AT_ONCE_MAX: Final = 20
 
 
 def item_numbers(options: Options) -> list[str]:
-    return [str(_FIRST_NUMBER + index) for index in range(options.items if options.input else 0)]
+    if options.input is None:
+        return []
+    return [str(_FIRST_NUMBER + index) for index in range(options.items)]
 
 
 class Attempt(NamedTuple):
@@ -55,7 +57,8 @@ class Sender:
         self.hung: list[str] = []
         """The items that were sent side by side, and whose call has failed only after a long time."""
         self._at_once: list[str] = []
-        self._has_work, self._is_closed = threading.Event(), threading.Event()
+        self._has_work = threading.Event()
+        self._is_closed = threading.Event()
         threading.Thread(target=self._work, name="klamm-explore", daemon=True).start()
 
     def add(self, items: list[str]) -> None:
@@ -75,11 +78,18 @@ class Sender:
     def acknowledged(self) -> list[str]:
         return [each.item for each in self.attempts if not each.error]
 
-    def doubts(self, items: list[str], first_write_ms: float) -> Doubts:
-        """Return which items may be missing or repeated. An attempt before any success or write had no effect."""
-        working_ms = min([first_write_ms, *(each.time_ms for each in self.attempts if not each.error)])
-        failed = {each.item for each in self.attempts if each.error and each.time_ms >= working_ms}
-        return Doubts({*items}.difference(self.acknowledged), failed)
+    def doubts(self, items: list[str], starts_ms: Sequence[float], writes_ms: Sequence[float]) -> Doubts:
+        """Return which items may be missing or repeated, given the times of the application's starts and writes.
+
+        An attempt had no effect if it failed while the application was starting: before any success or write.
+        """
+        signs_of_work_ms = [*writes_ms, *(each.time_ms for each in self.attempts if not each.error)]
+        repeated = set()
+        for attempt in self.attempts:
+            started_ms = max(each for each in starts_ms if each <= attempt.time_ms)
+            if attempt.error and any(started_ms <= each <= attempt.time_ms for each in signs_of_work_ms):
+                repeated.add(attempt.item)
+        return Doubts(set(items).difference(self.acknowledged), repeated)
 
     def _work(self) -> None:
         with contextlib.suppress(Cancelled):
@@ -99,22 +109,26 @@ class Sender:
         return Attempt(real_time.time_ns() / 1e6, item, error)
 
     def _attempt_at_once(self) -> None:
-        items, self._at_once = self._at_once, []
+        items = self._at_once
+        self._at_once = []
 
         def timed(item: str) -> Attempt:
-            began_s, attempt = real_time.monotonic(), self._call(item)
+            began_s = real_time.monotonic()
+            attempt = self._call(item)
             if attempt.error and real_time.monotonic() - began_s >= _HANG_S:
                 self.hung.append(item)
             return attempt
 
         with ThreadPoolExecutor(min(len(items), _AT_ONCE_MAX)) as pool:
             for call in as_completed([pool.submit(timed, item) for item in items]):
-                self.attempts.append(attempt := call.result())
+                attempt = call.result()
+                self.attempts.append(attempt)
                 if not attempt.error:
                     self.pending.remove(attempt.item)
 
     def _attempt(self, item: str) -> None:
-        error = (attempt := self._call(item)).error
+        attempt = self._call(item)
+        error = attempt.error
         # The service works, but has refused this item twice, for example with "409 Conflict". A caller gives up then.
         earlier = [each.item for each in self.attempts if each.item == item or not each.error]
         is_refused = item in earlier and earlier[-1] != item

@@ -28,15 +28,13 @@ class LastValues:
     """
 
     def __init__(self, runs: Sequence[Sequence[DecodedRecord]]) -> None:
-        histories = [_by_key(records) for records in runs]
+        histories = [by_key(records) for records in runs]
         self._last = {key: records[-1] for key, records in histories[0].items()}
         everything = [words_of(record) for records in runs for record in records]
-        self._fields = {field for words in everything for field, _ in words} - {
-            field
-            for history in histories
-            for key, records in history.items()
-            for field, _ in words_of(records[-1]) ^ words_of(self._last[key])
-        }
+        self._fields = {field for words in everything for field, _ in words}
+        for history in histories:
+            for key, records in history.items():
+                self._fields -= {field for field, _ in words_of(records[-1]) ^ words_of(self._last[key])}
         # A word that all records have, such as today's date, says nothing about a total, and may change at any time.
         # But if the records have nothing else, it is the total.
         common = frozenset.intersection(*everything)
@@ -45,15 +43,14 @@ class LastValues:
         self._earlier = {
             key: {self._content(record) for history in histories for record in history[key][:-1]} for key in self._last
         }
-        self._growing = self._fields & _growing_fields(histories) - _sequence_fields(
-            runs[0], is_alone=len(self._fields) == 1
-        )
+        counters = _sequence_fields(runs[0], is_alone=len(self._fields) == 1)
+        self._growing = (self._fields & _growing_fields(histories)) - counters
 
     @staticmethod
     def apply_to(runs: Sequence[Sequence[DecodedRecord]]) -> bool:
         """Return whether all records have a key, and all runs the same keys."""
         has_keys = all(record.key is not None for records in runs for record in records)
-        return has_keys and all(_by_key(records).keys() == _by_key(runs[0]).keys() for records in runs)
+        return has_keys and all(by_key(records).keys() == by_key(runs[0]).keys() for records in runs)
 
     @property
     def can_tell_last(self) -> bool:
@@ -64,20 +61,25 @@ class LastValues:
     def count(self) -> int:
         return len(self._last)
 
+    def is_intermediate_number(self, expected: DecodedRecord) -> bool:
+        """Return whether a record has a number that changes, and is not the last record of its key."""
+        return expected != self._last[repr(expected.key)] and not self._fields.isdisjoint(_numbers(expected))
+
     def missing(self, records: Sequence[DecodedRecord]) -> list[DecodedRecord]:
         """Return the last record of each key that has no record at all."""
-        history = _by_key(records)
+        history = by_key(records)
         return [record for key, record in self._last.items() if key not in history]
 
     def unknown(self, records: Sequence[DecodedRecord]) -> list[DecodedRecord]:
         """Return the last record of each key that no clean run has."""
-        return [each[-1] for key, each in _by_key(records).items() if key not in self._last]
+        return [each[-1] for key, each in by_key(records).items() if key not in self._last]
 
     def wrong(self, records: Sequence[DecodedRecord], *, is_merged: bool) -> Iterator[WrongValue]:
-        for key, history in _by_key(records).items():
+        for key, history in by_key(records).items():
             if (expected := self._last.get(key)) is None:
                 continue
-            contents, right = [self._content(record) for record in history], self._content(expected)
+            contents = [self._content(record) for record in history]
+            right = self._content(expected)
             if contents[-1] == right:
                 continue
             if contents[-1] not in self._earlier[key]:
@@ -89,7 +91,8 @@ class LastValues:
         self, expected: DecodedRecord, history: Sequence[DecodedRecord], *, is_merged: bool
     ) -> Literal["low", "high", "other"]:
         """Compare the numbers that only grow. A balance that also falls can be low because an update counts twice."""
-        right, found = _numbers(expected), _numbers(history[-1])
+        right = _numbers(expected)
+        found = _numbers(history[-1])
         fields = self._growing & right.keys() & found.keys()
         # A number such as the latest order id also grows, but ends lower if two partitions are read in another order.
         # An earlier record has the right id then. Merging can drop that record, so merged updates count as low only if
@@ -97,13 +100,15 @@ class LastValues:
         low = [f for f in fields if found[f] < right[f] and all(_numbers(each).get(f) != right[f] for each in history)]
         is_low = bool(low) and (not is_merged or len(low) == len(fields))
         is_high = any(found[f] > right[f] for f in fields)
-        return "other" if is_low == is_high else "low" if is_low else "high"
+        if is_low == is_high:
+            return "other"
+        return "low" if is_low else "high"
 
     def _content(self, record: DecodedRecord) -> frozenset[Word]:
         return frozenset(word for word in words_of(record) if word[0] in self._fields)
 
 
-def _by_key(records: Sequence[DecodedRecord]) -> dict[str, list[DecodedRecord]]:
+def by_key(records: Sequence[DecodedRecord]) -> dict[str, list[DecodedRecord]]:
     history: dict[str, list[DecodedRecord]] = {}
     for record in records:
         history.setdefault(repr(record.key), []).append(record)
@@ -128,16 +133,17 @@ def _sequence_fields(records: Sequence[DecodedRecord], *, is_alone: bool) -> set
     Totals can also rise across all keys, by chance. So if the records have only one changing field (`is_alone`), it
     counts as a counter only if each step is 1.
     """
+    if len(by_key(records)) <= 1:
+        return set()
     rows = [_numbers(record) for record in sorted(records, key=lambda each: (each.timestamp, each.offset))]
-    return {
-        field
-        for field in (rows[0] if len(_by_key(records)) > 1 else ())
-        if all(field in row for row in rows)
-        and (
-            all(later - earlier == 1 for earlier, later in pairwise(sorted(row[field] for row in rows)))
-            or (not is_alone and all(earlier[field] < later[field] for earlier, later in pairwise(rows)))
-        )
-    }
+    counters = set()
+    for field in set(rows[0]).intersection(*rows):
+        numbers = [row[field] for row in rows]
+        has_steps_of_one = all(later - earlier == 1 for earlier, later in pairwise(sorted(numbers)))
+        always_rises = all(earlier < later for earlier, later in pairwise(numbers))
+        if has_steps_of_one or (always_rises and not is_alone):
+            counters.add(field)
+    return counters
 
 
 def _numbers(record: DecodedRecord) -> dict[str, float]:

@@ -31,10 +31,12 @@ def naming_of(first: Sequence[str], second: Sequence[str]) -> Naming:
     ones, others = ([name for name in topics if name not in fixed] for topics in (first, second))
     if len(ones) != len(others):  # the runs have done different things, so no pair is certain
         return Naming()
-    counts, changing = Counter[str](), []
+    counts = Counter[str]()
+    changing = []
     for one in ones:
         prefixes = [_common_prefix(one, other) for other in others]
-        counts[prefix := max(prefixes, key=len)] += 1
+        prefix = max(prefixes, key=len)
+        counts[prefix] += 1
         del others[prefixes.index(prefix)]
         changing.append(f"{prefix}*{counts[prefix] if counts[prefix] > 1 else ''}")
     return Naming(fixed, changing)
@@ -50,7 +52,8 @@ class Names:
     """Translates between the topic names in one run and their stable names."""
 
     def __init__(self, naming: Naming) -> None:
-        self._naming, self._stable = naming, dict[str, str]()
+        self._naming = naming
+        self._stable = dict[str, str]()
 
     def is_new(self, topic: str) -> bool:
         """Return whether a topic may be one of the changing ones that has not appeared yet."""

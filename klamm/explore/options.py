@@ -31,6 +31,7 @@ class Options(NamedTuple):
 
     - `services` has the command of each service by its name, and `dependencies` the host and port of each.
     - `input`, `output`, `check` and `before` are shell commands.
+    - `totals` has the topics in which only each key's last value counts, and `events` those in which each record does.
     - A `jobs` of None means automatic.
     - `directory` is the working directory of all commands, or None for klamm's own.
     """
@@ -51,6 +52,8 @@ class Options(NamedTuple):
     settings: Mapping[str, str] = {}
     engine: str = "klamm"
     ignored: Sequence[str] = ()
+    totals: Sequence[str] = ()
+    events: Sequence[str] = ()
     start_timeout_s: float = 60
     quiet_s: float = 1.5
     patience_s: float = 15

@@ -29,6 +29,17 @@ def shortage(difference: Difference, fault: Fault) -> int:
     return max(min(by_topic.total(), overall, len(missing) - difference.reworded), 0)
 
 
+def work_left(difference: Difference, fault: Fault) -> int:
+    """Count the records and totals that further work could still put right."""
+    return shortage(difference, fault) + len(difference.wrong_values("low", "other"))
+
+
+def lacks_only_intermediate_values(difference: Difference, expectation: Expectation) -> bool:
+    return (
+        bool(difference.missing) and not difference.wrong and all(map(expectation.is_intermediate, difference.missing))
+    )
+
+
 def output_facts(
     difference: Difference, expectation: Expectation, fault: Fault, inputs: Sequence[DecodedRecord]
 ) -> OutputFacts:
@@ -40,11 +51,13 @@ def output_facts(
     has_high_total = any(
         not fault.shifts_offsets or expectation.may_merge(each.actual.topic) for each in difference.wrong_values("high")
     )
-    has_unexpected_records = unknown > 0 and not fault.odd_records
-    is_replaced = (missing > 0 or has_unexpected_records) and not has_new_topic
+    is_for_odd_records = fault.odd_records > 0 and missing == 0
+    is_replaced = unknown > 0 and not is_for_odd_records and not has_new_topic
+    are_events = any(map(expectation.names_its_input, difference.missing))
     return OutputFacts(
-        has_odd_input=fault.odd_records > 0,
-        has_aborted_input=fault.is_abort,
+        addition=fault.addition,
+        may_be_merged=lacks_only_intermediate_values(difference, expectation) and not are_events,
+        is_reordered=bool(difference.overtaken) and fault.keeps_input_order,
         is_short=shortage(difference, fault) > 0 or bool(difference.wrong_values("low")),
         has_repeats=has_high_total or bool(difference.repeated),
         has_surplus=has_high_total or len(difference.repeated) + unknown > missing,

@@ -13,9 +13,12 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from klamm.explore.last_values import LastValues, WrongValue
+from klamm.explore.order import KeyOrder
+from klamm.explore.origins import Origins
 from klamm.explore.words import Word, words_of
 from klamm.tuples import NamedTuple
 
@@ -37,6 +40,25 @@ class Doubts(NamedTuple):
     repeated: Collection[str] = ()
 
 
+NO_DOUBTS: Final = Doubts()
+
+
+class RecordId(NamedTuple):
+    """Identifies an expected record by its place in the first clean run."""
+
+    topic: str
+    partition: int
+    offset: int
+
+
+def _id_of(record: DecodedRecord) -> RecordId:
+    return RecordId(record.topic, record.partition, record.offset)
+
+
+def record_count(output: Output) -> int:
+    return sum(map(len, output.values()))
+
+
 class Difference(NamedTuple):
     """How an output differs from the expected one.
 
@@ -46,6 +68,7 @@ class Difference(NamedTuple):
     - `wrong` has the keys whose last value is off.
     - `reworded` counts the missing records whose content is in unknown ones, for example in a larger batch.
     - `unjudged` has the topics that could not be judged in this run.
+    - `overtaken` has the records that first appear after a newer record of their key.
     """
 
     missing: list[DecodedRecord]
@@ -54,9 +77,25 @@ class Difference(NamedTuple):
     wrong: list[WrongValue]
     unjudged: list[str]
     reworded: int = 0
+    overtaken: Sequence[DecodedRecord] = ()
 
     def wrong_values(self, *directions: str) -> list[WrongValue]:
         return [each for each in self.wrong if each.direction in directions]
+
+    @property
+    def is_empty(self) -> bool:
+        return not any((self.missing, self.repeated, self.unknown, self.wrong, self.unjudged, self.overtaken))
+
+    @property
+    def outstanding(self) -> set[RecordId]:
+        """The expected records that are missing, or that are not the last of their key as they should be."""
+        return {_id_of(each) for each in self.missing} | {_id_of(each.expected) for each in self.wrong}
+
+    def without(self, not_due: Collection[RecordId]) -> Difference:
+        return self._replace(
+            missing=[each for each in self.missing if _id_of(each) not in not_due],
+            wrong=[each for each in self.wrong if _id_of(each.expected) not in not_due],
+        )
 
 
 class Expectation:
@@ -65,15 +104,32 @@ class Expectation:
     `topics` can be compared, and `varying` has the other output topics. In the `merged` topics only the last values
     count. `items` has the numbers of the items of `--input`, and `without_items` the topics whose records lack them.
     With `may_merge`, the application is known to merge updates at times, even if its clean runs have not shown that.
+    `inputs` has the input records of the first run. `totals` and `events` are the user's options.
     """
 
-    def __init__(self, outputs: Sequence[Output], items: Collection[str] = (), *, may_merge: bool = False) -> None:
+    def __init__(
+        self,
+        outputs: Sequence[Output],
+        items: Collection[str] = (),
+        *,
+        may_merge: bool = False,
+        inputs: Sequence[DecodedRecord] = (),
+        totals: Collection[str] = (),
+        events: Collection[str] = (),
+    ) -> None:
         names = sorted({name for output in outputs for name, records in output.items() if records})
         runs = {name: [output.get(name, ()) for output in outputs] for name in names}
-        self._items, self._may_merge = frozenset(items), may_merge
+        self._items = frozenset(items)
+        self._may_merge = may_merge
+        self._events = events
+        self._origins = Origins(inputs)
         self._last_values = {name: LastValues(runs[name]) for name in names if LastValues.apply_to(runs[name])}
         uneven = [name for name in names if len({len(records) for records in runs[name]}) > 1]
-        self.merged = [name for name in uneven if name in self._last_values and self._last_values[name].can_tell_last]
+        self.merged: list[str] = []
+        for name, values in self._last_values.items():
+            has_merged = name in uneven and values.can_tell_last and name not in events
+            if has_merged or name in totals:
+                self.merged.append(name)
         self.varying = [name for name in uneven if name not in self.merged]
         self.topics = [name for name in names if name not in self.varying]
         self._by_items = {name for name in names if items and all(map(self.items_in, runs[name][0]))}
@@ -82,6 +138,8 @@ class Expectation:
         self._unique: dict[str, set[Word]] = {}
         """The stable words that only one record has, by topic."""
         self._records: dict[str, dict[_Signature, list[DecodedRecord]]] = {}
+        self._orders: dict[str, KeyOrder] = {}
+        self._name_their_input = set(self._by_items)
         for name in self.topics:
             if name not in self.merged:
                 self._learn(name, runs[name])
@@ -89,12 +147,30 @@ class Expectation:
     def _learn(self, name: str, runs: Sequence[Sequence[DecodedRecord]]) -> None:
         first, *others = (Counter(word for each in records for word in words_of(each)) for records in runs)
         stable = {word for word, count in first.items() if all(other[word] == count for other in others)}
-        self._significant[name] = {word for word in stable if first[word] < len(runs[0])}
+        significant = {word for word in stable if first[word] < len(runs[0])}
+        self._significant[name] = self._origins.without_offsets(significant, runs[0])
         self._unique[name] = {word for word in stable if first[word] == 1}
         groups = [self._grouped(name, records) for records in runs]
         if any(_counts(each) != _counts(groups[0]) for each in groups):  # for example, a sequence number
             self._significant[name] = set()
         self._records[name] = self._grouped(name, runs[0])
+        self._orders[name] = KeyOrder(runs, partial(self._signature, name), self._origins.has_one_source)
+        if self._origins.is_named_by_each(runs[0], self._unique[name]):
+            self._name_their_input.add(name)
+
+    @property
+    def ordered(self) -> list[str]:
+        """The topics in which klamm can judge the order of at least one key."""
+        return [name for name, order in self._orders.items() if order.is_known]
+
+    def is_intermediate(self, record: DecodedRecord) -> bool:
+        """Return whether an expected record may be a total that a later record of its key replaces."""
+        values = self._last_values.get(record.topic)
+        return values is not None and record.topic not in self._events and values.is_intermediate_number(record)
+
+    def names_its_input(self, record: DecodedRecord) -> bool:
+        """Return whether each record in this record's topic identifies an input, as events do and totals do not."""
+        return record.topic in self._name_their_input
 
     @property
     def count(self) -> int:
@@ -103,7 +179,7 @@ class Expectation:
         return whole + sum(self._last_values[name].count for name in self.merged)
 
     def may_merge(self, topic: str) -> bool:
-        return self._may_merge or topic in self.merged
+        return topic in self.merged or (self._may_merge and topic not in self._events)
 
     def copies_of(self, record: DecodedRecord, records: Sequence[DecodedRecord]) -> list[DecodedRecord]:
         """Return the records of a topic that count as equal to one of them."""
@@ -122,7 +198,7 @@ class Expectation:
         # Two records for one order may have no unique word, so a shared word must do.
         return own & self._unique.get(record.topic, set()) or own
 
-    def compare(self, output: Output, doubts: Doubts = Doubts()) -> Difference:  # noqa: B008  # it is immutable
+    def compare(self, output: Output, doubts: Doubts = NO_DOUBTS) -> Difference:
         difference = Difference([], [], [], [], [])
         for name in sorted({*output, *self.topics}.difference(self.varying)):
             records = output.get(name, ())
@@ -139,7 +215,15 @@ class Expectation:
             if not doubts.unacknowledged:
                 difference.wrong.extend(each for each in part.wrong if each.direction not in excused)
             difference.unjudged.extend(part.unjudged)
-        return difference._replace(reworded=self._count_reworded(difference))
+        overtaken = []
+        for name, order in self._orders.items():
+            if name in self._by_items or not doubts.repeated:  # klamm sends a failed item again after newer ones
+                overtaken += order.overtaken(self._except(output.get(name, ()), doubts.repeated))
+        return difference._replace(reworded=self._count_reworded(difference), overtaken=overtaken)
+
+    def found_in(self, output: Output) -> set[RecordId]:
+        """Return the expected records that an output has."""
+        return self.compare({}).outstanding - self.compare(output).outstanding
 
     def _except(self, records: Sequence[DecodedRecord], items: Collection[str]) -> list[DecodedRecord]:
         return [record for record in records if not items or self.items_in(record).isdisjoint(items)]
@@ -151,7 +235,8 @@ class Expectation:
         )
 
     def _by_records(self, name: str, records: Sequence[DecodedRecord]) -> Difference:
-        difference, actual = Difference([], [], [], [], []), self._grouped(name, records)
+        difference = Difference([], [], [], [], [])
+        actual = self._grouped(name, records)
         for signature, expected in self._records.get(name, {}).items():
             found = actual.pop(signature, [])
             difference.missing.extend(expected[len(found) :])
@@ -159,17 +244,20 @@ class Expectation:
         difference.unknown.extend(record for found in actual.values() for record in found)
         if name not in self._last_values:
             return difference
-        if self._may_merge:
+        if self.may_merge(name):
             # A missing earlier value may have been merged or lost. Further earlier values are right either way.
             last = self._by_last_values(name, records)
-            is_doubtful = len(difference.missing) > len(difference.unknown) and not (last.missing or last.wrong)
-            return last._replace(repeated=difference.repeated, unjudged=[name] * is_doubtful)
+            if len(difference.missing) > len(difference.unknown) and not last.outstanding:
+                last.unjudged.append(name)
+            return last._replace(repeated=difference.repeated)
         # Each record counts in this topic, so the last values only add what the records cannot tell: whether an
         # unknown record is a total that is too low or too high.
         for each in self._last_values[name].wrong(records, is_merged=False):
             if name in self._by_items:  # no record is unknown then. A high number may be an id from a database.
-                difference.wrong.extend([each] * (each.direction == "low" and not difference.missing))
-            elif each.direction != "other" and each.actual in difference.unknown:
+                is_wrong = each.direction == "low" and not difference.missing
+            else:
+                is_wrong = each.direction != "other" and each.actual in difference.unknown
+            if is_wrong:
                 difference.wrong.append(each)
         return difference
 
@@ -179,18 +267,21 @@ class Expectation:
         count = 0
         for record in difference.missing:
             unique = words_of(record) & self._unique.get(record.topic, set())
-            count += 2 * sum((record.topic, word) in found for word in unique) > len(unique)
+            present = [word for word in unique if (record.topic, word) in found]
+            if len(present) > len(unique) / 2:
+                count += 1
         return count
 
     def _grouped(self, topic: str, records: Sequence[DecodedRecord]) -> dict[_Signature, list[DecodedRecord]]:
         groups: dict[_Signature, list[DecodedRecord]] = {}
         for record in records:
-            if topic in self._by_items:
-                signature = frozenset(("item", item) for item in self.items_in(record))
-            else:
-                signature = words_of(record) & self._significant.get(topic, set())
-            groups.setdefault(signature, []).append(record)
+            groups.setdefault(self._signature(topic, record), []).append(record)
         return groups
+
+    def _signature(self, topic: str, record: DecodedRecord) -> _Signature:
+        if topic in self._by_items:
+            return frozenset(("item", item) for item in self.items_in(record))
+        return words_of(record) & self._significant.get(topic, set())
 
 
 def _counts(groups: Mapping[_Signature, Sequence[object]]) -> dict[_Signature, int]:

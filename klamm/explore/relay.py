@@ -32,7 +32,8 @@ _REQUEST_BYTES_MAX: Final = 4096
 _READ_BYTES: Final = 65536
 _QUEUED_BYTES_MAX: Final = 1 << 20
 """How much a held connection still reads. It has to read to notice that the application has died."""
-_QUEUE_FULL, _PEER_FULL = 1, 2
+_QUEUE_FULL = 1
+_PEER_FULL = 2
 """Bit flags for why reading is paused: the link's queue is full, or the other socket's write buffer is."""
 
 
@@ -61,6 +62,11 @@ class Hold:
         self._target: int | None = None
         self._link: _Link | None = None
 
+    @property
+    def is_abandoned(self) -> bool:
+        """Whether the application has closed the connection while its request was held."""
+        return self._link is not None and self._link._is_ended
+
     def release(self) -> None:
         """Pass on what is held. A hold that was never hit is disarmed."""
         self._relay._call(lambda: self._end(is_cut=False))
@@ -81,7 +87,8 @@ class Hold:
     def _end(self, *, is_cut: bool) -> None:
         if self in self._relay._armed:
             self._relay._armed.remove(self)
-        link, self._link = self._link, None
+        link = self._link
+        self._link = None
         if link is not None and is_cut:
             link.reset()
         elif link is not None:
@@ -172,7 +179,8 @@ class Relay:
             started.set_exception(error)
 
     async def _serve(self, started: Future[int]) -> None:
-        self._loop, self._stopping = asyncio.get_running_loop(), asyncio.Event()
+        self._loop = asyncio.get_running_loop()
+        self._stopping = asyncio.Event()
         listening = await self._network.listen(lambda: _Link(self).application, "127.0.0.1", 0)
         started.set_result(listening.port)
         await self._stopping.wait()
@@ -209,7 +217,8 @@ class _Side(Stream):
 
     def __init__(self, link: _Link, buffer: memoryview) -> None:
         super().__init__()
-        self._link, self._buffer = link, buffer
+        self._link = link
+        self._buffer = buffer
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -259,9 +268,11 @@ class _Link:
 
     def __init__(self, relay: Relay) -> None:
         self._relay = relay
-        self.application, self._server = _Side(self, relay._buffer), _Side(self, relay._buffer)
+        self.application = _Side(self, relay._buffer)
+        self._server = _Side(self, relay._buffer)
         self._connecting: asyncio.Task[None] | None = None
-        self._is_connected = self._is_ended = False
+        self._is_connected = False
+        self._is_ended = False
         self._queue: deque[tuple[_Side, bytes | _End]] = deque()
         self._queued_bytes = 0
         self._holds: list[Hold] = []
@@ -296,7 +307,8 @@ class _Link:
     def release(self, hold: Hold) -> None:
         self._holds.remove(hold)
         if not self._holds and self._held is not None:
-            (source, data), self._held = self._held, None
+            (source, data) = self._held
+            self._held = None
             self.peer_of(source).write(data)
             self._drain()
 
@@ -338,9 +350,12 @@ class _Link:
 
     def _pass_on(self, source: _Side, data: bytes) -> None:
         if source is self.application:
-            side, exchange = "request", self._record_request(data)
+            side = "request"
+            exchange = self._record_request(data)
         elif self._exchange is not None:
-            side, exchange, self._exchange = "response", self._exchange, None
+            side = "response"
+            exchange = self._exchange
+            self._exchange = None
             exchange.response_ms = real_time.time_ns() / 1e6
         else:  # a greeting, or the rest of a response
             self.application.write(data)
@@ -348,14 +363,16 @@ class _Link:
         self._holds = [hold for hold in self._relay._armed if hold._target == exchange.number and hold._side == side]
         for hold in self._holds:
             self._relay._armed.remove(hold)
-            hold._link, hold.is_hit = self, True
+            hold._link = self
+            hold.is_hit = True
         if self._holds:
             self._held = (source, data)
         else:
             self.peer_of(source).write(data)
 
     def _record_request(self, data: bytes) -> _OpenExchange:
-        relay, exchange = self._relay, self._exchange
+        relay = self._relay
+        exchange = self._exchange
         if exchange is None:
             relay._exchange_count += 1
             exchange = _OpenExchange(relay._exchange_count, real_time.time_ns() / 1e6, None, data[:_REQUEST_BYTES_MAX])

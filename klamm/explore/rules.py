@@ -9,6 +9,7 @@ from klamm.control.disruptions.faults import INTERNAL
 from klamm.explore.names import topics_in_order
 
 if TYPE_CHECKING:
+    from klamm.control.declarations import FaultAction
     from klamm.explore.names import Names
     from klamm.testing import Cluster, Fault
 
@@ -16,10 +17,12 @@ if TYPE_CHECKING:
 class Rule:
     """A fault rule. It is in the cluster only once `added` is set."""
 
-    def __init__(self, action: Any, keys: dict[str, Any]) -> None:
-        self.action, self.keys = action, keys
+    def __init__(self, action: FaultAction, keys: dict[str, Any]) -> None:
+        self.action = action
+        self.keys = keys
         self.added: Fault | None = None
-        self.is_cleared = self._was_hit = False
+        self.is_cleared = False
+        self._was_hit = False
 
     @property
     def is_hit(self) -> bool:
@@ -41,14 +44,20 @@ class Rules:
     """
 
     def __init__(self, cluster: Cluster, names: Names) -> None:
-        self._cluster, self._names = cluster, names
+        self._cluster = cluster
+        self._names = names
         self._rules: list[Rule] = []
         self._lookups: Fault | None = None
         self._is_paused = False
         self._lock = threading.RLock()  # under pytest, the test's thread resets the cluster
 
-    def add(self, action: str, **keys: Any) -> Rule:
-        self._rules.append(rule := Rule(action, keys))
+    @property
+    def by_id(self) -> dict[int, Rule]:
+        return {rule.added.id: rule for rule in self._rules if rule.added is not None}
+
+    def add(self, action: FaultAction, **keys: Any) -> Rule:
+        rule = Rule(action, keys)
+        self._rules.append(rule)
         self.update()
         return rule
 
@@ -56,12 +65,14 @@ class Rules:
         with self._lock:
             if self._is_paused:
                 return
-            held = self._lookups if self._lookups is not None and self._lookups.hits else None
-            if held is not None:  # a new rule takes over first, so that no response passes in between
+            held = None
+            if self._lookups is not None and self._lookups.hits:
+                held = self._lookups  # a new rule takes over first, so that no response passes in between
                 self._lookups = self._hold_lookups()
                 self._names.add(topics_in_order(self._cluster))
-            waiting = [rule for rule in self._rules if not (rule.added or rule.is_cleared or self._try_to_add(rule))]
-            if waiting:
+            waiting = [rule for rule in self._rules if rule.added is None and not rule.is_cleared]
+            are_added = [self._try_to_add(rule) for rule in waiting]
+            if not all(are_added):
                 self._lookups = self._lookups or self._hold_lookups()
             else:
                 self._release_lookups()

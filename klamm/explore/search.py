@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from klamm.explore import faults
-from klamm.explore.ending import Ending
-from klamm.explore.findings import Outcome, outcome_of
+from klamm.explore.ending import Ending, OutputParts
+from klamm.explore.findings import Explanation, Outcome
 from klamm.explore.gaps import Gap, gaps_of_clean_runs
 from klamm.explore.options import ExploreError, Options
-from klamm.explore.verdicts import FAILURES, FINDINGS, Verdict
+from klamm.explore.verdicts import FAILURES, FINDINGS, Reason, Verdict, judge
 from klamm.system import real_time
 from klamm.testing import ClusterError
 from klamm.tuples import NamedTuple
@@ -22,9 +22,12 @@ if TYPE_CHECKING:
     from klamm.explore.run import Run
     from klamm.observations.facts import Observation
 
+OnProgress = Callable[[int, int], None]
+"""Gets the number of faults that are done, and their total."""
+
 
 class Baseline(NamedTuple):
-    """The result of the clean runs. `notes` tells the user what slows the search down, and `jobs` is its width."""
+    """The result of the clean runs. `notes` are for the user, and `jobs` is the number of runs at a time."""
 
     options: Options
     behaviour: Behaviour
@@ -33,24 +36,35 @@ class Baseline(NamedTuple):
     notes: Sequence[str] = ()
     observations: Sequence[Observation] = ()
     jobs: int = 1
+    parts: OutputParts = OutputParts()
 
 
 def judge_run(run: Run, fault: faults.Fault, baseline: Baseline) -> Outcome:
     """Inject a fault into a run that has not begun, and return the explained verdict."""
-    judge = Ending(run, baseline.behaviour, baseline.expectation, fault)
+    ending = Ending(run, baseline.expectation, baseline.parts, fault)
     try:
         has_struck = fault.strike(run)
     except (ExploreError, ClusterError) as error:  # for example, the topic does not allow large records
         return incomplete(fault, error)
     try:
-        return outcome_of(run, fault, judge.verdict(has_struck=has_struck), baseline.expectation)
+        ended = ending.carry_out(has_struck=has_struck)
+        return Explanation(run, fault, ended, judge(ended.facts), baseline.expectation).outcome()
     except ClusterError as error:  # for example, a test has stopped a node. An ExploreError ends the exploration.
         return incomplete(fault, error)
 
 
 def incomplete(fault: faults.Fault, error: Exception) -> Outcome:
     reason = str(error).partition("\n")[0].rstrip(".")
-    return Outcome(fault.name, Verdict.NOT_REACHED, "", f"klamm could not complete the run: {reason}.")
+    effect = f"klamm could not complete the run: {reason}."
+    return Outcome(fault.name, Verdict.NOT_REACHED, "", effect, "Remove that cause, or accept this gap.")
+
+
+class _Task(NamedTuple):
+    """A fault to try. `place` is its position in the result, and a deeper fault needs a time budget."""
+
+    place: int
+    fault: faults.Fault
+    is_deeper: bool = False
 
 
 class Search:
@@ -63,14 +77,19 @@ class Search:
     def __init__(
         self, baseline: Baseline, once: Callable[[faults.Fault], Outcome], replay: Sequence[str], deadline_s: float = 0
     ) -> None:
-        self.baseline, self._once, self.is_replay, self._deadline_s = baseline, once, bool(replay), deadline_s
+        self.baseline = baseline
+        self._once = once
+        self.is_replay = bool(replay)
+        self._deadline_s = deadline_s
         self.plan = faults.plan(baseline.behaviour, baseline.abilities, baseline.options)
         self.faults = [self._named(name) for name in replay] or self.plan.usual
         """The faults that are tried in any case."""
-        # A fault that ends in `stuck` takes longest, so begin with those that most often do.
-        order = sorted(range(len(self.faults)), key=lambda index: not (self.faults[index].odd_records and not replay))
-        self._waiting = [(index, self.faults[index]) for index in order]
-        self._waiting += enumerate(() if replay else self.plan.deeper, len(self.faults))
+        self._waiting = [_Task(place, fault) for place, fault in enumerate(self.faults)]
+        if not replay:
+            # A fault that ends in `stuck` takes longest, so begin with those that most often do.
+            self._waiting.sort(key=lambda task: task.fault.odd_records == 0)
+            for fault in self.plan.deeper:
+                self._waiting.append(_Task(len(self._waiting), fault, is_deeper=True))
         self.is_interrupted = False
         self._running: list[str] = []
         self._outcomes: dict[int, Outcome] = {}
@@ -82,56 +101,70 @@ class Search:
     def _named(self, name: str) -> faults.Fault:
         if (fault := self.plan.by_name.get(name)) is not None:
             return fault
-        option, subject = ("--klamm-replay", "test") if self.baseline.abilities.is_test else ("--replay", "application")
+        is_test = self.baseline.abilities.is_test
+        option = "--klamm-replay" if is_test else "--replay"
+        subject = "test" if is_test else "application"
         for gap in self.plan.gaps:
             if gap.subject == name:
                 raise ExploreError(f"{option}: klamm cannot try {name}. {gap.reason} {gap.remedy}")
         names = ", ".join(fault.name for fault in self.plan.usual) or "none"
         raise ExploreError(f"{option}: there is no fault {name} for this {subject}; its faults are {names}")
 
-    def work(self, on_progress: Callable[[], object] = bool) -> None:
+    def work(self, on_progress: OnProgress | None = None) -> None:
         """Make runs until none is left."""
-        while (taken := self._take()) is not None:
-            index, fault = taken
+        while (task := self._take()) is not None:
+            fault = task.fault
             try:
-                outcome = self._once(fault) if self.is_replay else self._confirmed(fault)
+                outcome = self._try(fault)
                 with self._changed:
-                    self._outcomes[index] = outcome
+                    self._outcomes[task.place] = outcome
                     if outcome.verdict in FAILURES:
                         self._failed.update(filter(None, (fault.name, fault.base)))
             finally:
                 with self._changed:
                     self._running.remove(fault.name)
                     self._changed.notify_all()
-            on_progress()
+            if on_progress is not None:
+                done = len(self.outcomes)
+                on_progress(done, done + len(self.untried))
 
-    def _take(self) -> tuple[int, faults.Fault] | None:
+    def _take(self) -> _Task | None:
         """Return the next fault. A harder form waits for its base, and is left out if that has found a bug."""
         with self._changed:
             while True:
                 has_time = real_time.monotonic() < self._deadline_s
-                due = [each for each in self._waiting if has_time or each[0] < len(self.faults)]
-                busy = () if self.is_replay else {*self._running, *(fault.name for _, fault in due)}
-                if (ready := next((each for each in due if each[1].base not in busy), None)) is None:
-                    if not due:
-                        return None
+                due = [each for each in self._waiting if has_time or not each.is_deeper]
+                if not due:
+                    return None
+                undecided = {*self._running, *(each.fault.name for each in due)}
+                ready = [each for each in due if self.is_replay or each.fault.base not in undecided]
+                if not ready:
                     self._changed.wait()
                     continue
-                self._waiting.remove(ready)
-                if self.is_replay or ready[1].base not in self._failed:
-                    self._running.append(ready[1].name)
-                    return ready
-                if ready[0] < len(self.faults):
-                    self._skipped.append(ready[1])
+                task = ready[0]
+                self._waiting.remove(task)
+                if self.is_replay or task.fault.base not in self._failed:
+                    self._running.append(task.fault.name)
+                    return task
+                if not task.is_deeper:
+                    self._skipped.append(task.fault)
 
-    def _confirmed(self, fault: faults.Fault) -> Outcome:
+    def _try(self, fault: faults.Fault) -> Outcome:
         """Make a run, and repeat it if it has a finding. A verdict that does not come again is no finding."""
-        if (first := self._once(fault)).verdict not in FINDINGS:
+        first = self._conclusive(fault)
+        if self.is_replay or first.verdict not in FINDINGS:
             return first
-        if (second := self._once(fault)).verdict == first.verdict:
-            return first
+        second = self._conclusive(fault)
+        if second.verdict == first.verdict:
+            return first._replace(also=[each for each in first.also if each in second.also])
         effect = f"The first run's verdict was {first.verdict}, and the second's {second.verdict}."
-        return first._replace(verdict=Verdict.UNCONFIRMED, effect=effect)
+        return first._replace(verdict=Verdict.UNCONFIRMED, effect=effect, advice="")
+
+    def _conclusive(self, fault: faults.Fault) -> Outcome:
+        outcome = self._once(fault)
+        if outcome.reason is Reason.TOO_EARLY:
+            return self._once(fault._replace(is_patient=True))
+        return outcome
 
     @property
     def outcomes(self) -> list[Outcome]:
@@ -142,13 +175,14 @@ class Search:
     def untried(self) -> list[faults.Fault]:
         """The faults that are tried in any case, and are still to come."""
         with self._changed:
-            return [e for index, e in enumerate(self.faults) if index not in self._outcomes and e not in self._skipped]
+            undone = [each for place, each in enumerate(self.faults) if place not in self._outcomes]
+            return [each for each in undone if each not in self._skipped]
 
     @property
     def deeper_count(self) -> int:
         """The number of further faults that a time budget would try."""
         with self._changed:
-            return sum(index >= len(self.faults) and each.base not in self._failed for index, each in self._waiting)
+            return sum(each.is_deeper and each.fault.base not in self._failed for each in self._waiting)
 
     def gaps(self) -> Iterator[Gap]:
         """Yield what has not been tested. For a replay, that concerns only the chosen faults."""
@@ -156,15 +190,7 @@ class Search:
         for gap in gaps_of_clean_runs(baseline.behaviour, baseline.expectation, baseline.options):
             if not self.is_replay or gap.subject.startswith("output"):
                 yield gap
-        with self._changed:
-            outcomes = dict(self._outcomes)
-        for index, outcome in sorted(outcomes.items()):
-            # How many writes a run has depends on batching, so a deeper fault is not expected to strike each time.
-            if outcome.verdict in _REMEDIES and (index < len(self.faults) or outcome.verdict != Verdict.NOT_REACHED):
-                remedy = _REMEDIES[outcome.verdict] if outcome.action else "Remove that cause, or accept this gap."
-                if outcome.verdict == Verdict.UNFINISHED and baseline.abilities.is_test:
-                    remedy += " A test should start a command with cluster.run."
-                yield Gap(outcome.fault, outcome.effect, remedy)
+        yield from self._gaps_of_runs()
         yield from (Gap(fault.name, *fault.obstacle) for fault in self.faults if fault.obstacle)
         for fault in self.untried:
             yield Gap(fault.name, "The search was interrupted.", "Let it run to its end.")
@@ -172,17 +198,29 @@ class Search:
             yield Gap(fault.name, "A simpler form of the fault has found a bug already.", "Fix that bug first.")
         if not self.is_replay:
             yield from self.plan.gaps
-            for topic in sorted({topic for each in outcomes.values() for topic in each.new_topics}):
-                reason = "The application writes this topic only after a fault, so no fault has aimed at it."
-                yield Gap(f"topic:{topic}", reason, "Add an input record that leads there, such as an invalid one.")
-            done = {each.fault for each in outcomes.values()}
-            left_out = (each for each in self.plan.deeper if not each.moment and each.name not in done)
-            for topic in dict.fromkeys(each.target for each in left_out if each.base not in self._failed):
-                yield Gap(
-                    f"topic:{topic}",
-                    "By default, only three topics of each kind get faults.",
-                    "Give `klamm explore` a --budget.",
-                )
+            yield from self._topics_without_faults()
+
+    def _gaps_of_runs(self) -> Iterator[Gap]:
+        required = {fault.name for fault in self.faults}
+        for outcome in self.outcomes:
+            # How many writes a run has depends on batching, so a deeper fault is not expected to strike each time.
+            is_harmless_miss = outcome.verdict == Verdict.NOT_REACHED and outcome.fault not in required
+            if outcome.verdict not in _REMEDIES or is_harmless_miss:
+                continue
+            remedy = outcome.advice or _REMEDIES[outcome.verdict]
+            if outcome.verdict == Verdict.UNFINISHED and self.baseline.abilities.is_test:
+                remedy += " A test should start a command with cluster.run."
+            yield Gap(outcome.fault, outcome.effect, remedy)
+
+    def _topics_without_faults(self) -> Iterator[Gap]:
+        for topic in sorted({topic for each in self.outcomes for topic in each.new_topics}):
+            reason = "The application writes this topic only after a fault, so no fault has aimed at it."
+            yield Gap(f"topic:{topic}", reason, "Add an input record that leads there, such as an invalid one.")
+        done = {each.fault for each in self.outcomes}
+        left_out = (each for each in self.plan.deeper if not each.moment and each.name not in done)
+        for topic in dict.fromkeys(each.target for each in left_out if each.base not in self._failed):
+            reason = "By default, only three topics of each kind get faults."
+            yield Gap(f"topic:{topic}", reason, "Give `klamm explore` a --budget.")
 
 
 _REMEDIES = {

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import difflib
-import shlex
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from klamm.system.command_lines import join_command
 from klamm.system.text_files import decode_text
 from klamm.testing.applications.supervisor import command_words
 
@@ -20,7 +20,10 @@ _VALUES: Final = (
 _SWITCHES: Final = ("exactly-once", "strict", "registry")
 _TABLES: Final = {"services": "service", "dependencies": "dependency", "env": "env", "override": "override"}
 """The tables, each with the option that takes one of its entries."""
-_KEYS: Final = ("command", "ignore", *_PATHS, *_VALUES, *_SWITCHES, *_TABLES)
+_LISTS: Final = ("ignore", "totals", "events", "fail-on")
+_KEYS: Final = ("command", *_LISTS, *_PATHS, *_VALUES, *_SWITCHES, *_TABLES)
+_NO_VARIABLES: Final = set(_KEYS) - {"totals", "events", "fail-on"}
+"""The keys that are a mistake below `[env]`. A file for klamm 0.3 may have the newer ones as variables."""
 
 
 def read_settings(path: Path) -> tuple[list[str], list[str]]:
@@ -49,10 +52,12 @@ def _arguments(key: str, value: Any, folder: Path) -> Iterator[str]:
             raise ValueError(f"{key} must be a table, as in [{key}]")
         for name, each in _flattened(value):
             yield f"--{_TABLES[key]}={name}={_entry(key, name, each)}"
-    elif key == "ignore":
-        yield from (f"--ignore={_text(key, each)}" for each in (value if isinstance(value, list) else [value]))
+    elif key in _LISTS:
+        values = value if isinstance(value, list) else [value]
+        yield from (f"--{key}={_text(key, each)}" for each in values)
     elif key in _SWITCHES and isinstance(value, bool):
-        yield from [f"--{key}=0" if key == "registry" else f"--{key}"] * value
+        if value:
+            yield "--registry=0" if key == "registry" else f"--{key}"
     elif key in _SWITCHES and key != "registry":
         raise ValueError(f"{key} must be true or false")
     else:
@@ -60,10 +65,10 @@ def _arguments(key: str, value: Any, folder: Path) -> Iterator[str]:
 
 
 def _entry(table: str, name: str, value: Any) -> str:
-    if table == "env" and name.replace("_", "-") in _KEYS:  # TOML puts each line below [env] into that table
+    if table == "env" and name.replace("_", "-") in _NO_VARIABLES:  # TOML puts each later line into that table
         raise ValueError(f"{name} is in the table [env]: move it above the first table, or pass it as --env")
     if table == "services":
-        return shlex.join(_words(f"{table}.{name}", value))
+        return join_command(_words(f"{table}.{name}", value))
     return str(value).lower() if isinstance(value, bool) else _text(f"{table}.{name}", value)
 
 

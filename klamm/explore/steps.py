@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING, Final, Literal
@@ -13,6 +12,7 @@ from klamm.explore import decisive
 from klamm.explore.behaviour import COMMITS, FETCHES, is_changelog
 from klamm.explore.faults.in_the_log import ODD_KEY
 from klamm.explore.history import requests_of, timeline_of
+from klamm.explore.phrases import ERROR_LINE, counted
 from klamm.explore.verdicts import Verdict
 from klamm.proxy.secrets import redact
 from klamm.tuples import NamedTuple
@@ -20,8 +20,9 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.control.requests.decoding import Request
     from klamm.explore.outputs import Expectation
+    from klamm.explore.rules import Rule
     from klamm.explore.run import Run
-    from klamm.observations.reader import Content, FetchRow
+    from klamm.observations.reader import FetchRow
     from klamm.schemas.record_json import DecodedRecord
 
 Lane = Literal["input", "application", "dependency", "output"]
@@ -36,23 +37,13 @@ _IN_THE_LOG: Final = {
     "delete_records": "klamm deletes the records in {topic}",
     "seek": "klamm sets the offsets of group {group} in {topic}",
 }
-_ERROR: Final = re.compile("error|exception|panic|fatal", re.IGNORECASE)
-_HIT: Final = re.compile(r"fault \d+ \((?P<name>.*?)\) hit (?P<api>\w+)")
-_HITS: Final = {
-    "refuse with ": "klamm refuses the {} with ",
-    "lose the response": "klamm drops the response to the {}",
-    "hold the request": "klamm holds back the {}",
-    "hold the response": "klamm holds back the response to the {}",
-    "let the transaction time out": "klamm lets the transaction time out",
-}
-"""How the names of the search's fault rules begin, each with the words that replace that beginning."""
 _REQUESTS: Final[dict[str, tuple[str, Lane]]] = {
     "Produce": ("write", "output"),
     "EndTxn": ("end of the transaction", "output"),
-    **dict.fromkeys(COMMITS.split("|"), ("commit", "input")),
-    **dict.fromkeys(FETCHES.split("|"), ("fetch", "input")),
+    **dict.fromkeys([*COMMITS.split("|"), "*OffsetCommit"], ("commit", "input")),
+    **dict.fromkeys([*FETCHES.split("|"), FETCHES], ("fetch", "input")),
 }
-"""The APIs that the timeline shows, each with its everyday name and its lane."""
+"""The APIs that the timeline shows and their patterns in rules, each with its everyday name and its lane."""
 
 
 class Step(NamedTuple):
@@ -73,48 +64,54 @@ class Step(NamedTuple):
     decisive: str = ""
 
 
-def steps_of(run: Run, verdict: str, records: Sequence[DecodedRecord], expectation: Expectation) -> list[Step]:
+def steps_of(run: Run, verdict: Verdict, records: Sequence[DecodedRecord], expectation: Expectation) -> list[Step]:
     """Return the timeline of a run whose verdict concerns these output records."""
     requests = requests_of(run.cluster, "|".join([*_REQUESTS, "OffsetFetch"]))
-    lost_items = {item for each in records if verdict == Verdict.LOST for item in expectation.items_in(each)}
-    cause, reason = (None, "") if lost_items else _decisive_request(run, verdict, records, requests, expectation)
-    # Until `_shortened`, `seconds` holds the wall time in milliseconds.
-    steps = [
-        _request_step(request)._replace(decisive=reason * (request is cause))
-        for request in requests
-        if request is cause or request.delivered or "Fetch" not in request.api
-    ]
+    lost_items = set()
+    if verdict == Verdict.LOST:
+        lost_items = {item for each in records for item in expectation.items_in(each)}
+    cause, reason = _decisive_request(run, verdict, records, requests, expectation)
+    steps = []  # until `_shortened`, their `seconds` hold the wall time in milliseconds
+    for request in requests:
+        if request is cause and not lost_items:
+            steps.append(_request_step(request)._replace(decisive=reason))
+        elif request.delivered or "Fetch" not in request.api:
+            steps.append(_request_step(request))
     steps += [*_item_steps(run, lost_items), *_dependency_steps(run), *_entry_steps(run, verdict)]
     steps.sort(key=lambda step: int(step.seconds))
     return _shortened(steps)
 
 
 def _decisive_request(
-    run: Run, verdict: str, records: Sequence[DecodedRecord], requests: Sequence[Request], expectation: Expectation
+    run: Run, verdict: Verdict, records: Sequence[DecodedRecord], requests: Sequence[Request], expectation: Expectation
 ) -> tuple[Request | None, str]:
     """Return the request that explains a verdict, and how it does so."""
-    assert run.behaviour is not None
     if verdict == Verdict.READ_ABORTED:  # the aborted record is a copy, so no write is clearly its output
-        fetch = decisive.uncommitted_fetch(requests, [*map(run.actual, run.behaviour.inputs)])
+        fetch = decisive.uncommitted_fetch(requests, [*map(run.observer.actual, run.behaviour.inputs)])
         return fetch, "The consumer fetches with read_uncommitted, so it also gets aborted records."
     if verdict == Verdict.DUPLICATED and records:
-        copies = expectation.copies_of(records[0], run.output.get(records[0].topic, ()))
-        writes = (decisive.storing_request(requests, each._replace(topic=run.actual(each.topic))) for each in copies)
+        copies = expectation.copies_of(records[0], run.observer.output.get(records[0].topic, ()))
+        writes = (
+            decisive.storing_request(requests, each._replace(topic=run.observer.actual(each.topic))) for each in copies
+        )
         # A write without a known offset has had no response, so it was the earlier one.
         return max(filter(None, writes), key=lambda each: each.time, default=None), "This write repeats a record."
     if verdict != Verdict.LOST or not records:
         return None, ""
-    inputs, between = (
-        [record._replace(topic=run.actual(topic)) for topic in topics for record in run.records_of(topic)]
-        for topics in (run.behaviour.inputs, [each for each in run.behaviour.internal if not is_changelog(each)])
-    )
-    sources = decisive.sources_of(records, inputs, between)
+    between = [topic for topic in run.behaviour.internal if not is_changelog(topic)]
+    sources = decisive.sources_of(records, _records_in(run, run.behaviour.inputs), _records_in(run, between))
     passed = [(request, each) for each in sources if (request := decisive.passing_request(requests, each))]
     if not passed:
         return None, ""
     request, source = min(passed, key=lambda pair: (pair[0].time, pair[1].offset))
     how = "This fetch skips" if request.api == "Fetch" else "This commit passes"
     return request, f"{how} offset {source.offset} of {source.topic}-{source.partition}, whose output is lost."
+
+
+def _records_in(run: Run, topics: Sequence[str]) -> list[DecodedRecord]:
+    """Return the records of some topics, with the names that the requests of this run have."""
+    observer = run.observer
+    return [each._replace(topic=observer.actual(topic)) for topic in topics for each in observer.records_of(topic)]
 
 
 def _shortened(steps: Sequence[Step]) -> list[Step]:
@@ -133,24 +130,33 @@ def _shortened(steps: Sequence[Step]) -> list[Step]:
 # -- what klamm does, and what it notes about the application --
 
 
-def _entry_steps(run: Run, verdict: str) -> Iterator[Step]:
-    judged_ms, exits, is_stopped = run.judged_ms or math.inf, iter(run.exits), False
-    has_crashes = verdict == Verdict.CRASHED or (verdict == Verdict.STUCK and run.is_crash_looping)
-    again = ", and again after each restart" * (verdict == Verdict.STUCK)
+def _entry_steps(run: Run, verdict: Verdict) -> Iterator[Step]:
+    judged_ms = run.judged_ms or math.inf
+    exits = iter(run.processes.exits)
+    rules = run.rules.by_id
+    is_stopped = False
+    crash = ""
+    if verdict == Verdict.CRASHED:
+        crash = "It crashes here."
+    elif verdict == Verdict.STUCK and run.processes.is_crash_looping:
+        crash = "It crashes here, and again after each restart."
     for entry in timeline_of(run.cluster):
         is_late = entry.time > judged_ms
         if entry.kind == "control":
             if not entry.has_failed and entry.control not in _OWN_CONTROLS:
                 yield _control_step(entry, is_cleanup=is_stopped or is_late)
         elif entry.kind == "fault":
-            yield _hit_step(entry)
+            if entry.rule_id in rules:
+                yield _hit_step(entry.time, rules[entry.rule_id])
+            else:  # a test's own rule
+                yield Step(entry.time, entry.text, is_fault=True)
         elif entry.event is Event.DEPENDENCY:
             yield Step(entry.time, entry.text, "dependency", is_fault=True)
         elif entry.event is Event.EXITED:
             text = entry.text + _error_in(next((each.lines for each in exits), []))
-            yield Step(entry.time, text, is_fault=True, decisive=f"It crashes here{again}." * has_crashes)
-            has_crashes = False
-        elif entry.event is Event.SIGNALLED:  # the judge stops the application in every run, which is no fault
+            yield Step(entry.time, text, is_fault=True, decisive=crash)
+            crash = ""
+        elif entry.event is Event.SIGNALLED:  # the ending stops the application in every run, which is no fault
             yield Step(entry.time, entry.text, is_fault=not is_late)
         else:
             yield Step(entry.time, entry.text, is_routine=entry.kind != "note")
@@ -160,7 +166,7 @@ def _entry_steps(run: Run, verdict: str) -> Iterator[Step]:
 
 def _error_in(lines: Sequence[str]) -> str:
     """Return the exception with which a process's output ends, after a colon."""
-    return f": {redact(lines[-1])[:200]}" if lines and _ERROR.search(lines[-1]) else ""
+    return f": {redact(lines[-1])[:200]}" if lines and ERROR_LINE.search(lines[-1]) else ""
 
 
 def _control_step(entry: Entry, *, is_cleanup: bool) -> Step:
@@ -168,11 +174,16 @@ def _control_step(entry: Entry, *, is_cleanup: bool) -> Step:
     arguments = {name: value for name, value in entry.arguments if value != "null" and name != "timeout"}
     match entry.control:
         case "produce" if arguments.get("key") == ODD_KEY:
-            what = "an unparsable record" if "value" in arguments else "a record without a value"
+            what = "a record without a value"
+            if "values" in arguments:
+                what = "records with an odd field"
+            elif "value" in arguments:
+                what = "an unparsable record"
             return Step(entry.time, f"klamm writes {what} to {entry.topic}", "input", is_fault=True)
+        case "produce" if "transaction" in arguments:
+            return Step(entry.time, f"records arrive in {entry.topic}, in a transaction", "input", is_fault=True)
         case "produce":  # under pytest, the test itself may write them
-            text = f"records arrive in {entry.topic}{', in a transaction' * ('transaction' in arguments)}"
-            return Step(entry.time, text, "input", is_fault="transaction" in arguments)
+            return Step(entry.time, f"records arrive in {entry.topic}", "input")
         case "end_transaction" if is_cleanup and arguments.get("commit") == "false":
             return Step(entry.time, "klamm aborts any open transaction", is_routine=True)
         case "end_transaction":
@@ -192,37 +203,51 @@ def _control_step(entry: Entry, *, is_cleanup: bool) -> Step:
     return Step(entry.time, entry._replace(arguments=tuple(arguments.items())).text, is_routine=True)
 
 
-def _hit_step(entry: Entry) -> Step:
-    """Describe what a fault rule has done. A test's own rule keeps the words of the cluster's report."""
-    if (hit := _HIT.match(entry.text)) is None:
-        return Step(entry.time, entry.text, is_fault=True)
-    request, lane = _REQUESTS.get(hit["api"], (f"{hit['api']} request", "application"))
-    known = next((name for name in _HITS if hit["name"].startswith(name)), "")
-    text = _HITS[known].format(request) + hit["name"].removeprefix(known) if known else entry.text
-    return Step(entry.time, text, lane, is_fault=True)
+def _hit_step(time_ms: int, rule: Rule) -> Step:
+    """Describe what one of the run's fault rules has done."""
+    api = rule.keys["api"]
+    request, lane = _REQUESTS.get(api, (f"{api} request", "application"))
+    match rule.action:
+        case "error":
+            text = f"klamm refuses the {request} with {rule.keys['error']}"
+        case "lose_response":
+            text = f"klamm drops the response to the {request}"
+        case "hold" if rule.keys["side"] == "response":
+            text = f"klamm holds back the response to the {request}"
+        case "hold":
+            text = f"klamm holds back the {request}"
+        case _:
+            text = "klamm lets the transaction time out"
+    return Step(time_ms, text, lane, is_fault=True)
 
 
 # -- what the application does --
 
 
 def _item_steps(run: Run, lost_items: set[str]) -> Iterator[Step]:
-    has_worked, reason = False, "This item is acknowledged, but its output is lost."
-    for time_ms, item, error in run.attempts:
-        has_worked |= not error
-        if error:  # the first attempts only wait for the service to start
-            text = f"the application does not acknowledge item {item}{'' if has_worked else ' yet'}"
-            yield Step(time_ms, text, "input", "to", is_routine=not has_worked)
-            continue
-        text = f"the application acknowledges item {item}"
-        yield Step(time_ms, text, "input", "to", decisive=reason * (item in lost_items))
-        reason *= item not in lost_items
+    attempts = run.feed.attempts
+    first_lost = next((each for each in attempts if each.item in lost_items and not each.error), None)
+    has_worked = False
+    for attempt in attempts:
+        step = Step(attempt.time_ms, f"the application acknowledges item {attempt.item}", "input", "to")
+        refusal = f"the application does not acknowledge item {attempt.item}"
+        if attempt is first_lost:
+            step = step._replace(decisive="This item is acknowledged, but its output is lost.")
+        elif attempt.error and has_worked:
+            step = step._replace(text=refusal)
+        elif attempt.error:  # the first attempts only wait for the service to start
+            step = step._replace(text=f"{refusal} yet", is_routine=True)
+        has_worked = has_worked or not attempt.error
+        yield step
 
 
 def _dependency_steps(run: Run) -> Iterator[Step]:
     """Yield the requests to the dependencies. Their content is left out, because it can have passwords."""
     for name, relay in run.relays.items():
         for exchange in relay.exchanges():
-            text = f"the application sends a request to {name}{': no response' * (exchange.response_ms is None)}"
+            text = f"the application sends a request to {name}"
+            if exchange.response_ms is None:
+                text += ": no response"
             yield Step(exchange.time_ms, text, "dependency", "to")
 
 
@@ -234,13 +259,21 @@ def _request_step(request: Request) -> Step:
             return Step(request.time, f"the application fetches {', '.join(starts)}", "input", "to")
         text = f"the application receives {', '.join(map(_received, rows))}"
         return Step(request.response_time or request.time, text, "input", "from")
-    result = ", ".join(request.errors)
+    text = f"the application {_action(request)}"
+    if result := _result(request):
+        text += f": {result}"
+    return Step(request.time, text, _REQUESTS[request.api][1], "to")
+
+
+def _result(request: Request) -> str:
+    """Describe how a request has ended, or return "" for a prompt success."""
+    errors = ", ".join(request.errors)
     if request.response_time is None:
-        result = result or "no response" * request.content.expects_response
-    elif (took_ms := request.response_time - request.time) > _SLOW_MS:
-        result = f"{result or 'succeeds'} after {took_ms / 1000:.1f} s"
-    action = _action(request.content) or f"sends {request.api}"
-    return Step(request.time, f"the application {action}{result and ': '}{result}", _REQUESTS[request.api][1], "to")
+        return "no response" if request.content.expects_response and not errors else errors
+    took_ms = request.response_time - request.time
+    if took_ms > _SLOW_MS:
+        return f"{errors or 'succeeds'} after {took_ms / 1000:.1f} s"
+    return errors
 
 
 def _received(row: FetchRow) -> str:
@@ -251,12 +284,13 @@ def _received(row: FetchRow) -> str:
     return f"{offsets} of {partition}"
 
 
-def _action(content: Content) -> str:
+def _action(request: Request) -> str:
+    content = request.content
     if content.commits_transaction is not None:
         return f"{'commits' if content.commits_transaction else 'aborts'} its transaction"
     if content.offsets:
         return "commits " + ", ".join(f"offset {row.offset} in {row.topic}-{row.partition}" for row in content.offsets)
-    writes = ", ".join(
-        f"{row.records or 0} record{'s' * (row.records != 1)} to {row.topic}-{row.partition}" for row in content.batches
-    )
-    return writes and f"writes {writes}"
+    if content.batches:
+        writes = (f"{counted(row.records or 0, 'record')} to {row.topic}-{row.partition}" for row in content.batches)
+        return f"writes {', '.join(writes)}"
+    return f"sends {request.api}"

@@ -2,86 +2,119 @@
 
 from __future__ import annotations
 
-import re
 import textwrap
 from collections import Counter
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from typing import Final
 
-from klamm.explore.findings import record_text
 from klamm.explore.outputs import ROWS
+from klamm.explore.phrases import ERROR_LINE, counted, record_text
+from klamm.explore.summary import FindingJson, RunJson, Summary
 from klamm.explore.verdicts import FINDINGS, Verdict
 
 _WIDTH: Final = 100
 _RECORDS_SHOWN: Final = 3
-_ERROR: Final = re.compile("error|exception|panic|fatal", re.IGNORECASE)
 
 
-def report(summary: Mapping[str, Any], *, has_timelines: bool, option: str = "--replay") -> str:
+def report(summary: Summary, *, has_timelines: bool, option: str = "--replay") -> str:
     """Explain the failures in full, and list the other findings in one line each, unless `has_timelines` is set."""
-    lines = [headline(summary), *(line for note in remarks(summary) for line in _wrapped(note, ""))]
-    explained = [each for each in summary["findings"] if each["is_failure"] or has_timelines]
-    for finding in explained:
-        lines += ["", *_explanation(finding)]
-        if has_timelines:
-            lines += _timeline(finding)
+    lines = [headline(summary)]
+    for remark in remarks(summary):
+        lines += _wrapped(remark, "")
     if has_timelines:
-        for run in (each for each in summary["runs"] if each["verdict"] not in FINDINGS):
-            lines += ["", f"{run['verdict']} {run['fault']}", *_wrapped(run["effect"], "  "), *_timeline(run)]
-    elif brief := [each for each in summary["findings"] if each not in explained]:
-        lines += ["", f"Notes ({option} FAULT explains one):"]
-        for finding in brief:
-            lines += [f"  {_title(finding)}"]
-            lines += _last_error(finding) if finding["verdict"] == Verdict.CRASHED else ()
+        lines += _runs_with_timelines(summary)
+    else:
+        lines += _failures([each for each in summary["findings"] if each["is_failure"]])
+        lines += _notes([each for each in summary["findings"] if not each["is_failure"]], option)
     lines += ["", *_wrapped(f"Tested: {summary['tested']}", "")]
     for subjects, explanation in grouped_gaps(summary):
         lines += [*_wrapped(f"Not tested: {subjects}", ""), *_wrapped(explanation, "  ")]
     return "".join(f"{_printable(line)}\n" for line in [*lines, "", totals(summary)])
 
 
-def grouped_gaps(summary: Mapping[str, Any]) -> list[tuple[str, str]]:
+def _runs_with_timelines(summary: Summary) -> Iterator[str]:
+    for finding in summary["findings"]:
+        yield from ["", *_explanation(finding), *_timeline(finding)]
+    for run in summary["runs"]:
+        if run["verdict"] not in FINDINGS:
+            yield from ["", f"{run['verdict']} {run['fault']}", *_wrapped(run["effect"], "  "), *_timeline(run)]
+
+
+def _failures(findings: Sequence[FindingJson]) -> Iterator[str]:
+    """Explain only the first of the findings that have the same verdict, topics and advice."""
+    groups: dict[tuple[str, ...], list[FindingJson]] = {}
+    for finding in findings:
+        topics = sorted({record["topic"] for record in finding["records"]})
+        groups.setdefault((finding["verdict"], finding["advice"], *topics), []).append(finding)
+    for first, *others in groups.values():
+        yield from ["", *_explanation(first)]
+        if others:
+            yield from _wrapped(f"Likewise: {', '.join(map(_title, others))}", "  ")
+
+
+def _notes(findings: Sequence[FindingJson], option: str) -> Iterator[str]:
+    if findings:
+        yield from ["", f"Notes ({option} FAULT explains one):"]
+    for finding in findings:
+        yield f"  {_title(finding)}"
+        if finding["verdict"] == Verdict.CRASHED:
+            yield from _last_error(finding)
+
+
+def grouped_gaps(summary: Summary) -> list[tuple[str, str]]:
     """Return the gaps that have the same reason together, each group with its reason and remedy."""
     groups: dict[str, list[str]] = {}
     for gap in summary["gaps"]:
-        subject = f"{gap['subject']}{' (accepted)' * gap['is_accepted']}"
+        subject = gap["subject"]
+        if gap["is_accepted"]:
+            subject += " (accepted)"
         groups.setdefault(f"{gap['reason']} {gap['remedy']}", []).append(subject)
     return [(", ".join(subjects), explanation) for explanation, subjects in groups.items()]
 
 
-def _timeline(run: Mapping[str, Any]) -> Iterator[str]:
+def _timeline(run: RunJson) -> Iterator[str]:
     for step in run.get("timeline", ()):
         yield f"  {step['seconds']:7.3f} s  {step['text']}"
         if step["decisive"]:
             yield f"             ^ {step['decisive']}"
 
 
-def _last_error(finding: Mapping[str, Any]) -> list[str]:
-    errors = [line for line in finding["output"] if _ERROR.search(line)]
+def _last_error(finding: FindingJson) -> list[str]:
+    errors = [line for line in finding["output"] if ERROR_LINE.search(line)]
     return [f"    | {line[:200]}" for line in (errors or finding["output"])[-1:]]
 
 
-def headline(summary: Mapping[str, Any]) -> str:
-    reads, writes = (", ".join(summary[key]).replace(f", {ROWS}", f" and {ROWS}") for key in ("inputs", "outputs"))
-    return f"The application reads {reads or 'no topic'}{writes and ', and klamm compares its output in '}{writes}."
+def headline(summary: Summary) -> str:
+    text = f"The application reads {', '.join(summary['inputs']) or 'no topic'}"
+    if summary["outputs"]:
+        outputs = ", ".join(summary["outputs"]).replace(f", {ROWS}", f" and {ROWS}")
+        text += f", and klamm compares its output in {outputs}"
+    return f"{text}."
 
 
-def remarks(summary: Mapping[str, Any]) -> list[str]:
+def remarks(summary: Summary) -> list[str]:
     notes = [note for note in summary["notes"] if all(note != gap["reason"] for gap in summary["gaps"])]
     return [*notes, *(f"Without any fault: {each['text']}" for each in summary["observations"])]
 
 
-def totals(summary: Mapping[str, Any]) -> str:
+def totals(summary: Summary) -> str:
     counts = Counter(each["verdict"] for each in summary["runs"])
     names = sorted(counts, key=lambda name: FINDINGS.index(name) if name in FINDINGS else len(FINDINGS))
     verdicts = ", ".join(f"{counts[name]} {name}" for name in names) or "none applies"
-    return f"{counts.total()} fault{'s' * (counts.total() != 1)}: {verdicts}"
+    return f"{counted(counts.total(), 'fault')}: {verdicts}"
 
 
-def _title(finding: Mapping[str, Any]) -> str:
-    return f"{finding['verdict']} {finding['fault']}{' (accepted)' * finding['is_accepted']}"
+def _title(finding: FindingJson) -> str:
+    title = f"{finding['verdict']} {finding['fault']}"
+    if finding["is_accepted"]:
+        title += " (accepted)"
+    for verdict in finding["also"]:
+        if verdict != Verdict.CRASHED:  # an exit is the usual way to a duplicate, and the effect names it
+            title += f" (also {verdict})"
+    return title
 
 
-def _explanation(finding: Mapping[str, Any]) -> Iterator[str]:
+def _explanation(finding: FindingJson) -> Iterator[str]:
     yield _title(finding)
     yield from _wrapped(f"{finding['action']} {finding['effect']}", "  ")
     yield from (f"    {record_text(record)}" for record in finding["records"][:_RECORDS_SHOWN])

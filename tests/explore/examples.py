@@ -8,7 +8,7 @@ from klamm.explore.behaviour import Behaviour
 from klamm.explore.faults import Abilities, Fault
 from klamm.explore.output_facts import output_facts
 from klamm.explore.outputs import Doubts
-from klamm.explore.verdicts import judge_output
+from klamm.explore.verdicts import RunFacts, judge
 from klamm.schemas.record_json import DecodedRecord
 
 BILLING = Behaviour(
@@ -37,7 +37,8 @@ def record(value, topic="invoices", key=None, *, partition=0, offset=0, timestam
 def verdict(expectation, output, kind="kill-after-write", odd_records=0, has_crashed=False, doubts=None, inputs=()):
     fault = Fault(kind, "", "", lambda run: True, odd_records)
     difference = expectation.compare(output, doubts or Doubts())
-    return judge_output(output_facts(difference, expectation, fault, inputs)._replace(has_crashed=has_crashed))
+    facts = output_facts(difference, expectation, fault, inputs)
+    return judge(RunFacts(output=facts, has_crashed=has_crashed)).verdict
 
 
 def run_command(arguments, search):

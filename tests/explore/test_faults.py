@@ -1,6 +1,7 @@
 """The table of faults fits the shape of an application, and names what it cannot try."""
 
 from klamm.explore.faults import plan
+from klamm.explore.faults.odd_fields import odd_copies
 from klamm.explore.options import Options
 from tests.explore.examples import BILLING, COMMAND
 
@@ -12,6 +13,8 @@ AT_WRITES = {
     "kill-after-write",
     "graceful-stop",
     "replicas-down",
+    "no-leader",
+    "stop-without-leader",
 }
 OUTAGES = {"broker-down", "broker-restart", "leader-change", "broker-removed"}
 
@@ -114,3 +117,18 @@ def test_a_test_can_replay_a_kill_at_a_transaction_without_offsets():
     usual, deeper, _ = planned(behaviour, is_test=True)
     assert not any(name.startswith("kill-before-commit") for name in usual | deeper)
     assert kills <= plan(behaviour, COMMAND._replace(is_test=True), Options()).by_name.keys()
+
+
+def test_one_partition_is_refused_only_if_the_application_writes_several():
+    several = BILLING._replace(partitions={"invoices": [0, 2, 3]})
+    assert planned(several)[0] - planned()[0] == {"refused-partition:invoices-0", "refused-partition:invoices-2"}
+    batches = BILLING._replace(partitions={"invoices": [0]}, batched=["invoices"])
+    assert planned(batches)[2] == {"refused-partition:invoices-0": "Create the topic with two."}
+
+
+def test_each_field_of_a_json_object_is_odd_once():
+    assert odd_copies(b'{"id": 1, "by": {"name": "ann"}}') == [
+        b'{"id": "zzz", "by": {"name": "ann"}}',
+        b'{"id": 1, "by": {"name": "zzz"}}',
+    ]
+    assert [odd_copies(value) for value in (None, b"\xff", b"[1]")] == [[], [], []]

@@ -1,13 +1,12 @@
 """The items of `--input` must arrive only if the application has acknowledged them."""
 
-import math
 from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
 
 from compat.harness.waiting import wait_until
-from klamm.explore.items import Sender
+from klamm.explore.items import Attempt, Sender
 from klamm.explore.options import ExploreError
 from klamm.explore.outputs import Doubts, Expectation
 from tests.explore.examples import record, verdict
@@ -72,6 +71,12 @@ def test_a_failed_item_is_sent_again_until_a_working_service_refuses_it(monkeypa
         sender.add(ITEMS)
         wait_until(lambda: not sender.pending)
     assert [each.item for each in sender.attempts] == order
-    assert sender.doubts(ITEMS, first_write_ms=math.inf) == doubts
+    assert sender.doubts(ITEMS, starts_ms=[0], writes_ms=[]) == doubts
     # A write before the first success shows that a failed attempt may have had an effect.
-    assert sender.doubts(ITEMS, first_write_ms=0).repeated == errors.keys()
+    assert sender.doubts(ITEMS, starts_ms=[0], writes_ms=[0]).repeated == errors.keys()
+
+
+def test_an_attempt_during_klamms_restart_excuses_no_duplicate():
+    with closing(Sender(None)) as sender:
+        sender.attempts += [Attempt(2, A, ""), Attempt(6, B, "refused"), Attempt(8, B, "")]
+    assert sender.doubts([A, B], starts_ms=[0, 5], writes_ms=[1, 7]).repeated == set()

@@ -4,6 +4,7 @@ import pytest
 
 from klamm.explore.clean_runs import CleanRun, combine
 from klamm.explore.names import Names, naming_of, topics_in_order
+from klamm.explore.options import Options
 from klamm.testing import Cluster
 from tests.explore.examples import BILLING, record
 
@@ -37,9 +38,9 @@ def test_clean_runs_with_other_names_have_one_behaviour_and_one_output():
     def clean_run(suffix):
         behaviour = BILLING.renamed(lambda topic: f"{topic}-{suffix}")
         output = {f"invoices-{suffix}": [record(order, f"invoices-{suffix}") for order in (1, 2)]}
-        return CleanRun(behaviour, output, [f"orders-{suffix}", f"invoices-{suffix}"], [])
+        return CleanRun(behaviour, output, [f"orders-{suffix}", f"invoices-{suffix}"], [], [])
 
-    behaviour, expectation = combine([clean_run("a1"), clean_run("b2")])
+    behaviour, expectation = combine([clean_run("a1"), clean_run("b2")], Options())
     assert (behaviour.inputs, behaviour.groups) == (["orders-*"], {"billing": ["orders-*"]})
     assert expectation.compare({"invoices-*": [record(1, "invoices-*")]}).missing == [record(2, "invoices-*")]
 

@@ -10,8 +10,8 @@ from klamm.explore.history import add_event
 from klamm.explore.html import page
 from klamm.explore.items import Attempt
 from klamm.explore.outputs import Expectation
+from klamm.explore.processes import Exit
 from klamm.explore.relay import Exchange
-from klamm.explore.run import Exit
 from klamm.explore.steps import Step, steps_of
 from klamm.testing import Cluster
 from tests.explore.examples import BILLING, record
@@ -24,7 +24,14 @@ EXPECTATION = Expectation([{"invoices": [*map(record, ITEMS)]}] * 2, ITEMS)
 def run():
     with Cluster(topics=["orders"]) as cluster:
         yield SimpleNamespace(
-            cluster=cluster, behaviour=BILLING, judged_ms=0, exits=[], attempts=[], relays={}, is_crash_looping=False
+            cluster=cluster,
+            behaviour=BILLING,
+            judged_ms=0,
+            relays={},
+            processes=SimpleNamespace(exits=[], is_crash_looping=False),
+            feed=SimpleNamespace(attempts=[]),
+            rules=SimpleNamespace(by_id={}),
+            observer=SimpleNamespace(records_of=lambda topic: []),
         )
 
 
@@ -34,8 +41,10 @@ def test_a_crash_loop_is_marked_at_its_first_exit_with_the_exception_but_no_secr
     for _ in range(3):
         run.cluster.note("klamm starts the application")
         add_event(run.cluster, Event.EXITED, "it has exited")
-        run.exits.append(Exit("application", "status 1", ["  File app.py", "KeyError: password=hunter2"], True))
-    run.is_crash_looping = True
+        run.processes.exits.append(
+            Exit("application", "status 1", ["  File app.py", "KeyError: password=hunter2"], True)
+        )
+    run.processes.is_crash_looping = True
     steps = steps_of(run, "stuck", [], EXPECTATION)
     assert [(each.text, each.lane, each.is_fault) for each in steps[:4]] == [
         ("records arrive in orders", "input", False),
@@ -47,8 +56,8 @@ def test_a_crash_loop_is_marked_at_its_first_exit_with_the_exception_but_no_secr
 
 
 def test_the_acknowledgement_of_the_first_lost_item_is_marked_however_long_the_run_is(run):
-    run.attempts = [Attempt(1, ITEMS[0], "refused"), Attempt(2, ITEMS[0], "")]
-    run.attempts += [Attempt(9000, ITEMS[1], ""), Attempt(9001, ITEMS[2], "")]
+    run.feed.attempts = [Attempt(1, ITEMS[0], "refused"), Attempt(2, ITEMS[0], "")]
+    run.feed.attempts += [Attempt(9000, ITEMS[1], ""), Attempt(9001, ITEMS[2], "")]
     polls = [Exchange(at, at if at % 4 else None, b"hunter2") for at in range(3, 4000)]
     run.relays = {"db": SimpleNamespace(exchanges=lambda: polls)}
     steps = steps_of(run, "lost", [record(ITEMS[2]), record(ITEMS[1])], EXPECTATION)

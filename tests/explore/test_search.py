@@ -10,7 +10,9 @@ import pytest
 from klamm.explore.findings import Outcome
 from klamm.explore.options import ExploreError, Options
 from klamm.explore.outputs import Expectation
+from klamm.explore.progress import ProgressLog
 from klamm.explore.search import Baseline, Search
+from klamm.explore.verdicts import Reason
 from tests.explore.examples import BILLING, COMMAND, record, run_command
 
 REFUSED = "refused-write:invoices"
@@ -127,7 +129,8 @@ def test_a_gap_is_reported_and_fails_only_if_it_is_strict_and_not_accepted(statu
     assert f"Not tested: {REFUSED}\n" in capsys.readouterr().out
     assert (status({}, "--strict"), status(script, "--strict", "--json", "found.json")) == (0, 1)
     assert [(gap["subject"], gap["is_failure"]) for gap in json.loads(Path("found.json").read_text())["gaps"]] == [
-        (REFUSED, True)
+        (REFUSED, True),
+        ("order", False),
     ]
     Path("accepted").write_text(f"untested {REFUSED}  # a test covers it\n")
     assert [status(script, "--strict", "--accept", name) for name in ("accepted", "found.json")] == [0, 0]
@@ -190,3 +193,51 @@ def test_a_topic_that_only_faults_lead_to_is_a_gap():
     search = Search(BASELINE, lambda fault: Outcome(fault.name, "passed", "", "", new_topics=["dead"]), ())
     search.work()
     assert "topic:dead" in gaps_of(search)
+
+
+def test_a_run_that_klamm_has_ended_too_early_is_repeated_with_patience():
+    def once(fault):
+        if fault.is_patient:
+            return Outcome(fault.name, "stuck", "", "")
+        return Outcome(fault.name, "unfinished", "", "", reason=Reason.TOO_EARLY)
+
+    search = Search(BASELINE, once, [REFUSED])
+    search.work()
+    assert [each.verdict for each in search.outcomes] == ["stuck"]
+
+
+@pytest.mark.parametrize("verdict", ["reordered", "blocked"])
+def test_the_lesser_findings_fail_only_on_request(status, verdict):
+    Path("accepted").write_text("untested order")
+    assert status({REFUSED: verdict}, "--strict", "--exactly-once") == 0
+    assert status({REFUSED: verdict}, "--fail-on", verdict, "--accept", "accepted") == 1
+    assert status({}, "--fail-on", verdict, "--accept", "accepted") == 0
+
+
+def test_an_order_that_cannot_be_judged_fails_if_the_user_has_asked_for_it(status):
+    assert status({}, "--fail-on", "reordered") == 1
+    assert status({}, "--fail-on", "order") == 2
+
+
+def test_the_gap_of_a_new_fault_does_not_fail_earlier_settings(status):
+    Path("accepted").write_text("untested order")
+    script = {"refused-fetch:orders": "not_reached"}
+    assert status(script, "--strict") == 0
+    assert status(script, "--fail-on", "untested", "--accept", "accepted") == 1
+
+
+def test_findings_with_the_same_evidence_are_explained_once(status, capsys):
+    status({REFUSED: "lost", "broker-down": "lost", "garbage:orders": "stuck"})
+    output = capsys.readouterr().out
+    assert output.count("Replay: ") == 2 and "  Likewise: lost broker-down\n" in output
+
+
+def test_a_log_gets_a_line_of_progress_every_half_minute(monkeypatch):
+    times = iter([0, 31, 40, 62])
+    monkeypatch.setattr("klamm.explore.progress.real_time", SimpleNamespace(monotonic=lambda: next(times)))
+    lines = []
+    log = ProgressLog(lines.append)
+    log.write_if_due()
+    log.update(1, 9)
+    log.update(2, 9)
+    assert lines == ["klamm explore: clean runs (31 s)", "klamm explore: 2 of 9 faults done (62 s)"]

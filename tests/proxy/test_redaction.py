@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from klamm.explore import findings
+from klamm.explore import phrases
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
 from klamm.launch.node import NodeInProcess
 from klamm.proxy.secrets import redact, redact_data, without_secrets
@@ -99,8 +99,8 @@ def test_a_warning_hides_a_secret(monkeypatch):
 
 def test_a_printed_finding_hides_the_secrets_of_a_record():
     record = DecodedRecord("t", 0, 0, 0, b"token=LEAK", {"user": "ann", "password": "LEAK"}, [], None, None, None)
-    assert findings._as_json(record)["value"]["password"] == "LEAK"  # programs read the JSON report
-    assert findings.record_text(findings._as_json(record)) == (
+    assert phrases.as_json(record)["value"]["password"] == "LEAK"  # programs read the JSON report
+    assert phrases.record_text(phrases.as_json(record)) == (
         't: "token=<hidden>" -> {"user": "ann", "password": "<hidden>"}'
     )
 

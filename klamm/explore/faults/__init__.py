@@ -7,6 +7,7 @@ A fault is injected by a function that gets a `Run` whose application has not st
 which means that it injects the fault once. It returns False if the run has never reached the point of the fault.
 """
 
-from klamm.explore.faults.table import Abilities, Fault, Plan, plan
+from klamm.explore.faults.fault import Fault
+from klamm.explore.faults.table import Abilities, Plan, plan
 
 __all__ = ["Abilities", "Fault", "Plan", "plan"]

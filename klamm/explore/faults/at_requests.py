@@ -9,23 +9,34 @@ from klamm.control.tracking.timeline import Event
 from klamm.explore import instances
 from klamm.explore.behaviour import JOINS
 from klamm.explore.command_run import CommandRun
-from klamm.explore.history import add_event, requests_of
-from klamm.explore.run import abort_transactions, transactional_ids, transactional_inits
+from klamm.explore.history import (
+    abort_transactions,
+    add_event,
+    now_ms,
+    requests_of,
+    transactional_ids,
+    transactional_inits,
+)
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from klamm.control.declarations import FaultAction
     from klamm.explore.rules import Rule
     from klamm.explore.run import Run
 
 REFUSAL: Final = "INVALID_RECORD"
 """An error that no client retries by itself."""
+NO_PERMISSION: Final = "TOPIC_AUTHORIZATION_FAILED"
+"""An error of a fetch that each client passes on to its application. It occurs while ACLs are replaced."""
 REBALANCING: Final = "REBALANCE_IN_PROGRESS"
-_CLASSIC_FENCING: Final = "Heartbeat", "ILLEGAL_GENERATION"
+EVERY: Final = -1
+"""Stands for the number of a request if a fault strikes at all of them."""
 LATER: Final = 0
 """Stands for the number of a request that comes after the application has finished a first part of its work."""
-_STALL_S, _STALL_MAX_S = 1.5, 10.0
-"""How much longer than in the clean run a held write gives the application time to commit, and the longest wait."""
+_STALL_S: Final = 1.5
+"""How much longer than in the clean run a held write gives the application time to commit."""
+_STALL_MAX_S: Final = 10.0
 _STOPPING_S: Final = 1.0
 """How long an application gets to react to a signal, a rebalance or items before klamm lets its held request pass."""
 HEARTBEAT_S: Final = 4.0
@@ -43,17 +54,22 @@ class Aim(NamedTuple):
     nth: int = 1
 
 
-def begin_with(run: Run, aim: Aim, action: str, name: str, **keys: Any) -> Rule | None:
+def begin_with(run: Run, aim: Aim, action: FaultAction, **keys: Any) -> Rule | None:
     """Begin the run with a fault rule, and wait until the rule has been applied. Returns None if it never is."""
-    waits = aim.nth == LATER and run.holds_back
-    if waits:
+    follows_first_part = aim.nth == LATER and run.feed.has_later_part
+    if aim.nth == EVERY:
+        keys["times"] = 0
+    elif aim.nth == LATER:
+        keys["nth"] = 1 if follows_first_part else 2
+    else:
+        keys["nth"] = aim.nth
+    if follows_first_part:
         run.begin()
         run.settle()
-    keys = {"name": name, "nth": aim.nth or (1 if waits else 2), **aim.keys, **keys}
-    rule = run.rules.add(action, **{key: value for key, value in keys.items() if value is not None})
-    if not waits:
+    rule = run.rules.add(action, **aim.keys, **keys)
+    if not follows_first_part:
         run.begin()
-    if not await_hit(run, lambda: rule.is_hit, is_settled=waits):
+    if not await_hit(run, lambda: rule.is_hit):
         rule.clear()
         return None
     assert rule.added is not None
@@ -61,32 +77,39 @@ def begin_with(run: Run, aim: Aim, action: str, name: str, **keys: Any) -> Rule 
     return rule
 
 
-def await_hit(run: Run, is_hit: Callable[[], bool], *, is_settled: bool) -> bool:
-    """Wait until a fault has struck. Only the input that is held back may lead to it, as a dead letter can."""
-    if not is_settled:
-        run.settle(or_until=is_hit)
-    if not is_hit() and not run.is_crash_looping:
-        run.write_later()
+def await_hit(run: Run, is_hit: Callable[[], bool]) -> bool:
+    """Wait until a fault has struck. Send only as much input as that needs, and leave the rest for the ending."""
+    feed = run.feed
+    while feed.has_later_part or feed.has_last_part:
+        run.until(lambda: is_hit() or run.is_settled())
+        if is_hit() or run.processes.is_crash_looping:
+            break
+        if feed.has_later_part:
+            feed.write_later(share=0.5)
+        else:
+            feed.write_last()
     return run.until(is_hit)
 
 
-def refuse(aim: Aim, run: Run) -> bool:
-    return begin_with(run, aim, "error", f"refuse with {REFUSAL}", error=REFUSAL) is not None
+def refuse(error: str, aim: Aim, run: Run) -> bool:
+    return begin_with(run, aim, "error", error=error) is not None
 
 
 def refuse_with_commit(write: Aim, commit: Aim, run: Run) -> bool:
     """Refuse a write and fail a commit. In an application that commits batches, it is its error handler's commit."""
-    rule = run.rules.add("error", name=f"refuse with {REBALANCING}", error=REBALANCING, **commit.keys)
+    rule = run.rules.add("error", error=REBALANCING, **commit.keys)
+    if not refuse(REFUSAL, write, run):
+        return False
     # If no commit comes, the refusal alone has stopped the application.
-    return refuse(write, run) and (await_hit(run, lambda: rule.is_hit, is_settled=False) or run.is_behind)
+    return await_hit(run, lambda: rule.is_hit) or run.observer.is_behind
 
 
 def lose_response(aim: Aim, run: Run) -> bool:
-    return begin_with(run, aim, "lose_response", "lose the response") is not None
+    return begin_with(run, aim, "lose_response") is not None
 
 
 def hold(run: Run, aim: Aim, side: str = "request") -> Rule | None:
-    return begin_with(run, aim, "hold", f"hold the {side}", side=side)
+    return begin_with(run, aim, "hold", side=side)
 
 
 def kill(side: str, aim: Aim, run: Run) -> bool:
@@ -95,46 +118,50 @@ def kill(side: str, aim: Aim, run: Run) -> bool:
         return False
     if side == "request" and aim.keys["api"] == "Produce":
         await_early_commit(run)
-    run.kill()
-    run.start()
+    run.processes.kill()
+    run.processes.start()
     return True
 
 
 def await_early_commit(run: Run) -> None:
     """Give the application time to commit its input while the write for it is held."""
-    assert run.behaviour is not None
     if run.behaviour.committed:
         stall_s = min(run.behaviour.commit_delay_s + _STALL_S, _STALL_MAX_S)
-        run.until(lambda: not run.is_behind, stall_s)
+        run.until(lambda: not run.observer.is_behind, stall_s)
 
 
 def kill_at_the_end(run: Run) -> bool:
     """Kill the application once it has committed all input. That loses any record that is still being processed."""
     run.begin()
-    run.write_later()
-    if not run.until(lambda: run.has_input and run.has_fetched and not run.is_behind):
+    run.feed.write_later()
+    if not run.until(lambda: run.feed.is_delivered and run.observer.has_fetched and not run.observer.is_behind):
         return False
-    run.kill()
-    run.start()
+    run.processes.kill()
+    run.processes.start()
     return True
 
 
 def stop(aim: Aim, run: Run) -> bool:
     if (rule := hold(run, aim)) is None:
         return False
-    run.terminate()
-    run.write_later(share=0.5)  # input does not pause for a shutdown, and the last poll may return it
-    run.launches[0].ended.wait(_STOPPING_S)
-    rule.clear()
-    run.stop()
-    run.start()
+    stop_during(rule, run, _STOPPING_S)
     return True
+
+
+def stop_during(rule: Rule, run: Run, duration_s: float) -> None:
+    """Send SIGTERM, keep the rule for up to `duration_s`, and restart the application once it has exited."""
+    run.processes.terminate()
+    run.feed.write_later(share=0.5)  # input does not pause for a shutdown, and the last poll may return it
+    instances.wait(run.processes.launches[0], duration_s, run.processes.cancelled)
+    rule.clear()
+    run.processes.stop()
+    run.processes.start()
 
 
 def expel(aim: Aim, run: Run) -> bool:
     if (rule := hold(run, aim)) is None:
         return False
-    run.expel()
+    run.processes.expel()
     rule.clear()
     run.until(lambda: _member_count(run))  # records that come before it has noticed would not show whether it recovers
     return True
@@ -145,13 +172,18 @@ def fence_members(run: Run) -> bool:
     run.begin()
     run.settle()
     joins = {group: each.api for each in requests_of(run.cluster, JOINS) for group in each.groups}
-    stable, rules = _stable_groups(run).keys(), []
-    for group in sorted(run.groups.intersection(joins)):
-        api, error = _CLASSIC_FENCING if joins[group] == "JoinGroup" else (joins[group], "FENCED_MEMBER_EPOCH")
-        rules.append(run.rules.add("error", name=f"refuse with {error}", api=api, group=group, error=error))
+    stable = _stable_groups(run).keys()
+    rules = []
+    for group in sorted(run.observer.groups.intersection(joins)):
+        if joins[group] == "JoinGroup":
+            rules.append(run.rules.add("error", api="Heartbeat", group=group, error="ILLEGAL_GENERATION"))
+        else:
+            rules.append(run.rules.add("error", api=joins[group], group=group, error="FENCED_MEMBER_EPOCH"))
     run.until(lambda: all(each.is_hit for each in rules))
     run.sleep(_STOPPING_S)
-    run.expel(spared=_stable_groups(run))  # a client that has joined with a new id would wait for its old session
+    run.processes.expel(
+        spared=_stable_groups(run)
+    )  # a client that has joined with a new id would wait for its old session
     run.until(lambda: _stable_groups(run).keys() >= stable)
     return any(each.is_hit for each in rules)
 
@@ -159,30 +191,30 @@ def fence_members(run: Run) -> bool:
 def send_items_at_once(run: Run) -> bool:
     """Send items while the application waits for the response to a write, so that their handling overlaps."""
     assert isinstance(run, CommandRun)
-    run.first_items, run.later_items = run.items[:1], ()
+    items = run.feed.items
+    items.hold_back(len(items.first) + len(items.later) - 1)
     run.begin()
-    if not run.until(lambda: run.has_input):
+    if not run.until(lambda: run.feed.is_delivered):
         return False
-    rule = run.rules.add("hold", api="Produce", side="response", name="hold the response")
-    add_event(run.cluster, Event.SIGNALLED, f"klamm sends {len(run.items) - 1} items at the same time")
-    run.sender.send_at_once(run.items[1:])
-    if run.until(lambda: rule.is_hit or run.has_input):
-        run.until(lambda: run.has_input, _STOPPING_S)
+    rule = run.rules.add("hold", api="Produce", side="response")
+    add_event(run.cluster, Event.SIGNALLED, f"klamm sends {run.options.items - 1} items at the same time")
+    run.feed.send_items_at_once()
+    if run.until(lambda: rule.is_hit or run.feed.is_delivered):
+        run.until(lambda: run.feed.is_delivered, _STOPPING_S)
     rule.clear()
     return True
 
 
 def time_out_transaction(run: Run) -> bool:
     if run.cluster.engine == "klamm":
-        name = "let the transaction time out"
-        return begin_with(run, Aim({"api": "EndTxn"}), "run", name, control="advance 16m") is not None
+        return begin_with(run, Aim({"api": "EndTxn"}), "run", control="advance 16m") is not None
     # Kafka has the real clock, so hold the commit and all its retries.
-    if (rule := hold(run, Aim({"api": "EndTxn", "nth": None, "times": 0}))) is None:
+    if (rule := hold(run, Aim({"api": "EndTxn"}, EVERY))) is None:
         return False
     timeout_ms = max(each.content.transaction_timeout_ms for each in transactional_inits(run.cluster))
     deadline_s = real_time.monotonic() + timeout_ms / 1000 + _ABORT_S
-    while not run.exits and not run.has_finished and real_time.monotonic() < deadline_s:
-        run.until(lambda: run.exits, _STOPPING_S)
+    while not run.processes.exits and not run.has_finished and real_time.monotonic() < deadline_s:
+        run.until(lambda: run.processes.exits, _STOPPING_S)
     rule.clear()
     return True
 
@@ -191,13 +223,13 @@ def add_second_member(run: Run) -> bool:
     """Let a second instance of each service take partitions while records arrive, and return them."""
     assert isinstance(run, CommandRun)
     run.begin()
-    if not run.until(lambda: run.has_fetched and _member_count(run)):
+    if not run.until(lambda: run.observer.has_fetched and _member_count(run)):
         return False
     count = _member_count(run)
     run.cluster.note("klamm starts a second instance")
-    joining = run.rules.add("hold", api="JoinGroup", side="request", name="hold the request")
+    joining = run.rules.add("hold", api="JoinGroup", side="request")
     first_ids = transactional_ids(run.cluster)
-    seconds = [run.launch(service, instance=2) for service in run.options.services]
+    seconds = [run.processes.launch(service, 2) for service in run.options.services]
 
     def has_ended() -> bool:
         return all(each.ended.is_set() for each in seconds)
@@ -209,18 +241,18 @@ def add_second_member(run: Run) -> bool:
         _rebalance_after_a_fetch(run, joining)
     else:  # the group does not use the classic protocol
         joining.clear()
-        run.write_later(share=0.5)
+        run.feed.write_later(share=0.5)
     has_joined = run.until(lambda: has_ended() or _member_count(run) > count) and not has_ended()
     if has_joined:
-        run.until(lambda: run.quiet_s > _STOPPING_S)
+        run.until(lambda: run.observer.quiet_s > _STOPPING_S)
         add_event(run.cluster, Event.SIGNALLED, "klamm sends SIGTERM to the second instance")
     for second in seconds:
         instances.terminate(second)
     for second in seconds:
-        run.await_end(second)
+        run.processes.await_end(second)
     abort_transactions(run.cluster, transactional_ids(run.cluster) - first_ids)  # an open one hides all later output
     if _member_count(run) > count:  # it has not left its group
-        run.expel()
+        run.processes.expel()
     run.until(lambda: _member_count(run))
     return has_joined
 
@@ -230,13 +262,14 @@ def _rebalance_after_a_fetch(run: Run, joining: Rule) -> None:
 
     A member hears of a rebalance in the response to a heartbeat, so that heartbeat is held too.
     """
-    heartbeat = run.rules.add("hold", api="Heartbeat", side="request", name="hold the request")
+    heartbeat = run.rules.add("hold", api="Heartbeat", side="request")
     run.until(lambda: heartbeat.is_hit, HEARTBEAT_S)
     joining.clear()
-    written_ms = real_time.time_ns() // 1_000_000
-    run.write_later(share=0.5)
+    written_ms = now_ms()
+    run.feed.write_later(share=0.5)
     run.until(
-        lambda: any((one.response_time or 0) >= written_ms and one.delivered for one in run.fetches()), _STOPPING_S
+        lambda: any((one.response_time or 0) >= written_ms and one.delivered for one in run.observer.fetches()),
+        _STOPPING_S,
     )
     run.sleep(_HAND_OVER_S)
     heartbeat.clear()
@@ -248,5 +281,5 @@ def _member_count(run: Run) -> int:
 
 def _stable_groups(run: Run) -> dict[str, int]:
     """Return the number of members of each stable group."""
-    groups = run.cluster.report(since=real_time.time_ns() // 1_000_000)["groups"]  # without analyzing past requests
+    groups = run.cluster.report(since=now_ms())["groups"]  # without analyzing past requests
     return {group["group"]: group["members"] for group in groups if group["state"] == "Stable"}

@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.producing import NewRecord
-from klamm.explore.command_run import CommandRun
 from klamm.explore.history import configure_topic, load_coordinator
 from klamm.explore.options import ExploreError
 from klamm.kproto.errors import KafkaError
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 
 GARBAGE: Final = b"\xff\xfe{not what the application expects"
 ODD_KEY: Final = "klamm-explore"
-ABORTS: Final = 3
+ABORT_COUNT: Final = 3
 _SEGMENT_S: Final = 0.005
 """With `segment.ms=1`, a batch that comes this much later begins a new segment. A fetch reads only one segment."""
 _REMOVED: Final = 10
@@ -33,7 +32,13 @@ PADDING_BYTES: Final = 400_000
 
 def add_odd_record(value: bytes | None, topic: str, run: Run) -> bool:
     partition = _sample(run, topic)["partition"]
-    return run.insert(topic, lambda: run.produce(topic, key=ODD_KEY, value=value, partition=partition))
+    return run.insert(topic, lambda: run.feed.produce(topic, key=ODD_KEY, value=value, partition=partition))
+
+
+def add_odd_copies(values: Sequence[bytes], topic: str, run: Run) -> bool:
+    sample = _sample(run, topic)
+    fields = {"key": ODD_KEY, "partition": sample["partition"], "headers": sample["headers"]}
+    return run.insert(topic, lambda: run.feed.produce(topic, values=values, **fields))
 
 
 def add_aborted(count: int, topic: str, run: Run) -> bool:
@@ -55,14 +60,16 @@ def add_lone_abort(topic: str, run: Run) -> bool:
 def _write_transaction(run: Run, topic: str, records: Sequence[Any], *, commit: bool = False) -> None:
     """Write a transaction, with pauses that give its batch and its marker their own segments if segments are small."""
     run.sleep(_SEGMENT_S)
-    transactional_id = run.produce(topic, records=records, transaction="open")
+    transactional_id = run.feed.produce(topic, records=records, transaction="open")
     run.sleep(_SEGMENT_S)
     run.cluster.end_transaction(transactional_id, commit=commit)
     run.sleep(_SEGMENT_S)
 
 
 def write_in_transactions(topic: str, run: Run) -> bool:
-    return _begin_with_writer(run, topic, lambda records: run.produce(topic, records=records, transaction="committed"))
+    return _begin_with_writer(
+        run, topic, lambda records: run.feed.produce(topic, records=records, transaction="committed")
+    )
 
 
 def write_lone_markers(topic: str, run: Run) -> bool:
@@ -79,7 +86,7 @@ def write_backlog(topic: str, run: Run) -> bool:
         _configure(run, topic, {"segment.ms": "1"})
         for record in records:
             run.sleep(_SEGMENT_S)
-            run.produce(topic, records=[record])
+            run.feed.produce(topic, records=[record])
 
     return _begin_with_writer(run, topic, write, is_at_once=True)
 
@@ -87,7 +94,7 @@ def write_backlog(topic: str, run: Run) -> bool:
 def write_large_records(topic: str, run: Run) -> bool:
     def write(records: Sequence[Any]) -> None:
         for record in records:
-            run.produce(topic, records=[_padded(record)])
+            run.feed.produce(topic, records=[_padded(record)])
 
     # This fault's cluster is strict, so it would load the coordinator late and delay the application.
     load_coordinator(run.cluster)
@@ -108,29 +115,30 @@ def write_compacted_batch(topic: str, run: Run) -> bool:
     partitions: list[int] = []
 
     def write(records: Sequence[Any]) -> None:
-        del run.writers[topic]
+        del run.feed.writers[topic]
         # The application must not see the records that are to be removed, and compaction must remove no others.
         key = records[0].key if isinstance(records[0], NewRecord) else records[0].get("key")
-        if key is not None and not run.has_fetched and _is_empty(run, topic):
+        if key is not None and not run.observer.has_fetched and _is_empty(run, topic):
             partitions.append(_write_and_compact(run, topic, records[0]))
             records = records[1:]
-        run.produce(topic, records=records)
+        run.feed.produce(topic, records=records)
 
-    run.writers[topic] = write
+    run.feed.writers[topic] = write
     run.begin_with_backlog()
-    run.until(lambda: topic not in run.writers and run.has_fetched)
+    run.until(lambda: topic not in run.feed.writers and run.observer.has_fetched)
     # An application that begins at the end of the log anyway has not met the batch.
-    return bool(partitions) and run.start_offsets().get((topic, partitions[0]), 0) == 0
+    return bool(partitions) and run.observer.start_offsets().get((topic, partitions[0]), 0) == 0
 
 
 def _write_and_compact(run: Run, topic: str, record: Any) -> int:
     """Return the partition of the compacted batch."""
     settings = {"cleanup.policy": "compact", "delete.retention.ms": "0", "min.compaction.lag.ms": "0"}
     former = _configure(run, topic, settings)
-    run.produce(topic, records=[record])  # this shows where the record belongs, and compaction removes it too
-    name, partition = run.actual(topic), run.last_partitions[topic]
+    run.feed.produce(topic, records=[record])  # this shows where the record belongs, and compaction removes it too
+    name = run.observer.actual(topic)
+    partition = run.feed.last_partitions[topic]
     removed = [{"key": ODD_KEY, "value": "removed", "partition": partition}] * (_REMOVED - 1)
-    run.produce(topic, records=[record, *removed, {"key": ODD_KEY, "value": None, "partition": partition}])
+    run.feed.produce(topic, records=[record, *removed, {"key": ODD_KEY, "value": None, "partition": partition}])
     for _ in range(_PASSES_MAX):
         run.cluster.compact(name)
         if all(each.key != ODD_KEY.encode() for each in run.cluster.records(name)):
@@ -142,56 +150,56 @@ def _write_and_compact(run: Run, topic: str, record: Any) -> int:
 
 def delete_at_committed_offset(topic: str, run: Run) -> bool:
     """Commit the offsets of records that are then deleted. All input follows them."""
-    assert run.behaviour is not None
     groups = [group for group, topics in run.behaviour.groups.items() if topic in topics]
     prepared: list[str] = []
 
     def write(records: Sequence[Any]) -> None:
-        del run.writers[topic]
-        if not run.has_fetched and _is_empty(run, topic):
-            name = run.actual(topic)
+        del run.feed.writers[topic]
+        if not run.observer.has_fetched and _is_empty(run, topic):
+            name = run.observer.actual(topic)
             rows = [row for group in groups for row in run.cluster.seek(group, name, to=0)["partitions"]]
             indexes = {row["partition"] for row in rows}
-            run.produce(topic, records=[{"key": "deleted", "value": "deleted", "partition": each} for each in indexes])
+            run.feed.produce(
+                topic, records=[{"key": "deleted", "value": "deleted", "partition": each} for each in indexes]
+            )
             run.cluster.delete_records(name)
             prepared.append(name)
-        run.produce(topic, records=records)
+        run.feed.produce(topic, records=records)
 
-    run.writers[topic] = write
+    run.feed.writers[topic] = write
     run.begin_with_backlog()
-    return run.until(lambda: topic not in run.writers and run.has_fetched) and bool(prepared)
+    return run.until(lambda: topic not in run.feed.writers and run.observer.has_fetched) and bool(prepared)
 
 
 def _begin_with_writer(
     run: Run, topic: str, write: Callable[[Sequence[Any]], object], *, is_at_once: bool = False
 ) -> bool:
-    """Begin the run with another way to write a topic's input. With `is_at_once`, none of it is held back."""
+    """Begin the run with another way to write a topic's input. With `is_at_once`, it has no later part."""
     calls: list[object] = []
-    run.writers[topic] = lambda records: calls.append(write(records))
-    if is_at_once and isinstance(run, CommandRun):
-        run.first[topic], run.later[topic] = [*run.first[topic], *run.later[topic]], []
+    run.feed.writers[topic] = lambda records: calls.append(write(records))
+    if is_at_once:
+        run.feed.hold_back(topic, 0)
     run.begin()
     return run.until(lambda: calls)
 
 
 def _sample(run: Run, topic: str) -> Mapping[str, Any]:
-    assert run.behaviour is not None
     return run.behaviour.samples[topic]
 
 
 def _is_empty(run: Run, topic: str) -> bool:
     _create(run, topic)
-    return not run.cluster.records(run.actual(topic))
+    return not run.cluster.records(run.observer.actual(topic))
 
 
 def _create(run: Run, topic: str) -> None:
     """Create a topic that a test leaves to its first write."""
-    if run.actual(topic) not in run.cluster.topics():
+    if run.observer.actual(topic) not in run.cluster.topics():
         with contextlib.suppress(KafkaError):  # the application has just created it
-            run.cluster.create_topic(run.actual(topic), -1)
+            run.cluster.create_topic(run.observer.actual(topic), -1)
 
 
 def _configure(run: Run, topic: str, settings: Mapping[str, str]) -> dict[str, str]:
     """Change a topic's settings, and return their former values."""
     _create(run, topic)
-    return configure_topic(run.cluster, run.actual(topic), settings)
+    return configure_topic(run.cluster, run.observer.actual(topic), settings)

@@ -7,10 +7,25 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from klamm.control.tracking.timeline import Event
 from klamm.explore.command_run import CommandRun
-from klamm.explore.faults.at_requests import HEARTBEAT_S, Aim, await_early_commit, await_hit, begin_with, hold
-from klamm.explore.history import add_event, load_coordinator, partition_counts, topics_that_need
+from klamm.explore.faults.at_requests import (
+    HEARTBEAT_S,
+    Aim,
+    await_early_commit,
+    await_hit,
+    begin_with,
+    hold,
+    stop_during,
+)
+from klamm.explore.history import (
+    add_event,
+    load_coordinator,
+    partition_counts,
+    topics_that_need,
+    transactional_ids,
+)
+from klamm.explore.items import item_numbers
 from klamm.explore.options import ExploreError
-from klamm.explore.run import transactional_ids
+from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -18,6 +33,7 @@ if TYPE_CHECKING:
     from klamm.explore.run import Run
 
 NO_REPLICAS: Final = "NOT_ENOUGH_REPLICAS"
+NO_LEADER: Final = "NOT_LEADER_OR_FOLLOWER"
 _CLOSE_S: Final = 0.2
 """How long a dependency gets to notice that its connection is closed, and to roll back."""
 
@@ -25,7 +41,7 @@ _CLOSE_S: Final = 0.2
 def take_brokers_down(aim: Aim, run: Run) -> bool:
     if (rule := hold(run, aim)) is None:
         return False
-    run.write_later(share=0.5)  # the callers of a service do not pause for an outage
+    run.feed.write_later(share=0.5)  # the callers of a service do not pause for an outage
     with run.outage():
         add_event(run.cluster, Event.SIGNALLED, "klamm kills the broker")
         run.cluster.outage()
@@ -48,21 +64,28 @@ def restart_brokers(aim: Aim, run: Run) -> bool:
     return True
 
 
-def take_replicas_down(aim: Aim, run: Run) -> bool:
-    """Refuse writes as Kafka does while too few replicas are in sync. Clients retry that, but not all do so forever."""
-    with run.without_restarts():
-        rule = begin_with(run, aim, "error", f"refuse with {NO_REPLICAS}", error=NO_REPLICAS, nth=None, times=0)
+def keep_refusing(error: str, aim: Aim, run: Run) -> bool:
+    """Refuse requests for `--outage` with a retriable error. Clients retry that, but not all do so for long."""
+    with run.processes.without_restarts():
+        rule = begin_with(run, aim, "error", error=error)
         if rule is None:
             return False
-        run.write_later(share=0.5)
+        run.feed.write_later(share=0.5)
         run.sleep(run.options.outage_s)
         rule.clear()
     return True
 
 
+def stop_without_leader(aim: Aim, run: Run) -> bool:
+    rule = begin_with(run, aim, "error", error=NO_LEADER)
+    if rule is None:
+        return False
+    stop_during(rule, run, run.options.outage_s)
+    return True
+
+
 def change_leaders(aim: Aim, run: Run, to: int | None = None) -> bool:
     """Move the application's partitions and coordinators, while a request is on its way to the former leader."""
-    assert run.behaviour is not None
     if run.behaviour.groups:  # on a slow machine, replicating the offsets topic would use up the patience
         load_coordinator(run.cluster)
     if (rule := hold(run, aim)) is None:
@@ -78,18 +101,20 @@ def remove_broker(aim: Aim, run: Run) -> bool:
 
     It is not the broker whose address the application was given, because a restarted application needs that one.
     """
-    assert isinstance(run, CommandRun)
-    if not change_leaders(aim, run, last := max(run.cluster.nodes)):
+    last = max(run.cluster.nodes)
+    if not change_leaders(aim, run, last):
         return False
     run.settle()
-    if run.is_crash_looping:  # `leader-change` reports that
+    if run.processes.is_crash_looping:  # `leader-change` reports that
         return False
     _move_everything(run, last)  # a later service may have begun only now
     if len(run.options.services) > 1:
         run.sleep(HEARTBEAT_S)  # a later service finds its new coordinator with its next heartbeat
     if topics := topics_that_need(run.cluster, last):
-        raise ExploreError(f"the topic {run.names.stable(topics[0])} has too few replicas to do without a broker")
-    if not run.later_items and not any(run.later.values()):
+        raise ExploreError(
+            f"the topic {run.observer.names.stable(topics[0])} has too few replicas to do without a broker"
+        )
+    if not run.feed.has_later_part and not run.feed.has_last_part:
         raise ExploreError("the application has needed all its input for its first write, so add more input")
     with run.outage():
         add_event(run.cluster, Event.SIGNALLED, "klamm stops that broker")
@@ -98,13 +123,14 @@ def remove_broker(aim: Aim, run: Run) -> bool:
 
 
 def _move_everything(run: Run, to: int | None) -> None:
-    assert run.behaviour is not None
     move = partial(run.cluster.move, to=to, timeout=run.options.start_timeout_s)
-    used = {run.actual(topic) for topic in (*run.behaviour.inputs, *run.behaviour.written)}
+    used = {run.observer.actual(topic) for topic in (*run.behaviour.inputs, *run.behaviour.written)}
     for topic, count in partition_counts(run.cluster).items():
-        for index in range(count if topic in used else 0):
+        if topic not in used:
+            continue
+        for index in range(count):
             move(topic, index)
-    for group in sorted(run.groups):
+    for group in sorted(run.observer.groups):
         move(group=group)
     for transactional_id in sorted(transactional_ids(run.cluster)):
         move(transactional_id=transactional_id)
@@ -115,11 +141,11 @@ def empty_the_disk(run: Run) -> bool:
     assert isinstance(run, CommandRun)
     run.begin()
     run.settle()
-    run.kill()
-    has_state = run.has_state
-    run.empty_state()
+    run.processes.kill()
+    has_state = run.workspace.has_state
+    run.workspace.empty_state()
     add_event(run.cluster, Event.SIGNALLED, "klamm empties the state directory")
-    run.start()
+    run.processes.start()
     return has_state
 
 
@@ -147,12 +173,21 @@ def take_dependency_down(name: str, run: Run) -> bool:
 
 
 def stall(name: str, moment: Moment, run: Run) -> bool:
-    if (held := _hold(run, name, "request", moment)) is None:
+    """Stay silent until the application gives up. Cutting sooner would free a client that has no timeout."""
+    held = _hold(run, name, "request", moment)
+    if held is None:
         return False
-    with run.outage():
-        run.sleep(run.options.outage_s)
+    limit_s = max(run.options.outage_s, run.options.patience_s)
+    deadline_s = real_time.monotonic() + limit_s
+    while not held.is_abandoned and real_time.monotonic() < deadline_s:
+        run.sleep(_CLOSE_S)
+    if held.is_abandoned:
+        add_event(run.cluster, Event.DEPENDENCY, f"the application closes that connection to {name}")
+    else:
+        run.blocked_s = limit_s
         add_event(run.cluster, Event.DEPENDENCY, f"klamm cuts that connection to {name}")
-        held.cut()
+    held.cut()
+    run.observer.restart_timers()
     return True
 
 
@@ -169,10 +204,10 @@ def kill(side: Literal["request", "response"], name: str, moment: Moment, run: R
         return False
     if side == "request":
         await_early_commit(run)
-    run.kill()
+    run.processes.kill()
     held.cut()
     run.sleep(_CLOSE_S)
-    run.start()
+    run.processes.start()
     return True
 
 
@@ -182,16 +217,20 @@ def _hold(run: Run, name: str, side: Literal["request", "response"], moment: Mom
     By then the application has opened its connections and created its tables, so the request is about a record.
     """
     assert isinstance(run, CommandRun)
-    relay, after = run.relays[name], b""
-    if run.holds_back:
+    relay = run.relays[name]
+    follows_first_part = run.feed.has_later_part
+    if follows_first_part:
         run.begin()
         run.settle()
-    if run.later_items and any(run.items[0].encode() in each.request for each in relay.exchanges()):
-        after = run.later_items[0].encode()  # an outbox is polled all the time, so only the item shows its write
-    held = relay.hold(side, nth=moment.nth_with_item if after else moment.nth, after=after)
-    if not run.holds_back:
+    later_items = run.feed.items.later
+    if later_items and any(item_numbers(run.options)[0].encode() in each.request for each in relay.exchanges()):
+        # An outbox is polled all the time, so only the item shows its write.
+        held = relay.hold(side, nth=moment.nth_with_item, after=later_items[0].encode())
+    else:
+        held = relay.hold(side, nth=moment.nth)
+    if not follows_first_part:
         run.begin()
-    if not await_hit(run, lambda: held.is_hit, is_settled=run.holds_back):
+    if not await_hit(run, lambda: held.is_hit):
         held.release()
         return None
     add_event(run.cluster, Event.DEPENDENCY, f"klamm holds a {side} {'to' if side == 'request' else 'from'} {name}")

@@ -8,10 +8,10 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from klamm.explore import clean_runs
+from klamm.explore.behaviour import NOT_YET_KNOWN
 from klamm.explore.clean_runs import CleanRun
 from klamm.explore.faults import Abilities, Fault
 from klamm.explore.findings import Outcome
-from klamm.explore.names import Names
 from klamm.explore.options import AUTO_COMMIT_S, ExploreError, Options
 from klamm.explore.search import Baseline, judge_run
 from klamm.explore.under_pytest.repetition import Repetition
@@ -37,7 +37,8 @@ class Exploration:
     """`repeat` runs the test once with a follower, and returns whether the test has passed."""
 
     def __init__(self, script: Script, repeat: Callable[[Follower], bool]) -> None:
-        self._script, self._repeat = script, repeat
+        self._script = script
+        self._repeat = repeat
         # The test's own pauses are no sign that the application is stuck.
         self._options = Options(engine=script.engine, patience_s=Options().patience_s + script.duration_s)
 
@@ -46,7 +47,7 @@ class Exploration:
         runs: list[CleanRun] = []
         own_inputs: Sequence[str] = ()
         while len(runs) < _CLEAN_RUNS:
-            repetition = Repetition(self._options, None, self._script, lambda run: _clean_run(run, runs))
+            repetition = Repetition(self._options, NOT_YET_KNOWN, self._script, lambda run: _clean_run(run, runs))
             has_passed = self._repeat(repetition)
             if repetition.result.done() and isinstance(error := repetition.result.exception(), _KeepsWriting):
                 self._options = self._options._replace(ignored=error.args)
@@ -55,8 +56,8 @@ class Exploration:
                 raise ExploreError("it fails when it is repeated without a fault")
             run, own_inputs = repetition.result.result()
             runs.append(run)
-        behaviour, expectation = clean_runs.combine(runs)
-        (names := Names(behaviour.naming)).add(runs[-1].topics)
+        behaviour, expectation = clean_runs.combine(runs, self._options)
+        names = runs[-1].names(behaviour.naming)
         abilities = Abilities(
             is_test=True,
             can_kill=self._script.has_command,
@@ -75,7 +76,7 @@ class Exploration:
         )
         self._repeat(repetition)
         if not repetition.result.done():
-            return Outcome(fault.name, Verdict.NOT_REACHED, "", "A fixture of the test has failed.")
+            return Outcome(fault.name, Verdict.NOT_REACHED, "", "A fixture of the test has failed.", "Fix that first.")
         return repetition.result.result()
 
 
@@ -83,25 +84,25 @@ def _clean_run(run: RunInTest, earlier: Sequence[CleanRun]) -> tuple[CleanRun, S
     """Return the result of a clean run, and the topics whose input klamm could write in place of the test."""
     first = next(iter(earlier), None)
     run.begin()
-    while not run.is_test_waiting:
-        run.until(lambda: run.is_test_waiting, 1)
+    while not run.feed.is_test_waiting:
+        run.until(lambda: run.feed.is_test_waiting, 1)
         run.sleep(0)
     if first is None and not run.options.ignored and (topics := _endless_topics(run)):
         raise _KeepsWriting(*topics)
-    if run.has_fetched or run.has_written or not run.options.ignored:  # otherwise it only writes what klamm ignores
+    if run.observer.is_working or not run.options.ignored:  # otherwise it only writes what klamm ignores
         clean_runs.wait(run, lambda: clean_runs.is_at_rest(run, first))
-    return clean_runs.conclude(run, first), [*run.own_inputs]
+    return clean_runs.conclude(run, first), [*run.feed.own_inputs]
 
 
 def _endless_topics(run: RunInTest) -> list[str]:
     """Return the topics that still grow long after the test. A test has no `--ignore` to name them."""
 
     def has_ended() -> bool:
-        return bool(run.exits) or run.has_finished or clean_runs.is_at_rest(run, None)
+        return bool(run.processes.exits) or run.has_finished or clean_runs.is_at_rest(run, None)
 
     counts = []
     for _ in range(_LOOKS):
-        if run.until(has_ended, AUTO_COMMIT_S) or run.unread([row["topic"] for row in run.positions]):
+        if run.until(has_ended, AUTO_COMMIT_S) or run.observer.unread([row["topic"] for row in run.observer.positions]):
             return []
-        counts.append(Counter({topic: len(records) for topic, records in run.output.items()}))
-    return [topic for topic in run.output if all(one[topic] < other[topic] for one, other in pairwise(counts))]
+        counts.append(Counter({topic: len(records) for topic, records in run.observer.output.items()}))
+    return [topic for topic in run.observer.output if all(one[topic] < other[topic] for one, other in pairwise(counts))]

@@ -47,7 +47,8 @@ class Follower(Watcher):
     def __init__(self) -> None:
         self.cluster: Cluster | None = None
         self.applications: list[Application] = []
-        self.starts = self.waits = 0
+        self.starts = 0
+        self.waits = 0
 
     def started(self, cluster: Cluster) -> None:
         self.cluster = self.cluster or cluster
@@ -57,7 +58,8 @@ class Follower(Watcher):
         self.restarted(application)
 
     def restarted(self, application: Application) -> None:
-        self.starts, self.waits = self.starts + 1, 0
+        self.starts = self.starts + 1
+        self.waits = 0
 
     def begin(self) -> None:
         """Call this when the fixtures have arranged their part, just before the test function."""
@@ -78,12 +80,14 @@ class FirstRun(Follower):
     def __init__(self) -> None:
         super().__init__()
         self._began_s: float | None = None
-        self._has_crashed = self._has_own_faults = False
+        self._has_crashed = False
+        self._has_own_faults = False
         self.script: Script | None = None
 
     def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
         self._has_own_faults |= name == "fault"
-        self.waits += is_wait and self._began_s is not None and any(each.is_running for each in self.applications)
+        if is_wait and self._began_s is not None and any(each.is_running for each in self.applications):
+            self.waits += 1
 
     def restarts(self, crashed: Launch) -> bool:
         self._has_crashed = True
@@ -94,7 +98,8 @@ class FirstRun(Follower):
 
     def finish(self) -> None:
         """Look at the cluster. The applications are left to pytest, so that a failed shutdown still fails the test."""
-        began_s, self._began_s = self._began_s, None
+        began_s = self._began_s
+        self._began_s = None
         if self.cluster is not None and began_s is not None:
             with contextlib.suppress(ClusterError):  # the test has stopped its cluster
                 self.script = self._script_of(self.cluster, real_time.monotonic() - began_s)

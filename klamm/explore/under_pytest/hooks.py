@@ -14,8 +14,10 @@ from _pytest.runner import runtestprotocol
 from klamm import testing
 from klamm.explore import text
 from klamm.explore.options import ExploreError
+from klamm.explore.policy import NOTHING_TESTED, Accepted, Policy, read_accepted
+from klamm.explore.progress import ProgressLog
 from klamm.explore.search import Search
-from klamm.explore.summary import NOTHING_TESTED, Accepted, has_failed, has_struck, read_accepted, summarize
+from klamm.explore.summary import has_failed, has_struck, summarize
 from klamm.explore.under_pytest.exploration import Exploration
 from klamm.explore.under_pytest.first_run import FirstRun, Follower, Script
 from klamm.tuples import NamedTuple
@@ -45,9 +47,13 @@ class Explorer:
     """A pytest plugin. With `replay`, it runs only the fault with that name, and shows its timeline."""
 
     def __init__(self, replay: str | None, accepted: Accepted, *, is_strict: bool) -> None:
-        self._replay, self._accepted, self._is_strict = replay, accepted, is_strict
+        self._replay = replay
+        self._accepted = accepted
+        self._is_strict = is_strict
         self._results: list[str] = []
-        self._has_run = self._has_explored = self._has_struck = False
+        self._has_run = False
+        self._has_explored = False
+        self._has_struck = False
         self._follower: Follower | None = None
 
     @pytest.hookimpl(tryfirst=True)
@@ -64,7 +70,8 @@ class Explorer:
             (call,) = (report for report in reports if report.when == "call")
             vars(call).update(klamm_explore=result.text, klamm_has_struck=result.has_struck)  # xdist sends these along
             if result.is_failure:
-                call.outcome, call.longrepr = "failed", result.text
+                call.outcome = "failed"
+                call.longrepr = result.text
         for report in reports:
             item.ihook.pytest_runtest_logreport(report=report)
         item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
@@ -95,14 +102,16 @@ class Explorer:
             search = Search(baseline, partial(exploration.once, baseline), [self._replay] if self._replay else ())
         except ExploreError as error:
             return _Result(str(error), True)
-        search.work()
-        summary = summarize(search, self._accepted, replay_of, is_exactly_once=False, is_strict=self._is_strict)
+        reporter = item.config.pluginmanager.get_plugin("terminalreporter")
+        search.work(None if reporter is None else ProgressLog(reporter.write_line).update)
+        summary = summarize(search, Policy(self._accepted, is_strict=self._is_strict), replay_of)
         shown = text.report(summary, has_timelines=bool(self._replay), option="--klamm-replay")
         return _Result(shown, has_failed(summary), has_struck(summary))
 
     def _repeat(self, item: pytest.Item, follower: Follower) -> list[pytest.TestReport]:
         """Run a test, and tear down all its fixtures: the next repetition needs a new cluster, even a shared one."""
-        self._follower, watchers = follower, testing.hook.watchers
+        self._follower = follower
+        watchers = testing.hook.watchers
         watchers.append(follower)
         try:
             return runtestprotocol(item, log=False, nextitem=None)

@@ -38,11 +38,12 @@ _TIMEOUT_FACTOR: Final = 8
 class Repetition(Follower, Generic[R]):
     """`result` gets what `work` returns or raises. It stays undone if the test function never begins."""
 
-    def __init__(
-        self, options: Options, behaviour: Behaviour | None, script: Script, work: Callable[[RunInTest], R]
-    ) -> None:
+    def __init__(self, options: Options, behaviour: Behaviour, script: Script, work: Callable[[RunInTest], R]) -> None:
         super().__init__()
-        self._options, self._behaviour, self._script, self._work = options, behaviour, script, work
+        self._options = options
+        self._behaviour = behaviour
+        self._script = script
+        self._work = work
         self.result = Future[R]()
         self._run: RunInTest | None = None
         self._over = threading.Event()
@@ -66,7 +67,7 @@ class Repetition(Follower, Generic[R]):
     def finish(self) -> None:
         self._over.set()
         if self._run is not None and self._interrupt is not None:
-            self._run.cancelled.set()
+            self._run.processes.cancelled.set()
             self._thread.join()
             self._interrupt.close()
         super().finish()
@@ -89,18 +90,19 @@ class Repetition(Follower, Generic[R]):
     def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
         if (run := self._active) is None or cluster is not self.cluster:
             return
-        self.waits += is_wait and any(each not in run.stopped_by_test for each in self.applications)
-        if is_wait and self._behaviour is not None and not self._script.expects_timeout:
+        if is_wait and not run.processes.stopped_by_test.issuperset(self.applications):
+            self.waits += 1
+        if is_wait and self._behaviour.is_known and not self._script.expects_timeout:
             arguments["timeout"] = _TIMEOUT_FACTOR * self._options.patience_s  # recovering takes longer than usual
         run.is_available.wait()
         if name == "produce":
             with self._as_the_search():
-                run.before_produce(arguments)
+                run.feed.before_produce(arguments)
 
     def resetting(self, cluster: Cluster) -> None:
         if (run := self._active) is not None and cluster is self.cluster:
             with self._as_the_search():
-                if run.has_test_done_its_part and run.has_connected:  # the test is cleaning up
+                if run.feed.has_test_done_its_part and run.observer.has_connected:  # the test is cleaning up
                     self._wait_for_the_search()
                 run.rules.forget()
 
@@ -112,16 +114,16 @@ class Repetition(Follower, Generic[R]):
     def restarted(self, application: Application) -> None:
         super().restarted(application)
         if (run := self._active) is not None:
-            run.stopped_by_test.discard(application)
-            run.note_start()
+            run.processes.stopped_by_test.discard(application)
+            run.processes.note_start()
 
     def before_stop(self, application: Application) -> None:
         if (run := self._active) is not None and application._launch.can_wait():
             run.is_available.wait()
             with self._as_the_search(), contextlib.suppress(ClusterError):  # the test has stopped a node
-                if run.has_test_done_its_part and not self._goes_on_without(application):
+                if run.feed.has_test_done_its_part and not self._goes_on_without(application):
                     self._wait_for_the_search()
-            run.stopped_by_test.add(application)
+            run.processes.stopped_by_test.add(application)
 
     def _goes_on_without(self, application: Application) -> bool:
         """Return whether the test will still wait for another application, such as one that takes over.
@@ -134,11 +136,11 @@ class Repetition(Follower, Generic[R]):
     def restarts(self, crashed: Launch) -> bool:
         run = self._active
         with self._as_the_search():
-            return run is not None and run.restarts(crashed)
+            return run is not None and run.processes.restarts(crashed)
 
     def _wait_for_the_search(self) -> None:
         if self._run is not None:
-            self._run.is_test_waiting = True
+            self._run.feed.is_test_waiting = True
             wait([self.result])
 
     # -- the thread of the search --
@@ -152,7 +154,9 @@ class Repetition(Follower, Generic[R]):
             self.result.set_exception(error)
         self._run.has_begun.set()
         # The test may wait for output that will not come, also in a loop of its own.
-        pause_s = _CLEAN_UP_S * self._run.is_test_waiting if self._behaviour else self._options.patience_s
+        pause_s = self._options.patience_s
+        if self._behaviour.is_known:
+            pause_s = _CLEAN_UP_S if self._run.feed.is_test_waiting else 0
         while not self._over.wait(pause_s):
             self._interrupt.send()
             pause_s = self._options.patience_s

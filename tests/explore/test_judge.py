@@ -1,0 +1,100 @@
+"""The verdict for each kind of run, and the advice for each kind of evidence."""
+
+import pytest
+
+from klamm.explore.advice import Evidence, advice_for
+from klamm.explore.faults.fault import Kind
+from klamm.explore.verdicts import Addition, Check, Help, Input, OutputFacts, Phase, RunFacts, Verdict, WaitEnd, judge
+from tests.explore.examples import BILLING
+
+DONE = Phase(has_committed=True)
+SKIPPED = Phase(has_committed=True, is_overdue=True)
+QUIET = Phase(is_overdue=True)
+SILENT = Phase(WaitEnd.NO_PROGRESS, is_overdue=True)
+LAGGING = Phase(WaitEnd.NO_PROGRESS, has_unread_input=True)
+HALTED = LAGGING._replace(is_overdue=True)
+SHORT = OutputFacts(is_short=True)
+CURED = Help.RESTART_FOR_FURTHER_INPUT
+LATE = Help.RESTART_FOR_EARLIER_INPUT
+
+
+def run(unaided=DONE, restarted=None, **facts):
+    return RunFacts(unaided=unaided, restarted=restarted, **facts)
+
+
+def with_output(**facts):
+    return run(output=OutputFacts(**facts))
+
+
+RUNS = {
+    "nothing goes wrong": (run(DONE, DONE), "passed"),
+    "the fault never strikes": (run(has_struck=False, output=SHORT), "not_reached"),
+    "a crash loop": (run(Phase(WaitEnd.KEPT_CRASHING), can_blame=False), "stuck KEEPS_EXITING"),
+    "a crash loop after the restart": (run(DONE, Phase(WaitEnd.KEPT_CRASHING)), "stuck KEEPS_EXITING"),
+    "it keeps returning with work left": (run(SILENT._replace(end=WaitEnd.KEPT_RETURNING)), "stuck KEEPS_EXITING"),
+    "it keeps returning without work": (run(Phase(WaitEnd.KEPT_RETURNING), has_crashed=True), "crashed"),
+    "a consumer stops reading": (run(HALTED, output=SHORT), "stuck INPUT_UNREAD"),
+    "and commits at the stop": (run(HALTED._replace(has_committed=True), output=SHORT), "stuck INPUT_UNREAD"),
+    "a test's rule may hold it up": (run(HALTED, can_blame=False), "unfinished INPUT_UNREAD"),
+    "only a marker is unread": (run(LAGGING), "passed"),
+    "only the lag tells": (run(LAGGING, can_see_output=False), "stuck INPUT_UNREAD"),
+    "it lags by the odd record": (
+        run(LAGGING, can_see_output=False, ends_with_odd_record=True),
+        "unfinished INPUT_UNREAD",
+    ),
+    "several items fail": (run(SILENT._replace(input=Input.REFUSED)), "stuck INPUT_NOT_ACCEPTED"),
+    "one item fails": (run(SILENT._replace(input=Input.INCOMPLETE)), "unfinished INPUT_NOT_ACCEPTED"),
+    "a test waits in vain": (run(HALTED._replace(input=Input.INCOMPLETE)), "stuck INPUT_UNREAD"),
+    "the restart cures a hang": (run(SILENT, Phase(), help=CURED), "stuck NEEDED_THE_RESTART"),
+    "the restart has come early": (run(SKIPPED, DONE, help=CURED), "unfinished TOO_EARLY"),
+    "a job goes on at its next start": (run(QUIET._replace(end=WaitEnd.FINISHED), DONE, help=CURED), "passed"),
+    "a leased row comes late": (run(SILENT, Phase(), help=LATE), "unfinished NEEDED_THE_RESTART"),
+    "the stop brings a batch": (run(LAGGING, help=Help.STOP), "unfinished NEEDED_THE_STOP"),
+    "a commit has passed a record": (run(SKIPPED, SKIPPED, output=SHORT), "lost"),
+    "a row never comes": (run(SILENT, SILENT, output=SHORT), "lost"),
+    "a hang and a loss": (run(SILENT, SILENT, output=SHORT, help=CURED), "lost"),
+    "a row is missing after a short wait": (run(QUIET, QUIET, output=SHORT), "unfinished TOO_EARLY"),
+    "a task cannot be restarted": (run(SILENT, output=SHORT, can_restart=False), "unfinished CANNOT_RESTART"),
+    "a task has passed a record": (run(SKIPPED, output=SHORT, can_restart=False), "lost"),
+    "a concurrent call hangs": (run(has_hung_call=True), "unfinished HUNG_CALL"),
+    "totals may be merged": (with_output(is_short=True, may_be_merged=True), "unknown"),
+    "an odd field causes a loss": (with_output(is_short=True, addition=Addition.ALTERED_COPY), "lost"),
+    "or overwrites a row": (
+        with_output(is_short=True, addition=Addition.ALTERED_COPY, has_other_records=True),
+        "unknown",
+    ),
+    "the check fails": (with_output(check=Check.FAILED), "lost"),
+    "the check finds duplicates": (with_output(check=Check.FOUND_DUPLICATES), "duplicated"),
+    "the check sees an aborted copy": (with_output(check=Check.FAILED, addition=Addition.ABORTED_COPY), "read_aborted"),
+    "the check sees an altered copy": (with_output(check=Check.FAILED, addition=Addition.ALTERED_COPY), "unknown"),
+    "a wrong order": (with_output(is_reordered=True), "reordered"),
+    "a duplicate does not hide it": (with_output(is_reordered=True, has_repeats=True), "duplicated reordered"),
+    "the cut frees a call": (run(was_blocked=True, has_crashed=True), "blocked crashed"),
+    "a crash resets a counter": (run(output=OutputFacts(has_other_records=True), has_crashed=True), "crashed"),
+}
+
+
+@pytest.mark.parametrize(("facts", "expected"), RUNS.values(), ids=RUNS)
+def test_the_verdict(facts, expected):
+    verdict, reason, also = judge(facts)
+    reasons = [] if reason is None else [reason.name]
+    assert [verdict, *reasons, *also] == expected.split()
+
+
+@pytest.mark.parametrize(
+    ("verdict", "evidence", "expected"),
+    [
+        ("lost", Evidence(Kind.REFUSED_WRITE, has_refused_write=True), "Check the result of every write"),
+        ("lost", Evidence(Kind.REFUSED_WRITE, has_refused_write=True, was_interrupted=True), "Commit an offset only"),
+        ("lost", Evidence(Kind.REFUSED_WRITE, has_refused_write=True, has_failed_transaction=True), "go back"),
+        ("lost", Evidence(Kind.BROKER_DOWN, was_interrupted=True, is_total=True), "Keep the state"),
+        ("lost", Evidence(Kind.BROKER_DOWN, was_interrupted=True, has_skipped=True), "earliest"),
+        ("lost", Evidence(Kind.BROKER_DOWN), "has not seen why"),
+        ("stuck", Evidence(Kind.BROKER_DOWN, keeps_exiting=True), "after each restart"),
+        ("stuck", Evidence(Kind.LOST_RESPONSE), "either retry or exit"),
+        ("duplicated", Evidence(Kind.BROKER_DOWN, has_unanswered_write=True), "idempotent"),
+        ("duplicated", Evidence(Kind.LOST_RESPONSE, has_unanswered_write=True, is_idempotent=True), "At-least-once"),
+    ],
+)
+def test_the_advice_follows_the_evidence(verdict, evidence, expected):
+    assert expected in advice_for(Verdict(verdict), evidence, BILLING)
