@@ -53,8 +53,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     many: dict[str, Any] = {"action": "append", "default": []}
     add("--config", type=Path, metavar="FILE", help="these options as a TOML file; the command line overrides it")
     add("--exactly-once", action="store_true", help="also fail for duplicates and for reading aborted records")
-    add("--strict", action="store_true", help="also fail if anything could not be tested")
-    text = "also fail for this verdict, such as reordered or blocked; can be repeated"
+    add("--strict", action="store_true", help="like --fail-on untested, except for the gaps that are new in 0.4")
+    text = "also fail for this verdict, such as reordered, blocked or untested; can be repeated"
     add("--fail-on", **many, metavar="VERDICT", help=text)
     add("--accept", type=Path, metavar="FILE", help="known findings that do not fail, as lines or as a --json file")
     add("--replay", action="append", metavar="FAULT", help="run only this fault, and print its timeline")

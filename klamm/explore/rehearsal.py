@@ -16,6 +16,7 @@ from klamm.explore.clean_runs import CleanRun, with_stable_names
 from klamm.explore.command_feed import ALL_PARTS
 from klamm.explore.command_run import CommandRun, Setup, new_run
 from klamm.explore.ending import OutputParts
+from klamm.explore.items import item_numbers
 from klamm.explore.options import AUTO_COMMIT_S, ExploreError
 from klamm.explore.outputs import ROWS, Expectation, Output, record_count
 from klamm.tuples import NamedTuple
@@ -58,8 +59,7 @@ def _rehearse(run: CommandRun, first: CleanRun) -> Rehearsal | None:
     clean_runs.settle(run)
     after_first = observer.output
     run.feed.write_later()
-    # Unlike the first wait, this one must not end early, because it decides which output counts as overdue.
-    run.until(lambda: run.is_settled() and observer.quiet_s >= run.behaviour.quiet_s(run.options))
+    run.until(lambda: run.is_settled() and _has_all_due_output(run, first))
     if run.behaviour.commits_promptly and not run.until(lambda: observer.has_committed, AUTO_COMMIT_S):
         return None
     count_before_stop = record_count(observer.output)
@@ -74,3 +74,12 @@ def _rehearse(run: CommandRun, first: CleanRun) -> Rehearsal | None:
     if run.processes.exits:
         return None
     return Rehearsal(clean_runs.conclude(run, first), after_first, after_later, samples)
+
+
+def _has_all_due_output(run: CommandRun, first: CleanRun) -> bool:
+    """Return whether the application has written all but the last input's share of the output, or writes no more."""
+    if run.observer.quiet_s >= run.behaviour.quiet_s(run.options):
+        return True
+    input_count = len(first.inputs) + len(item_numbers(run.options))
+    due_count = record_count(first.output) * (input_count - 1) / input_count
+    return record_count(run.observer.output) >= due_count

@@ -276,7 +276,7 @@ def test_the_observations_of_a_clean_run_are_shown(project):
 
 
 def test_an_interrupted_search_reports_the_faults_that_it_has_tried(project):
-    before = "echo >> runs; if [ $(wc -l < runs) -eq 4 ]; then touch waiting; sleep 600; fi"  # after 2 clean runs
+    before = "echo >> runs; if [ $(wc -l < runs) -eq 5 ]; then touch waiting; sleep 600; fi"  # after 3 clean runs
     replays = ["--replay", "kill-after-write:invoices", "--replay", "kill-after-commit"]
     command = [*EXPLORE, "--seed", "orders.toml", "--before", before, *replays, *BILLING, "fixed"]
     with subprocess.Popen(command, cwd=project, stdout=subprocess.PIPE, text=True) as exploring:
