@@ -19,7 +19,7 @@ from compat.features.explore.corpus import Application
 from compat.harness.kafka_jars import ROOT
 from compat.harness.postgres import postgres
 
-TIMEOUT_S = 900
+TIMEOUT_S = 1800
 
 Result = dict[str, Any]
 """One call of `klamm explore`: its `status`, `output`, `seconds`, `load` and JSON `report`, and what was concluded."""

@@ -34,7 +34,7 @@ def main() -> None:
     )
     orders = app.dataframe(app.topic("orders"))
     if FIXED:  # Bug: crash-at-tombstone
-        orders = orders.filter(lambda order: order is not None)
+        orders = orders.filter(lambda order: order is not None and isinstance(order["cups"], int))
     orders.apply(add_up, stateful=True).to_topic(app.topic("totals"))
     app.run()
 

@@ -18,7 +18,7 @@ def parse(message: Message) -> tuple[int, str, int] | None:
         return None
     try:
         order = json.loads(message.value())
-        return order["id"], order["customer"], order["cups"]
+        return int(order["id"]), order["customer"], int(order["cups"])
     except (ValueError, KeyError) as error:
         print(f"skipping offset {message.offset()}: {error!r}", flush=True)
         return None
