@@ -92,7 +92,7 @@ _RECOVER: Final = (
 _STARTS_AGAIN: Final = "The application fails again after each restart. Its last output shows the error."
 _NO_EVIDENCE: Final = "klamm has not seen why. The replay shows the timeline."
 _KEEP_ORDER: Final = "If the order matters, hold back a key's later records until its failed one has been written."
-_TIMEOUT: Final = "Give each call to the dependency a timeout. If it has a longer one, raise --patience."
+_TIMEOUT: Final = "Check that each call to the dependency has a timeout. If it has a longer one, raise --patience."
 _GAPS: Final = (
     "Do not assume that offsets are consecutive, or that each fetch has a record. If the client library stops here, "
     "update it."

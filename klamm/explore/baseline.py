@@ -31,6 +31,10 @@ _JOBS_PER_CORE: Final = 3
 _JOBS_MAX: Final = 8
 _REQUESTS_MAX: Final = 5
 """More requests to a dependency than this for each record come from polling, and not from the record."""
+_NO_RESTART: Final = (
+    "A clean run with a restart before the last input was not conclusive, so klamm restarts the application only if "
+    "output is missing."
+)
 
 
 class _StateIsShared(Exception):
@@ -75,15 +79,13 @@ def learn(options: Options, cancelled: threading.Event) -> tuple[Setup, Baseline
             "share a port or a directory: see $KLAMM_RUN_DIR."
         )
     rehearsal = repeats.rehearsal
-    if rehearsal is not None and rehearsal.is_right(expectation, behaviour.naming):
+    if rehearsal is not None and rehearsal.is_usable(expectation, behaviour.naming):
         behaviour = behaviour._replace(samples=rehearsal.samples)
         setup = setup._replace(behaviour=behaviour, part_count=ALL_PARTS)
         parts = rehearsal.parts(expectation, behaviour.naming)
     else:
         if _can_rehearse(options, first.run):
-            notes.append(
-                "A restart changes the result even without a fault, so a run gets one only if it lacks output."
-            )
+            notes.append(_NO_RESTART)
         setup = setup._replace(behaviour=behaviour, part_count=repeats.part_count)
         first_output = with_stable_names(second.first_output, second.run.names(behaviour.naming))
         parts = OutputParts(first=expectation.found_in(first_output))
@@ -97,8 +99,16 @@ def learn(options: Options, cancelled: threading.Event) -> tuple[Setup, Baseline
         has_state=first.has_state,
         requests_per_record=second.requests_per_record,
     )
-    observations = first.run.observations
-    return setup, Baseline(options, behaviour, expectation, abilities, notes, observations, repeats.jobs, parts)
+    return setup, Baseline(
+        options,
+        behaviour,
+        expectation,
+        abilities,
+        notes=notes,
+        observations=first.run.observations,
+        jobs=repeats.jobs,
+        parts=parts,
+    )
 
 
 def _first_run(options: Options, cancelled: threading.Event) -> tuple[Setup, _Result]:

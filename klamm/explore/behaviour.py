@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client.libraries import library_of
 from klamm.explore.history import requests_of
 from klamm.explore.names import Naming
+from klamm.explore.options import AUTO_COMMIT_S
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -88,6 +89,11 @@ class Behaviour(NamedTuple):
     def commits_promptly(self) -> bool:
         """Whether the application commits every record, so that lag measures progress. It may commit one too low."""
         return bool(self.committed) and self.resting_lag <= 1
+
+    @property
+    def commit_interval_s(self) -> float:
+        """An upper bound for the time between two automatic commits."""
+        return max(AUTO_COMMIT_S, 2 * self.commit_delay_s)
 
     def quiet_s(self, options: Options) -> float:
         """Return how long it must have been silent before klamm expects no more output."""

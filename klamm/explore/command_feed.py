@@ -121,6 +121,8 @@ class CommandFeed(Feed):
 
     @property
     def is_refused(self) -> bool:
+        if self.restarted_ms is not None:  # the last item is new, so it cannot be refused as a repetition
+            return bool(self.sender.pending)
         return len(self.sender.pending) > 1
 
     def doubts(self) -> Doubts:

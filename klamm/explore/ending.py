@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Final
 
-from klamm.explore.options import AUTO_COMMIT_S
-from klamm.explore.output_facts import output_facts, work_left
+from klamm.explore.output_facts import brought_by_restart, has_further_output, output_facts, work_left
 from klamm.explore.outputs import NO_DOUBTS, ROWS
 from klamm.explore.verdicts import Check, Help, Input, Phase, RunFacts, Verdict, WaitEnd, judge_halt
 from klamm.system import real_time
@@ -29,7 +28,7 @@ class OutputParts(NamedTuple):
     last: Collection[RecordId] = ()
 
 
-class Sighting(NamedTuple):
+class PhaseResult(NamedTuple):
     """A phase, with the details for explaining it. `difference` is from after the stop."""
 
     phase: Phase
@@ -39,6 +38,7 @@ class Sighting(NamedTuple):
     lagging: Sequence[tuple[str, int]] = ()
     last_output: Sequence[str] = ()
     """What the application had printed before the stop."""
+    newest_item: str = ""
     has_written_at_stop: bool = False
     check: Check = Check.NO_COMPLAINT
     check_output: Sequence[str] = ()
@@ -48,8 +48,8 @@ class Ended(NamedTuple):
     """A run that is over. Without a restart, `final` is `unaided`."""
 
     facts: RunFacts
-    unaided: Sighting
-    final: Sighting
+    unaided: PhaseResult
+    final: PhaseResult
     was_interrupted: bool = False
     """Whether the fault has stopped or killed the application, or has made it exit."""
 
@@ -71,7 +71,7 @@ class Ending:
         # A fault in the log can cause a crash loop before klamm has seen it strike. Any other fault cannot be to blame.
         is_to_blame = run.processes.is_crash_looping and self._fault.shifts_offsets
         if not has_struck and not is_to_blame:
-            nothing = Sighting(Phase(), self._difference())
+            nothing = PhaseResult(Phase(), self._difference())
             return Ended(RunFacts(has_struck=False), nothing, nothing)
         was_signalled = run.processes.was_signalled
         self._send_further_input()
@@ -91,7 +91,7 @@ class Ending:
         else:
             feed.write_last()
 
-    def _needs_restart(self, unaided: Sighting) -> bool:
+    def _needs_restart(self, unaided: PhaseResult) -> bool:
         run = self._run
         if not run.processes.can_restart or judge_halt(unaided.phase, self._facts(unaided, None)) is not None:
             return False
@@ -101,12 +101,16 @@ class Ending:
 
     # -- one phase --
 
-    def _wait_and_stop(self) -> Sighting:
+    def _wait_and_stop(self) -> PhaseResult:
         run = self._run
         observer = run.observer
-        phase = Phase(self._wait(), self._input(), observer.has_unread_input)
+        end = self._wait()
+        if self._needs_more_input_to_tell():
+            run.feed.write_last()
+            end = self._wait()
+        phase = Phase(end, self._input(), observer.has_unread_input)
         lagging = [(row["topic"], row["partition"]) for row in observer.positions if row["lag"]]
-        seen = Sighting(phase, self._difference(), observer.idle_s, lagging, run.processes.last_output())
+        seen = PhaseResult(phase, self._difference(), observer.idle_s, lagging, run.processes.last_output())
         if phase.end is WaitEnd.KEPT_CRASHING:
             return seen
         left_before_stop = self._work_left_in_topics()
@@ -114,7 +118,8 @@ class Ending:
         observer.look(is_final=True)
         difference = self._difference(run.read_outside_output(), run.feed.doubts())
         check, check_output = self._check()
-        lacks_output = check is Check.FAILED and not self._fault.adds_copies
+        is_due_to_a_copy = self._fault.adds_copies and observer.has_committed
+        lacks_output = check is Check.FAILED and not is_due_to_a_copy
         phase = phase._replace(
             has_committed=observer.has_committed, is_overdue=lacks_output or work_left(difference, self._fault) > 0
         )
@@ -122,9 +127,17 @@ class Ending:
             phase=phase,
             difference=difference,
             has_written_at_stop=self._work_left_in_topics() < left_before_stop,
+            newest_item=max((each.item for each in run.feed.attempts if not each.error), default=""),
             check=check,
             check_output=check_output,
         )
+
+    def _needs_more_input_to_tell(self) -> bool:
+        """Return whether input is unread although no topic lacks output. A restart could hide a hang then."""
+        run = self._run
+        if not run.feed.has_last_part or run.processes.is_crash_looping:
+            return False
+        return run.observer.has_unread_input and self._work_left_in_topics() == 0
 
     def _wait(self) -> WaitEnd:
         run = self._run
@@ -150,14 +163,14 @@ class Ending:
         usual_s = run.behaviour.quiet_s(run.options)
         are_topics_complete = self._work_left_in_topics() == 0
         sees_all_output = self._has_output and not run.options.has_outside_output
+        if self._fault.is_patient and (not sees_all_output or self._difference().outstanding):
+            return None
         if sees_all_output and are_topics_complete:
             if run.observer.has_committed:
                 return _LAST_WRITE_S
             if run.behaviour.commits_promptly and run.feed.has_last_part:
-                return max(usual_s, AUTO_COMMIT_S)  # a restart before its automatic commit would cause duplicates
+                return max(usual_s, run.behaviour.commit_interval_s)  # a restart before the commit causes duplicates
             return usual_s
-        if self._fault.is_patient:
-            return None
         if run.behaviour.commits_promptly:
             return usual_s if run.observer.has_committed else None
         if not self._has_output:  # only a crash can show, and a framework takes a few seconds to exit
@@ -195,24 +208,21 @@ class Ending:
     def _work_left_in_topics(self) -> int:
         return work_left(self._difference(), self._fault)
 
-    def _help(self, unaided: Sighting, restarted: Sighting | None) -> Help:
-        if restarted is not None and unaided.phase.is_overdue:
-            has_less_left = work_left(restarted.difference, self._fault) < work_left(unaided.difference, self._fault)
-            if has_less_left or not restarted.phase.is_overdue:
-                brought = unaided.difference.outstanding - restarted.difference.outstanding
-                if brought and brought.issubset(self._parts.first):
-                    return Help.RESTART_FOR_EARLIER_INPUT
+    def _help(self, unaided: PhaseResult, restarted: PhaseResult | None) -> Help:
+        if restarted is not None:
+            if brought := brought_by_restart(unaided.difference, restarted.difference):
+                is_further = has_further_output(brought, self._expectation, self._parts.first, unaided.newest_item)
+                return Help.RESTART_FOR_FURTHER_INPUT if is_further else Help.RESTART_FOR_EARLIER_INPUT
+            if unaided.phase.is_overdue and not restarted.phase.is_overdue:  # for example, by the user's check
                 return Help.RESTART_FOR_FURTHER_INPUT
         if unaided.has_written_at_stop and not self._run.behaviour.writes_at_stop:
             return Help.STOP
         return Help.NONE
 
-    def _facts(self, unaided: Sighting, restarted: Sighting | None) -> RunFacts:
+    def _facts(self, unaided: PhaseResult, restarted: PhaseResult | None) -> RunFacts:
         run = self._run
         final = restarted or unaided
         output = output_facts(final.difference, self._expectation, self._fault, run.observer.input_records())
-        # A check that fails after an added copy does not show whether the application has read too much or too little.
-        is_check_unclear = self._fault.adds_copies and final.check is not Check.NO_COMPLAINT
         return RunFacts(
             unaided=unaided.phase,
             restarted=None if restarted is None else restarted.phase,
@@ -221,7 +231,7 @@ class Ending:
             has_crashed=bool(run.processes.exits),
             was_blocked=run.blocked_s > 0,
             has_hung_call=bool(run.feed.hung_items),
-            can_see_output=self._has_output and not is_check_unclear,
+            can_see_output=self._has_output,
             can_restart=run.processes.can_restart,
             can_blame=run.processes.can_blame,
             ends_with_odd_record=run.feed.ends_with_odd_record,

@@ -71,7 +71,7 @@ class Feed:
 
     @property
     def is_refused(self) -> bool:
-        """Whether several items have failed."""
+        """Whether the application fails items that it has no reason to refuse."""
         return False
 
     def doubts(self) -> Doubts:

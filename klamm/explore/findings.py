@@ -174,7 +174,7 @@ class Explanation:
         return f"The application wrote {what} after a newer record with the same key."
 
     def _blocking(self) -> str:
-        return f"The application was still waiting after {self._run.blocked_s:g} s, when klamm cut the connection."
+        return f"The application kept that connection open for {self._run.blocked_s:g} s, until klamm cut it."
 
     def _unknown_output(self) -> str:
         if self._ended.facts.output.may_be_merged:

@@ -29,8 +29,13 @@ class Origins:
         return self._partition_count <= 1 or len(self._partitions_by_key.get(repr(key), ())) == 1
 
     def is_named_by_each(self, records: Sequence[DecodedRecord], unique: set[Word]) -> bool:
-        """Return whether each record has one of the `unique` words from the input, such as an order id."""
-        ids = {(field, text) for field, text in unique if text in self._texts}
+        """Return whether each record has a `unique` word from the input, such as an order id in `INV-101`.
+
+        The rows of an outbox are unknown, so they count as named.
+        """
+        if not self._texts:
+            return True
+        ids = {(field, text) for field, text in unique if self._texts.intersection([text, *_LAST_NUMBER.findall(text)])}
         return all(words_of(each) & ids for each in records)
 
     def without_offsets(self, significant: set[Word], records: Sequence[DecodedRecord]) -> set[Word]:

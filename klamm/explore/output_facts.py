@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from klamm.explore.dead_letters import are_all_kept
-from klamm.explore.verdicts import OutputFacts
+from klamm.explore.outputs import RecordId, id_of
+from klamm.explore.verdicts import Addition, OutputFacts
 
 if TYPE_CHECKING:
     from klamm.explore.faults import Fault
@@ -26,12 +27,32 @@ def shortage(difference: Difference, fault: Fault) -> int:
     unknown = difference.unknown
     by_topic = Counter(each.topic for each in missing) - Counter(each.topic for each in unknown)
     overall = len(missing) - max(len(unknown) - fault.odd_records, 0)
+    if fault.addition is Addition.ALTERED_COPY:  # its output goes to the usual topics, and stands for nothing
+        return max(overall, 0)
     return max(min(by_topic.total(), overall, len(missing) - difference.reworded), 0)
 
 
 def work_left(difference: Difference, fault: Fault) -> int:
     """Count the records and totals that further work could still put right."""
     return shortage(difference, fault) + len(difference.wrong_values("low", "other"))
+
+
+def brought_by_restart(before: Difference, after: Difference) -> list[DecodedRecord]:
+    """Return the expected records that were overdue before the restart, and are there after it."""
+    still_outstanding = after.outstanding
+    if len(still_outstanding) >= len(before.outstanding):  # among equal records, another one now counts as missing
+        return []
+    overdue = before.missing + [each.expected for each in before.wrong]
+    return [each for each in overdue if id_of(each) not in still_outstanding]
+
+
+def has_further_output(
+    records: Sequence[DecodedRecord], expectation: Expectation, of_first_part: Collection[RecordId], newest_item: str
+) -> bool:
+    """Return whether one of the expected records belongs to input that was sent after the fault."""
+    if items := {item for each in records for item in expectation.items_in(each)}:
+        return newest_item in items
+    return any(id_of(each) not in of_first_part for each in records)
 
 
 def lacks_only_intermediate_values(difference: Difference, expectation: Expectation) -> bool:
@@ -51,12 +72,13 @@ def output_facts(
     has_high_total = any(
         not fault.shifts_offsets or expectation.may_merge(each.actual.topic) for each in difference.wrong_values("high")
     )
-    is_for_odd_records = fault.odd_records > 0 and missing == 0
+    is_for_odd_records = fault.odd_records > 0 and not difference.outstanding
     is_replaced = unknown > 0 and not is_for_odd_records and not has_new_topic
-    are_events = any(map(expectation.names_its_input, difference.missing))
+    may_be_overwritten = fault.addition is Addition.ALTERED_COPY and bool(difference.wrong)
+    may_be_totals = all(each.topic in expectation.possible_totals for each in difference.missing)
     return OutputFacts(
         addition=fault.addition,
-        may_be_merged=lacks_only_intermediate_values(difference, expectation) and not are_events,
+        may_be_merged=lacks_only_intermediate_values(difference, expectation) and may_be_totals,
         is_reordered=bool(difference.overtaken) and fault.keeps_input_order,
         is_short=shortage(difference, fault) > 0 or bool(difference.wrong_values("low")),
         has_repeats=has_high_total or bool(difference.repeated),
@@ -64,5 +86,5 @@ def output_facts(
         has_wrong_value=bool(difference.wrong_values("other")),
         is_diverted=is_diverted,
         lacks_dead_letters=is_diverted and missing > 0 and not are_all_kept(difference, expectation, inputs),
-        has_other_records=is_replaced or bool(difference.unjudged),
+        has_other_records=is_replaced or may_be_overwritten or bool(difference.unjudged),
     )

@@ -51,7 +51,7 @@ class RecordId(NamedTuple):
     offset: int
 
 
-def _id_of(record: DecodedRecord) -> RecordId:
+def id_of(record: DecodedRecord) -> RecordId:
     return RecordId(record.topic, record.partition, record.offset)
 
 
@@ -89,12 +89,12 @@ class Difference(NamedTuple):
     @property
     def outstanding(self) -> set[RecordId]:
         """The expected records that are missing, or that are not the last of their key as they should be."""
-        return {_id_of(each) for each in self.missing} | {_id_of(each.expected) for each in self.wrong}
+        return {id_of(each) for each in self.missing} | {id_of(each.expected) for each in self.wrong}
 
     def without(self, not_due: Collection[RecordId]) -> Difference:
         return self._replace(
-            missing=[each for each in self.missing if _id_of(each) not in not_due],
-            wrong=[each for each in self.wrong if _id_of(each.expected) not in not_due],
+            missing=[each for each in self.missing if id_of(each) not in not_due],
+            wrong=[each for each in self.wrong if id_of(each.expected) not in not_due],
         )
 
 
@@ -139,7 +139,8 @@ class Expectation:
         """The stable words that only one record has, by topic."""
         self._records: dict[str, dict[_Signature, list[DecodedRecord]]] = {}
         self._orders: dict[str, KeyOrder] = {}
-        self._name_their_input = set(self._by_items)
+        self.possible_totals: set[str] = set()
+        """The topics in which a number grows within a key, and whose records do not identify their input."""
         for name in self.topics:
             if name not in self.merged:
                 self._learn(name, runs[name])
@@ -155,8 +156,10 @@ class Expectation:
             self._significant[name] = set()
         self._records[name] = self._grouped(name, runs[0])
         self._orders[name] = KeyOrder(runs, partial(self._signature, name), self._origins.has_one_source)
-        if self._origins.is_named_by_each(runs[0], self._unique[name]):
-            self._name_their_input.add(name)
+        grows = name in self._last_values and self._last_values[name].has_growing_number
+        are_events = name in self._by_items or self._origins.is_named_by_each(runs[0], self._unique[name])
+        if grows and not are_events:
+            self.possible_totals.add(name)
 
     @property
     def ordered(self) -> list[str]:
@@ -167,10 +170,6 @@ class Expectation:
         """Return whether an expected record may be a total that a later record of its key replaces."""
         values = self._last_values.get(record.topic)
         return values is not None and record.topic not in self._events and values.is_intermediate_number(record)
-
-    def names_its_input(self, record: DecodedRecord) -> bool:
-        """Return whether each record in this record's topic identifies an input, as events do and totals do not."""
-        return record.topic in self._name_their_input
 
     @property
     def count(self) -> int:

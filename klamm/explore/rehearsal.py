@@ -17,7 +17,7 @@ from klamm.explore.command_feed import ALL_PARTS
 from klamm.explore.command_run import CommandRun, Setup, new_run
 from klamm.explore.ending import OutputParts
 from klamm.explore.items import item_numbers
-from klamm.explore.options import AUTO_COMMIT_S, ExploreError
+from klamm.explore.options import ExploreError
 from klamm.explore.outputs import ROWS, Expectation, Output, record_count
 from klamm.tuples import NamedTuple
 
@@ -33,8 +33,12 @@ class Rehearsal(NamedTuple):
     after_later: Output
     samples: Mapping[str, Mapping[str, Any]]
 
-    def is_right(self, expectation: Expectation, naming: Naming) -> bool:
-        return expectation.compare(with_stable_names(self.run.output, self.run.names(naming))).is_empty
+    def is_usable(self, expectation: Expectation, naming: Naming) -> bool:
+        """Return whether the output is right, and the later part causes output whose absence would show a hang."""
+        output = with_stable_names(self.run.output, self.run.names(naming))
+        parts = self.parts(expectation, naming)
+        of_later_part = expectation.found_in(output).difference(parts.first, parts.last)
+        return expectation.compare(output).is_empty and bool(of_later_part)
 
     def parts(self, expectation: Expectation, naming: Naming) -> OutputParts:
         names = self.run.names(naming)
@@ -60,7 +64,9 @@ def _rehearse(run: CommandRun, first: CleanRun) -> Rehearsal | None:
     after_first = observer.output
     run.feed.write_later()
     run.until(lambda: run.is_settled() and _has_all_due_output(run, first))
-    if run.behaviour.commits_promptly and not run.until(lambda: observer.has_committed, AUTO_COMMIT_S):
+    if run.behaviour.commits_promptly and not run.until(
+        lambda: observer.has_committed, run.behaviour.commit_interval_s
+    ):
         return None
     count_before_stop = record_count(observer.output)
     run.processes.stop()

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from klamm.explore import faults
 from klamm.explore.ending import Ending, OutputParts
+from klamm.explore.faults.fault import is_added_in_0_4
 from klamm.explore.findings import Explanation, Outcome
 from klamm.explore.gaps import Gap, gaps_of_clean_runs
 from klamm.explore.options import ExploreError, Options
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
     from klamm.explore.run import Run
     from klamm.observations.facts import Observation
 
+_SELF_EVIDENT: Final = (Verdict.REORDERED, Verdict.BLOCKED)
+"""The findings that klamm has seen directly, so that they need no second run."""
 OnProgress = Callable[[int, int], None]
 """Gets the number of faults that are done, and their total."""
 
@@ -119,7 +122,9 @@ class Search:
                 with self._changed:
                     self._outcomes[task.place] = outcome
                     if outcome.verdict in FAILURES:
-                        self._failed.update(filter(None, (fault.name, fault.base)))
+                        self._failed.add(fault.name)
+                        if fault.base and not is_added_in_0_4(fault.name):  # that would leave new gaps
+                            self._failed.add(fault.base)
             finally:
                 with self._changed:
                     self._running.remove(fault.name)
@@ -152,11 +157,13 @@ class Search:
     def _try(self, fault: faults.Fault) -> Outcome:
         """Make a run, and repeat it if it has a finding. A verdict that does not come again is no finding."""
         first = self._conclusive(fault)
-        if self.is_replay or first.verdict not in FINDINGS:
+        if self.is_replay or first.verdict not in FINDINGS or first.verdict in _SELF_EVIDENT:
             return first
         second = self._conclusive(fault)
         if second.verdict == first.verdict:
-            return first._replace(also=[each for each in first.also if each in second.also])
+            return first
+        if second.verdict in _SELF_EVIDENT and first.verdict in second.also:
+            return second
         effect = f"The first run's verdict was {first.verdict}, and the second's {second.verdict}."
         return first._replace(verdict=Verdict.UNCONFIRMED, effect=effect, advice="")
 
@@ -213,9 +220,16 @@ class Search:
             yield Gap(outcome.fault, outcome.effect, remedy)
 
     def _topics_without_faults(self) -> Iterator[Gap]:
-        for topic in sorted({topic for each in self.outcomes for topic in each.new_topics}):
-            reason = "The application writes this topic only after a fault, so no fault has aimed at it."
-            yield Gap(f"topic:{topic}", reason, "Add an input record that leads there, such as an invalid one.")
+        subjects: dict[str, str] = {}
+        for outcome in self.outcomes:
+            for topic in outcome.new_topics:
+                if is_added_in_0_4(outcome.fault):
+                    subjects.setdefault(topic, outcome.fault)
+                else:
+                    subjects[topic] = f"topic:{topic}"
+        for topic, subject in sorted(subjects.items()):
+            reason = f"The application writes {topic} only after a fault, so no fault has aimed at it."
+            yield Gap(subject, reason, "Add an input record that leads there, such as an invalid one.")
         done = {each.fault for each in self.outcomes}
         left_out = (each for each in self.plan.deeper if not each.moment and each.name not in done)
         for topic in dict.fromkeys(each.target for each in left_out if each.base not in self._failed):

@@ -122,10 +122,15 @@ def _gaps(search: Search, policy: Policy, findings: Sequence[FindingJson]) -> It
     if is_order_of_interest and not expectation.ordered:
         reason = "No key of the output has two distinct records from one source, so klamm cannot judge their order."
         gaps.append(Gap(ORDER, reason, "Use a key twice in the input, and keep it in the output."))
+    # A run without a clear verdict can still have a lesser finding for which the user wants to fail.
+    failed = set()
+    for run in search.outcomes:
+        if any(policy.fails_for(each) and not policy.accepts(each, run.fault) for each in run.also):
+            failed.add(run.fault)
     for subject, reason, remedy in gaps:
         # Whoever accepts a loss also accepts a doubt about it.
         is_accepted = subject in skipped or policy.accepts(UNTESTED, subject) or policy.accepts(Verdict.LOST, subject)
-        is_failure = policy.fails_for_gap(subject) and not is_accepted
+        is_failure = (subject in failed or policy.fails_for_gap(subject)) and not is_accepted
         yield GapJson(subject=subject, reason=reason, remedy=remedy, is_accepted=is_accepted, is_failure=is_failure)
 
 

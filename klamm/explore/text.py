@@ -41,11 +41,12 @@ def _runs_with_timelines(summary: Summary) -> Iterator[str]:
 
 
 def _failures(findings: Sequence[FindingJson]) -> Iterator[str]:
-    """Explain only the first of the findings that have the same verdict, topics and advice."""
+    """Explain only the first of the findings that have the same verdict, topics, advice and, if stuck, error."""
     groups: dict[tuple[str, ...], list[FindingJson]] = {}
     for finding in findings:
         topics = sorted({record["topic"] for record in finding["records"]})
-        groups.setdefault((finding["verdict"], finding["advice"], *topics), []).append(finding)
+        error = _last_error(finding) if finding["verdict"] == Verdict.STUCK else []
+        groups.setdefault((finding["verdict"], finding["advice"], *topics, *error), []).append(finding)
     for first, *others in groups.values():
         yield from ["", *_explanation(first)]
         if others:

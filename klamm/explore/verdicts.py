@@ -3,7 +3,8 @@
 `ending.py` collects the facts. After the fault, a run has up to two phases:
 
 1. The *unaided* phase. klamm sends further input, waits, notes what it sees, and only then stops the application.
-2. The *restarted* phase. klamm starts the application again, sends the last input, waits, and stops it.
+2. The *restarted* phase. klamm starts the application again, sends the last input, waits, and stops it. It is left
+   out if the application has halted, or if no input is left and no output is overdue.
 
 Output is *overdue* if its input has been sent and the clean runs have it, but this run does not.
 """
@@ -89,7 +90,7 @@ class Input(Enum):
     INCOMPLETE = auto()
     """One item is not acknowledged, or a test has not written all its input."""
     REFUSED = auto()
-    """The application keeps failing several items. It may be right to refuse a single one, as a repetition."""
+    """The application keeps failing several items, or the last one. It may rightly refuse a repeated item."""
 
 
 class Phase(NamedTuple):
@@ -112,6 +113,7 @@ class Help(Enum):
     RESTART_FOR_EARLIER_INPUT = auto()
     """The further input has come out unaided, but some earlier input only after the restart."""
     RESTART_FOR_FURTHER_INPUT = auto()
+    """Input that was sent after the fault has come out only after the restart."""
 
 
 class Check(Enum):
@@ -140,7 +142,10 @@ class OutputFacts(NamedTuple):
     is_short: bool = False
     """Whether a total is too low, or records are missing and no others stand in their place."""
     may_be_merged: bool = False
-    """Whether all missing records may be intermediate totals, of keys whose last total is right."""
+    """Whether all missing records may be intermediate totals, of keys whose last total is right.
+
+    This is False if the records identify their input, or with `--totals` or `--events`.
+    """
     has_repeats: bool = False
     """Whether a record is repeated, or a total is too high."""
     has_surplus: bool = False
@@ -165,7 +170,7 @@ class RunFacts(NamedTuple):
     help: Help = Help.NONE
     output: OutputFacts = OutputFacts()
     has_crashed: bool = False
-    """Whether the application has exited by itself. klamm has then started it again, as an orchestrator would."""
+    """Whether the application has exited unasked, other than at a job's normal end. klamm has started it again."""
     was_blocked: bool = False
     """Whether the application has waited for a silent dependency for all of `--patience`."""
     has_hung_call: bool = False

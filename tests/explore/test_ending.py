@@ -42,4 +42,4 @@ def test_a_wrong_order_is_reported_and_input_follows_the_restart(tmp_path):
 def test_an_application_that_repeats_its_output_at_any_start_is_not_restarted(tmp_path):
     status, found = explore(tmp_path, "retries and forgets", "--exactly-once")
     assert (status, found["runs"][0]["verdict"]) == (0, "passed")
-    assert "A restart changes the result" in found["notes"][0]
+    assert "only if output is missing" in found["notes"][0]

@@ -2,6 +2,8 @@
 
 import pytest
 
+from klamm.explore.faults import Fault
+from klamm.explore.output_facts import brought_by_restart, has_further_output, work_left
 from klamm.explore.outputs import Doubts, Expectation
 from tests.explore.examples import record, verdict
 
@@ -63,3 +65,33 @@ def test_an_offset_from_the_input_does_not_count(form):
 )
 def test_the_user_says_whether_intermediate_values_count(declared, totals, expected):
     assert verdict(Expectation([written(2, 4, 6)] * 2, inputs=ORDERS, **declared), written(*totals)) == expected
+
+
+@pytest.mark.parametrize("inputs", [ORDERS, []], ids=["an id within a word", "an outbox"])
+def test_events_with_a_growing_number_are_no_totals(inputs):
+    invoices = [{"invoice": f"INV-{number}", "cents": 9 * number} for number in (101, 102, 103)]
+    assert verdict(Expectation([written(*invoices)] * 2, inputs=inputs), written(*invoices[1:])) == "lost"
+
+
+def test_the_output_for_an_altered_copy_stands_for_no_missing_record():
+    difference = Expectation([written(101, 102)] * 2).compare(written(101, "zzz"))
+    assert work_left(difference, Fault("odd-field", "", "", None, odd_records=2)) == 1
+
+
+def test_an_altered_copy_may_restore_an_earlier_value():
+    expectation = Expectation([written(2, 4, 6)] * 2, totals=["invoices"])
+    assert verdict(expectation, written(2), "odd-field", odd_records=2) == "unknown"
+
+
+def test_the_restart_has_brought_a_row_although_a_stale_one_stood_in_its_place():
+    expectation = Expectation([written("ann 4", "max 5", key=None)] * 2)
+    before = expectation.compare(written("ann 1", "max 5", key=None))
+    after = expectation.compare(written("ann 4", "max 5", key=None))
+    assert [each.value for each in brought_by_restart(before, after)] == ["ann 4"]
+    assert brought_by_restart(before, before) == []
+
+
+def test_a_late_row_is_further_output_only_if_no_newer_item_has_come_out():
+    items = ["900001", "900002"]
+    expectation = Expectation([written(*items)] * 2, items)
+    assert [has_further_output([record(item)], expectation, (), "900002") for item in items] == [False, True]

@@ -181,9 +181,8 @@ def fence_members(run: Run) -> bool:
             rules.append(run.rules.add("error", api=joins[group], group=group, error="FENCED_MEMBER_EPOCH"))
     run.until(lambda: all(each.is_hit for each in rules))
     run.sleep(_STOPPING_S)
-    run.processes.expel(
-        spared=_stable_groups(run)
-    )  # a client that has joined with a new id would wait for its old session
+    # A client that has joined with a new id would wait for its old session.
+    run.processes.expel(spared=_stable_groups(run))
     run.until(lambda: _stable_groups(run).keys() >= stable)
     return any(each.is_hit for each in rules)
 

@@ -58,16 +58,20 @@ class Kind(StrEnum):
     OFFSET_OUT_OF_RANGE = "offset-out-of-range"
 
 
-ADDED_IN_0_4: Final = (
+_ADDED_IN_0_4: Final = (
     Kind.REFUSED_PARTITION,
     Kind.REFUSED_FETCH,
     Kind.NO_LEADER,
     Kind.STOP_WITHOUT_LEADER,
     Kind.ODD_FIELD,
 )
-"""Earlier accept files cannot list the gaps of these faults, so `--strict` lets them pass."""
 ABORTS: Final = (Kind.ABORTED_RECORD, Kind.REPEATED_ABORTS, Kind.LONE_ABORT)
 OFFSET_GAPS: Final = (Kind.MARKERS_AND_GAPS, Kind.LONE_MARKERS, Kind.COMPACTED_BATCH)
+
+
+def is_added_in_0_4(name: str) -> bool:
+    """Return whether a fault is too new for earlier accept files to list its gaps, so that `--strict` allows them."""
+    return name.partition(":")[0] in _ADDED_IN_0_4
 
 
 class Obstacle(NamedTuple):
