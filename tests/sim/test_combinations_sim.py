@@ -7,6 +7,7 @@ from unittest import mock
 import pytest
 
 from klamm.coordinators.groups.share_groups import ShareGroups
+from klamm.kproto import records
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.runtime.reply import Reply
 from klamm.server.node import Node
@@ -252,3 +253,28 @@ def test_deleting_share_offsets_includes_what_an_interrupted_deletion_has_left()
         assert [row.start_offset for row in response.groups[0].topics[0].partitions] == [-1, -1]
 
     Scenario(steps, "1").run()
+
+
+@pytest.mark.parametrize("batches", [[2], [2, 2]], ids=["ends at the start", "ends beyond it"])
+def test_a_former_leader_catches_up_although_its_extra_records_are_below_the_log_start(batches):
+    async def steps(world):
+        partition = await world.create()
+        await world.control("move", topic="t", to=4)
+        await world.control("produce", topic="t", value="shared")
+        await world.settle()
+        log = world.machines[4].node.log_dirs.get("t", 0)
+        world.machines[4].freeze()
+        for count in batches:
+            batch = bytearray(records.build_plain_batch([(b"", b"only on n4")] * count, world.cluster.time_ms, 0, None))
+            records.set_offset_and_epoch(batch, log.next_offset, log.epochs.latest_epoch)
+            log.append_as_follower(batch)
+        world.machines[4].kill()
+        await until(lambda: world.state(partition).leader != 4)
+        await world.control("produce", topic="t", values=["a", "b", "c", "d"])
+        await world.control("delete_records", topic="t", before=3)
+        world.machines[4].start()
+        await world.settle()
+        await world.control("move", topic="t", to=4)
+        assert await world.values() == [b"c", b"d"]
+
+    Scenario(steps).run()

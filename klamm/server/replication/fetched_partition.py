@@ -9,8 +9,9 @@ import logging
 from typing import TYPE_CHECKING
 
 from klamm import native
+from klamm.kproto import records
 from klamm.kproto.messages.fetch import FetchResponse
-from klamm.log.disk.disk import RealFile
+from klamm.log.disk.disk import Buffer, RealFile
 from klamm.server.replication import following
 from klamm.server.replication.following import State
 
@@ -85,10 +86,23 @@ class FetchedPartition:
     def append(self, data: Data) -> Reply[None] | None:
         """Append the records of a Fetch response. Return a reply for the write if it is still in progress, or None."""
         assert self.sent is not None and data.records
+        if data.log_start_offset == self.state.fetch_offset:
+            self._drop_if_overlapping(data.records)
         if native.IS_ON and native.c.append_fetched(self.partition.log, data.records, self.sent[0], RealFile):
             return None
         appended = self.partition.log.append_as_follower(data.records, self.sent[0])
         return None if appended is None else appended.written
+
+    def _drop_if_overlapping(self, batches: Buffer) -> None:
+        """Empty a log that ends at the leader's start offset, if that offset is inside the leader's first batch.
+
+        The logs differ then. The leader cannot report that, because it has forgotten the epochs of deleted records.
+        """
+        plog = self.partition.log
+        first = next(records.batches(batches), None)
+        has_records = plog.log_start_offset < plog.log_end_offset
+        if has_records and first is not None and first.base_offset < plog.log_end_offset:
+            plog.truncate_fully(plog.log_end_offset, wait=False)
 
     def appended(self, data: Data) -> bool:
         """Advance the fetch position, and adopt the leader's offsets from `data`.
@@ -105,7 +119,7 @@ class FetchedPartition:
             self.failures = 0
         return self.position != self.sent
 
-    def truncate(self, diverging: Data.EpochEndOffset) -> None:
+    def truncate(self, diverging: Data.EpochEndOffset, leader_start: int) -> None:
         """Remove the records that the leader does not have. `diverging` says where the two logs diverge."""
         plog = self.partition.log
         cut = following.truncation(plog, diverging.epoch, diverging.end_offset, self.state.fetch_offset)
@@ -119,7 +133,11 @@ class FetchedPartition:
             )
         else:
             log.info("truncated %s-%d to offset %d", plog.topic, plog.partition, cut.offset)
-        plog.truncate_to(cut.offset, wait=False)
+        if cut.offset == leader_start:
+            # The logs may diverge even earlier, where the leader has deleted its records and their epochs.
+            plog.truncate_fully(cut.offset, wait=False)
+        else:
+            plog.truncate_to(cut.offset, wait=False)
         self._resume()
 
     def restart(self, leader_start: int, leader_end: int) -> None:

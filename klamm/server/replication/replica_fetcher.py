@@ -273,7 +273,7 @@ class ReplicaFetcher:
             self._apply_error(fetched, data.error_code)
             return
         if data.diverging_epoch.epoch >= 0 or data.diverging_epoch.end_offset >= 0:
-            fetched.truncate(data.diverging_epoch)
+            fetched.truncate(data.diverging_epoch, data.log_start_offset)
             self._changed[fetched.key] = fetched
             return
         written: Reply[None] | None = None
