@@ -74,11 +74,14 @@ class ControllerWait:
 
         Responses that have nothing left to wait for are sent.
         """
+        settled = []
         for waiting in list(self._waiting):
             waiting.missing = {name for name in waiting.missing if not is_settled(name)}
             if not waiting.missing:
                 del self._waiting[waiting]
-                waiting.finish()
+                settled.append(waiting)
+        for waiting in settled:  # only now, because a response can ask the controller, and so call this method again
+            waiting.finish()
 
     def set_available(self, is_available: bool) -> None:
         """Record whether the controller answered the last request."""

@@ -23,7 +23,7 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scheduler
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.handlers import find_coordinator, init_producer_id, metadata
-from klamm.server.network.controller_wait import WAIT_MS
+from klamm.server.network.controller_wait import WAIT_MS, ControllerWait
 from klamm.server.producer_ids import ProducerIds
 from klamm.server.topic_creation import TopicCreation
 from tests.clock import FakeClock
@@ -191,3 +191,17 @@ def test_the_next_block_is_allocated_early(harness: ControllerWaitHarness) -> No
             harness.respond()
     assert len(set(ids)) == 2501
     assert -1 not in ids
+
+
+def test_a_response_may_ask_a_controller_that_responds_at_once():
+    wait = ControllerWait(ControllerWaitHarness())
+    results = []
+
+    def ask_again():
+        wait.settle(lambda _: True)
+        return "first"
+
+    wait.respond(["block"], ask_again).then(results.append)
+    wait.respond(["block"], lambda: "second").then(results.append)
+    wait.settle(lambda _: True)
+    assert results == ["first", "second"]
