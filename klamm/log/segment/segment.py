@@ -258,7 +258,10 @@ class LogSegment(SegmentFile):
                 raise CorruptIndex(f"the time index ends with timestamp {timestamp}, but a batch has {header[8]}")
             is_found = is_found or (header[8] == timestamp and header[0] <= offset < next_offset)
         if last_start - position > 4 * self.index_interval_bytes + 2 * largest:
-            raise CorruptIndex(f"the index has no entry after byte {position}")
+            # This need not be damage: as in Kafka, each restart begins a new index interval.
+            _logger.info("%s: the index has no entry after byte %d; rebuilding its indexes", self.path, position)
+            self.rebuild_indexes()
+            return
         self._end = self.size, next_offset, end
         if not is_found and not self._has_timestamp(timestamp, offset):
             raise CorruptIndex(f"the time index ends with timestamp {timestamp}, which offset {offset} does not have")
