@@ -124,7 +124,9 @@ class Worker:
         if before is None or after is None:
             raise RetriableFailure(f"n{node_id} may have meant another incarnation of {partition}")
         is_current = after.leader == node_id and after.leader_epoch == before.leader_epoch
-        if is_read and not is_current:
+        # Like Kafka, a broker omits the groups and transactions in a failed directory from its listings.
+        is_offline = message[0] in ("ListGroups", "ListTransactions") and world.cluster.machines[node_id].is_disk_failed
+        if is_read and (is_offline or not is_current):
             raise RetriableFailure(f"n{node_id} was not the current leader of {partition}")
         return response
 

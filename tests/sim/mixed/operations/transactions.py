@@ -227,6 +227,7 @@ async def describe_producers(worker, partition):
         return
     for row in response.topics[0].partitions[0].active_producers:
         if row.current_txn_start_offset >= 0:
+            await abort_all(worker)  # a listing misses a transaction whose coordinator moves meanwhile
             raise RetriableFailure(f"a transaction hangs in {partition}: {row}")
     end = (await list_offset(worker, partition, LATEST)).offset
     if (await list_offset(worker, partition, LATEST, 1)).offset < end:
