@@ -101,7 +101,10 @@ async def _acknowledge(worker, partition, member, acquired, began):
     kind = worker.draw.choice((_ACCEPT, _ACCEPT, _ACCEPT, _RELEASE, _REJECT))
     rows = [{"first_offset": each[0], "last_offset": each[-1], "acknowledge_types": [kind]} for each in acquired]
     message = request("ShareAcknowledge", share_session_epoch=1, topics=_topics(partition, rows), **member)
-    await worker.ask_leader(partition, message, refusals=["INVALID_RECORD_STATE"], transient=_UNINITIALIZED)
+    refusals = ["INVALID_RECORD_STATE"]
+    if worker.model.may_have_changed(_offset_key(READING, partition), since=0):
+        refusals.append("INVALID_REQUEST")  # as in Kafka, a leader forgets all acquisitions once it notices new offsets
+    await worker.ask_leader(partition, message, refusals=refusals, transient=_UNINITIALIZED)
     worker.note("acknowledges", partition, acquired, "with type", kind)
     if kind != _RELEASE:
         ticks = began, worker.model.tick()
