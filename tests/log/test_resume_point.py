@@ -165,3 +165,11 @@ def test_each_batch_in_flight_is_a_duplicate_after_a_clean_restart(harness: LogH
     assert append_five(log) == [False] * 5
     dirs.close()
     assert append_five(start(harness)[1]) == [True] * 5
+
+
+def test_many_restarts_with_few_writes_cause_no_warning(harness: LogHarness, caplog) -> None:
+    for _ in range(40):
+        dirs, log = start(harness)
+        harness.append(log, harness.batch())
+        dirs.close()
+    assert [each.getMessage() for each in caplog.records if each.levelname == "WARNING"] == []

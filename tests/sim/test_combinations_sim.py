@@ -1,6 +1,7 @@
 """Scenarios for faults that the mixed workload has found. A seed would lose its history with any change to klamm."""
 
 import asyncio
+import errno
 from functools import partial
 from unittest import mock
 
@@ -11,8 +12,10 @@ from klamm.kproto import records
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.runtime.reply import Reply
 from klamm.server.node import Node
+from klamm.server.shares import share_records
+from tests.sim.clients.client import RetriableFailure
 from tests.sim.faults.restarts import until
-from tests.sim.mixed.operations import offsets, placement, settings
+from tests.sim.mixed.operations import offsets, placement, settings, shares
 from tests.sim.mixed.operations.table import all_partitions
 from tests.sim.mixed.worker import OFFSETS, request
 from tests.sim.mixed.world import MixedWorld
@@ -278,3 +281,20 @@ def test_a_former_leader_catches_up_although_its_extra_records_are_below_the_log
         assert await world.values() == [b"c", b"d"]
 
     Scenario(steps).run()
+
+
+@scenario
+async def test_a_share_fetch_takes_a_failed_directory_offline(world):
+    partition = await world.create()
+    await world.control("move", topic="t", to=4)
+    await world.insist(world.judge, partial(shares.consume_to_the_end, world.judge, partition))
+    await world.control("produce", topic="t", value="second")
+    log = world.machines[4].node.log_dirs.get("t", 0)
+    with (
+        mock.patch.object(share_records, "_segment_end", side_effect=OSError(errno.EIO, "Input/output error")),
+        mock.patch.object(log.log_dir, "on_failure"),
+        pytest.raises(RetriableFailure, match="KAFKA_STORAGE_ERROR"),
+    ):
+        await shares.consume(world.judge, partition)
+    assert log.log_dir.failure.errno == errno.EIO
+    log.log_dir.failure = None

@@ -271,6 +271,8 @@ class _FollowerFetch:
             return self._read_log(partition, cached, left, is_first, is_arrival)
         except KafkaError as error:
             return unreadable(cached.index, error.code)
+        except OSError as error:
+            return unreadable(cached.index, partition.log.log_dir.fail(error).code)
         except Exception:
             # As in Kafka, the follower still gets the other partitions, and retries this one after a backoff.
             log.exception("could not read %s-%d for broker %d", partition.topic, cached.index, self._session.replica_id)

@@ -183,12 +183,21 @@ class SharePartition:
         none.
         """
         offsets = self._next_offsets(self._settings())
-        if offsets and is_counted:
+        if not offsets or not is_counted:
+            return bool(offsets)
+        try:
             return readable_bytes(self.partition.log, offsets)
-        return bool(offsets)
+        except OSError as error:
+            raise self.partition.log.log_dir.fail(error) from error
 
     def fetch(self, member: str, portion: PartitionFetchLimits) -> Fetched | None:
         """Acquire the next records for a member. Raises KafkaError."""
+        try:
+            return self._fetch(member, portion)
+        except OSError as error:
+            raise self.partition.log.log_dir.fail(error) from error
+
+    def _fetch(self, member: str, portion: PartitionFetchLimits) -> Fetched | None:
         assert self._delivery is not None
         delivery, settings = self._delivery, self._settings()
         limits = AcquireLimits(
