@@ -244,3 +244,15 @@ async def test_a_removed_member_leaves_no_deadline_behind(harness: ConsumerHarne
     assert len(group.must_join) == 1
     classic.member.leave()
     assert not group.must_join
+
+
+async def test_a_classic_member_has_only_partitions_that_no_longer_exist() -> None:
+    harness = ConsumerHarness(t=3)
+    clients = [ClassicClient(harness), ClassicClient(harness)]
+    classic_group(harness, *clients)
+    new = harness.consumer("new").join()
+    for _ in range(4):
+        for client in clients:
+            client.beat()
+        assert new.beat() == 0
+    assert sorted(clients[0].owned + clients[1].owned + new.owned["t"]) == [0, 1, 2]

@@ -45,6 +45,8 @@ def compute_targets(
     order = member_order(list(members), added)
     members[member.member_id] = member
     topic_ids: dict[frozenset[str], Set[bytes]] = {}
+    by_id = topics.image.topics.by_id
+    counts: dict[bytes, int] = {}
     specs = {}
     for member_id in order:
         subscribed = members[member_id]
@@ -52,9 +54,9 @@ def compute_targets(
         ids = topic_ids.get(names)
         if ids is None:
             ids = topic_ids[names] = topics.ids(name_order(names)).keys()
-        specs[member_id] = MemberSpec(ids, targets.get(member_id, NO_PARTITIONS), subscribed.instance_id)
-    by_id = topics.image.topics.by_id
-    counts = {topic_id: len(by_id[topic_id].partitions) for ids in topic_ids.values() for topic_id in ids}
+            counts.update((topic_id, len(by_id[topic_id].partitions)) for topic_id in ids)
+        target = _existing_partitions(targets.get(member_id, NO_PARTITIONS), counts)
+        specs[member_id] = MemberSpec(ids, target, subscribed.instance_id)
     assignments = ASSIGNORS[assignor](GroupSpec(specs, counts, subscriptions.is_homogeneous))
     changed = {}
     for member_id in order:
@@ -62,3 +64,17 @@ def compute_targets(
         if new is not old and new != old:
             changed[member_id] = new
     return NewTargets(changed, assignments.get(member.member_id, {}))
+
+
+def _existing_partitions(target: Assignment, counts: Mapping[bytes, int]) -> Assignment:
+    """Leave out the partitions beyond a topic's count.
+
+    A converted classic group can have them: it knows a topic by name, and that topic may have been created anew.
+    """
+    existing = target
+    for topic_id, partitions in target.items():
+        if topic_id in counts and partitions and max(partitions) >= counts[topic_id]:
+            existing = {**existing, topic_id: {each for each in partitions if each < counts[topic_id]}}
+            if not existing[topic_id]:
+                del existing[topic_id]
+    return existing
