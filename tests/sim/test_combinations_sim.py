@@ -1,17 +1,21 @@
 """Scenarios for faults that the mixed workload has found. A seed would lose its history with any change to klamm."""
 
 import asyncio
+import errno
 from functools import partial
 from unittest import mock
 
 import pytest
 
 from klamm.coordinators.groups.share_groups import ShareGroups
+from klamm.kproto import records
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.runtime.reply import Reply
 from klamm.server.node import Node
+from klamm.server.shares import share_records
+from tests.sim.clients.client import RetriableFailure
 from tests.sim.faults.restarts import until
-from tests.sim.mixed.operations import offsets, placement, settings
+from tests.sim.mixed.operations import offsets, placement, settings, shares
 from tests.sim.mixed.operations.table import all_partitions
 from tests.sim.mixed.worker import OFFSETS, request
 from tests.sim.mixed.world import MixedWorld
@@ -252,3 +256,45 @@ def test_deleting_share_offsets_includes_what_an_interrupted_deletion_has_left()
         assert [row.start_offset for row in response.groups[0].topics[0].partitions] == [-1, -1]
 
     Scenario(steps, "1").run()
+
+
+@pytest.mark.parametrize("batches", [[2], [2, 2]], ids=["ends at the start", "ends beyond it"])
+def test_a_former_leader_catches_up_although_its_extra_records_are_below_the_log_start(batches):
+    async def steps(world):
+        partition = await world.create()
+        await world.control("move", topic="t", to=4)
+        await world.control("produce", topic="t", value="shared")
+        await world.settle()
+        log = world.machines[4].node.log_dirs.get("t", 0)
+        world.machines[4].freeze()
+        for count in batches:
+            batch = bytearray(records.build_plain_batch([(b"", b"only on n4")] * count, world.cluster.time_ms, 0, None))
+            records.set_offset_and_epoch(batch, log.next_offset, log.epochs.latest_epoch)
+            log.append_as_follower(batch)
+        world.machines[4].kill()
+        await until(lambda: world.state(partition).leader != 4)
+        await world.control("produce", topic="t", values=["a", "b", "c", "d"])
+        await world.control("delete_records", topic="t", before=3)
+        world.machines[4].start()
+        await world.settle()
+        await world.control("move", topic="t", to=4)
+        assert await world.values() == [b"c", b"d"]
+
+    Scenario(steps).run()
+
+
+@scenario
+async def test_a_share_fetch_takes_a_failed_directory_offline(world):
+    partition = await world.create()
+    await world.control("move", topic="t", to=4)
+    await world.insist(world.judge, partial(shares.consume_to_the_end, world.judge, partition))
+    await world.control("produce", topic="t", value="second")
+    log = world.machines[4].node.log_dirs.get("t", 0)
+    with (
+        mock.patch.object(share_records, "_segment_end", side_effect=OSError(errno.EIO, "Input/output error")),
+        mock.patch.object(log.log_dir, "on_failure"),
+        pytest.raises(RetriableFailure, match="KAFKA_STORAGE_ERROR"),
+    ):
+        await shares.consume(world.judge, partition)
+    assert log.log_dir.failure.errno == errno.EIO
+    log.log_dir.failure = None
