@@ -19,6 +19,12 @@ import (
 // cleanupTime is how long an application that may be crashing gets to end by itself, so that its own error fails the test.
 const cleanupTime = 2 * time.Second
 
+// How long a consumer gets from its last commit to its departure. A command gets more, because SIGTERM can erase its error.
+const (
+	functionClosingTime = 30 * time.Millisecond
+	commandClosingTime  = 250 * time.Millisecond
+)
+
 // An Application is the program under test, as [Cluster.Run] or [Cluster.RunCommand] has started it.
 // It is stopped with the test that has started it, or else with its cluster.
 //
@@ -37,7 +43,10 @@ type Application struct {
 
 // A launch is one run of an application.
 type launch struct {
+	name       string
 	startedMs  int64
+	stoppedMs  atomic.Int64
+	leftGroup  atomic.Pointer[string] // a group that some consumer had left unasked before the stop
 	interrupt  func()
 	process    *process // nil for a function
 	isStopping atomic.Bool
@@ -65,7 +74,7 @@ func (c *Cluster) Run(function func(context.Context) error) *Application {
 			err := callFunction(ctx, function)
 			l.isEnding.Store(true)
 			if err != nil && l.isStopping.Load() && isOnlyCancellation(err) {
-				c.warnOfCanceledWork(err)
+				c.warnOfCanceledWork(l.name, err, l.stoppedMs.Load())
 				return nil
 			}
 			return err
@@ -112,6 +121,7 @@ func (a *Application) start() error {
 			a.name = name
 		}
 	}
+	l.name = a.name
 	c.noteApplication(applicationNote{text: a.name + " starts"})
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,9 +139,6 @@ func (a *Application) start() error {
 	go func() {
 		defer close(l.ended)
 		err := await()
-		c.mu.Lock()
-		c.lastEndMs = time.Now().UnixMilli()
-		c.mu.Unlock()
 		if err != nil {
 			summary, _, _ := strings.Cut(err.Error(), "\n")
 			output := ""
@@ -193,7 +200,9 @@ func (a *Application) Stop(ctx context.Context) error {
 	a.lookForCrash(ctx, l)
 	if a.IsRunning() && l.isStopping.CompareAndSwap(false, true) {
 		a.cluster.noteApplication(applicationNote{text: "the test stops " + a.name})
+		l.stoppedMs.Store(time.Now().UnixMilli())
 		l.interrupt()
+		defer func() { a.cluster.lastStopMs.Store(time.Now().UnixMilli()) }()
 	}
 	if err := l.await(ctx); err != nil {
 		hint := "it must return when its context is canceled"
@@ -210,15 +219,18 @@ func (a *Application) lookForCrash(ctx context.Context, l *launch) {
 	if !a.IsRunning() || l.isStopping.Load() {
 		return
 	}
-	group := a.cluster.groupLeftUnasked(l.startedMs)
+	closingTime := functionClosingTime
+	if l.process != nil {
+		closingTime = commandClosingTime
+	}
+	group := a.cluster.groupLeftUnasked(l.startedMs, min(closingTime, timeoutOf(ctx, "")/4))
 	if group == "" {
 		return
 	}
+	l.leftGroup.Store(&group)
 	select {
 	case <-l.ended:
 	case <-time.After(min(cleanupTime, timeoutOf(ctx, "")/4)): // the shutdown shares the context's deadline
-		wayOut := "If that is intended, first wait for the group's remaining number of members"
-		warn("%s may have failed: a consumer had left group %s before the stop. %s", a.name, group, wayOut)
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -44,7 +45,7 @@ type Cluster struct {
 	watches      []*watch // the tests that are running
 	rules        []trackedRule
 	applications []*Application
-	lastEndMs    int64 // when an application has last ended, which explains the departures of consumers until then
+	lastStopMs   atomic.Int64 // when the test has last stopped an application, which explains the departures of consumers until then
 	waits        []*wait
 	isClosed     bool
 }

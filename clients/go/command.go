@@ -57,6 +57,9 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 	if len(command.Args) == 0 {
 		return nil, errors.New("klamm: RunCommand needs a program in Args")
 	}
+	if command.StopStatus != nil && runtime.GOOS == "windows" {
+		warn("StopStatus is not checked on Windows, where Stop kills the command")
+	}
 	servers := c.ready.BootstrapServers
 	fill := strings.NewReplacer("{bootstrap_servers}", servers).Replace
 	var words []string
@@ -214,30 +217,33 @@ func (p *process) await(l *launch, c *Cluster, stopStatus *int) error {
 	p.tree.close()
 	p.awaitOutput(outputTime)
 	before, after := p.printedAroundStop()
-	outcome, when := failed, ""
+	isFailed := err != nil
+	when := ""
+	doubt := doubtAboutOutput(before+after, l.leftGroup.Load())
 	wasKilled = wasKilled || (wasStopping && runtime.GOOS == "windows") // Windows has no SIGTERM
-	if wasKilled || (err == nil && !wasStopping) {
-		outcome = shutdownOf(0, nil, before, after)
+	if wasKilled {
+		isFailed = false
 	} else if wasStopping && p.cmd.ProcessState != nil {
-		outcome, when = shutdownOf(stoppedStatus(p.cmd.ProcessState), stopStatus, before, after), " after SIGTERM"
+		status := stoppedStatus(p.cmd.ProcessState)
+		isFailed = hasFailed(status, stopStatus, before+after, after)
+		if doubt == "" {
+			doubt = doubtAboutStop(status, stopStatus, after)
+		}
+		when = " after SIGTERM"
 		if stopStatus != nil {
 			when += fmt.Sprintf(" (its StopStatus is %d)", *stopStatus)
 		}
 	}
-	if outcome == clean {
+	if !isFailed && doubt == "" {
 		return nil
 	}
 	how, output := when+", and has printed nothing", ""
 	if last := p.lastLines(c); last != "" {
 		how, output = when, ". Its last output:\n"+last
 	}
-	if outcome == doubtful {
-		reason := "If it always stops with this status, set StopStatus."
-		if exception := printedException(before, after); exception != "" {
-			shown, _ := c.redact(exception)
-			reason = "It has printed this exception: " + shown
-		}
-		warn("an application may have failed: the command has ended with %v%s%s\n%s", p.cmd.ProcessState, how, output, reason)
+	if !isFailed {
+		reason, _ := c.redact(doubt)
+		warn("%s may have failed: %s\nthe command has ended with %v%s%s", l.name, reason, p.cmd.ProcessState, how, output)
 		return nil
 	}
 	if err == nil {

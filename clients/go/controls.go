@@ -340,12 +340,10 @@ func (c *Cluster) noteApplication(n applicationNote) {
 
 // groupLeftUnasked returns a group that a consumer of the application has left unasked since that time, or "".
 // It ignores errors, because Apache Kafka and an older klamm cannot tell.
-func (c *Cluster) groupLeftUnasked(sinceMs int64) string {
-	c.mu.Lock()
-	sinceMs = max(sinceMs, c.lastEndMs)
-	c.mu.Unlock()
+func (c *Cluster) groupLeftUnasked(sinceMs int64, timeout time.Duration) string {
+	var events []Event
 	ctx := context.Background()
-	events, _ := call[[]Event](ctx, c, "events", Args{"unasked_since": sinceMs})
+	_, _ = c.send(ctx, "events", Args{"unasked_since": max(sinceMs, c.lastStopMs.Load())}, timeout, &events)
 	if len(events) == 0 {
 		return ""
 	}

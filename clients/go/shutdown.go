@@ -9,81 +9,110 @@ import (
 	"strings"
 )
 
-// A shutdown says how an application has ended after it was asked to stop.
-type shutdown int
-
-const (
-	clean    shutdown = iota
-	doubtful          // the application may have failed, but a correct one can end like this too
-	failed
-)
-
 // cleanStatuses are success, and death by SIGTERM or SIGINT as the system, a JVM or exit(signal) reports it.
 var cleanStatuses = []int{0, 143, 15, 241, 130, 254}
 
 var (
-	// exceptionLine captures an exception's line: below Python's frames, above those of Java or Node, or by its own prefix.
-	exceptionLine = regexp.MustCompile(`(?m)^Traceback \(most recent call last\)[\s\S]*?\n(\S.*)|` +
-		`^(\S.*\r?\n)[ \t]+at \S|` +
-		`^((?:Exception in thread |panic: |[ +]*Exception Group Traceback).*)`)
-	errorWords = regexp.MustCompile(`(?i)\b(error|failed|fatal)\b`)
-	// An error with stopWords may only report the request to stop, so it is no evidence.
-	stopWords = regexp.MustCompile(`(?i)interrupt|CancelledError|WakeupException|AbortError|Aborted!|context canceled|terminated|signal\W+SIGTERM`)
+	// Words that report an error, including those of common system errors.
+	errorWords = regexp.MustCompile(`(?i)(error|exception)\b|\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|refused)\b`)
+	// Text in which such words mean nothing: stack frames, a wrapper's echo of the status, and counts of zero.
+	noReport = regexp.MustCompile(`(?i)^\s+[^\s+|].*|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b`)
+	// The ways in which runtimes and wrappers name the request to stop.
+	stopWords = regexp.MustCompile(`(?i)KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|` +
+		`signal\W+SIGTERM|Error 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user`)
+	// A runtime's own mark of an error that nothing has caught.
+	uncaughtMark = regexp.MustCompile(`^(Exception in thread |panic: )|Task exception was never retrieved|\b(unhandledRejection|uncaughtException)\b`)
+	// The end of a stack trace of Java, Go, Node or Python.
+	trace      = regexp.MustCompile(`\n([ \t]+(at |\.\.\. \d|\S+\.go:\d)|Node\.js v\d| {2}File .*\r?\n( {4}.*\r?\n)*\S).*`)
+	finalTrace = regexp.MustCompile(trace.String() + `\s*$`)
 )
 
-// shutdownOf judges a command by its exit status, and by what it has printed before and after the request to stop.
-// An error status or a stack trace alone is only doubt. An error status that comes with an error is evidence.
-func shutdownOf(status int, expected *int, before, after string) shutdown {
+// hasFailed reports whether a stopped command has an error status, and its last report is an error rather than the
+// request to stop. after is the part of its output that follows that request.
+func hasFailed(status int, expected *int, output, after string) bool {
 	if expected != nil && status != *expected {
-		return failed
+		return true
 	}
-	if !slices.Contains(cleanStatuses, status) {
-		if lines := exceptions(after); len(lines) > 0 && !stopWords.MatchString(lines[len(lines)-1]) {
-			return failed
+	if slices.Contains(cleanStatuses, status) {
+		return false
+	}
+	if expected != nil {
+		return trace.MatchString(after) && endsInError(after)
+	}
+	ending := after
+	if finalTrace.MatchString(output) { // a dying process may have printed its trace just before the request
+		ending = output
+	}
+	isFatalSignal := status >= 132 && status <= 139 // SIGILL to SIGSEGV
+	return isFatalSignal || endsInError(ending)
+}
+
+// doubtAboutStop returns why a stopped command that has not clearly failed may have done so, or "".
+func doubtAboutStop(status int, expected *int, after string) string {
+	if expected == nil && !slices.Contains(cleanStatuses, status) {
+		return "it has exited with an error status. If its code does so on purpose when stopped, set StopStatus"
+	}
+	// A shell or a JVM reports the signal, whatever has happened since. Only the last line can then tell.
+	isStatusHidden := status != 0 && expected == nil
+	after = strings.TrimRight(after, " \t\r\n")
+	if isStatusHidden && endsInError(after[strings.LastIndex(after, "\n")+1:]) {
+		return "its last line reports an error"
+	}
+	if strings.Contains(after, "Traceback (") && endsInError(after) {
+		return "it has printed a traceback during its shutdown"
+	}
+	return ""
+}
+
+// doubtAboutOutput returns why a part of a command may have died, or "". leftGroup has lost a consumer, or is nil.
+func doubtAboutOutput(output string, leftGroup *string) string {
+	for _, line := range strings.Split(output, "\n") {
+		if uncaughtMark.MatchString(line) && !namesStop(line) {
+			return "it has printed an uncaught error: " + line
 		}
-		if expected == nil {
-			reportsError := errorWords.MatchString(after) && !stopWords.MatchString(after)
-			isFatalSignal := status >= 132 && status <= 139 // SIGILL to SIGSEGV
-			if reportsError || isFatalSignal {
-				return failed
-			}
-			return doubtful
+	}
+	if leftGroup != nil && trace.MatchString(output) {
+		return "it has printed a stack trace, and some consumer had left group " + *leftGroup + " before the stop"
+	}
+	return ""
+}
+
+// endsInError reports whether a line reports an error, and neither it nor a later one names the request to stop.
+func endsInError(output string) bool {
+	lines := strings.Split(output, "\n")
+	slices.Reverse(lines)
+	for _, line := range lines {
+		if namesStop(line) {
+			return false
+		}
+		if errorWords.MatchString(noReport.ReplaceAllString(line, "")) {
+			return true
 		}
 	}
-	if printedException(before, after) != "" {
-		return doubtful
-	}
-	return clean
+	return false
 }
 
-// printedException returns the first exception in a command's output that the request to stop does not explain, or "".
-func printedException(before, after string) string {
-	unexplained := append(exceptions(before), slices.DeleteFunc(exceptions(after), stopWords.MatchString)...)
-	if len(unexplained) == 0 {
-		return ""
-	}
-	return unexplained[0]
+func namesStop(line string) bool {
+	// A Java frame can have any name, and a panic is a crash whatever its cause.
+	return stopWords.MatchString(line) && !strings.HasPrefix(line, "\tat ") && !strings.HasPrefix(line, "panic: ")
 }
 
-func exceptions(output string) (lines []string) {
-	for _, groups := range exceptionLine.FindAllStringSubmatch(output, -1) {
-		lines = append(lines, strings.TrimSpace(strings.Join(groups[1:], "")))
-	}
-	return lines
-}
-
-// warnOfCanceledWork warns if a function reports that the stop has canceled one of its calls, and a group is behind.
-// The error alone cannot tell a canceled fetch, which is harmless, from a canceled final commit.
-func (c *Cluster) warnOfCanceledWork(err error) {
+// warnOfCanceledWork warns if a function reports that the stop has canceled one of its calls, and a group that a consumer
+// has left during that stop is behind. The error alone cannot tell a harmless canceled fetch from a canceled final commit.
+func (c *Cluster) warnOfCanceledWork(name string, err error, stoppedMs int64) {
 	if err.Error() == context.Canceled.Error() {
 		return
 	}
 	var report Report
-	isLagKnown := c.ownReport(nil, cleanupTime, &report) == nil
-	isBehind := func(group GroupSummary) bool { return group.Lag > 0 }
-	if !isLagKnown || slices.ContainsFunc(report.Groups, isBehind) {
+	var events []Event
+	_, eventsErr := c.send(context.Background(), "events", Args{"unasked_since": stoppedMs - 1}, 0, &events)
+	isLagKnown := eventsErr == nil && c.ownReport(nil, cleanupTime, &report) == nil
+	isLeftBehind := func(group GroupSummary) bool {
+		return group.Lag > 0 && slices.ContainsFunc(events, func(event Event) bool { return event.Group == group.Group })
+	}
+	if !isLagKnown || slices.ContainsFunc(report.Groups, isLeftBehind) {
 		text, _ := c.redact(err.Error())
-		warn("an application may have failed: it has returned %q, and may have left records uncommitted", text)
+		warn("%s may have failed: it has returned %q, and may have left records uncommitted", name, text)
 	}
 }
 
@@ -96,6 +125,7 @@ func isOnlyCancellation(err error) bool {
 			return !slices.ContainsFunc(parts, func(part error) bool { return !isOnlyCancellation(part) })
 		}
 	}
-	// An error that was formatted with %v has only the text of its cause.
-	return errors.Is(err, context.Canceled) || strings.HasSuffix(err.Error(), context.Canceled.Error())
+	// An error that was formatted with %v has only the text of its cause, perhaps inside a slice or a struct.
+	text := strings.TrimRight(err.Error(), `]})"`)
+	return errors.Is(err, context.Canceled) || strings.HasSuffix(text, context.Canceled.Error())
 }

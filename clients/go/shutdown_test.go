@@ -44,21 +44,36 @@ func TestTheSharedTableOfShutdowns(t *testing.T) {
 
 func TestTheLagDecidesAboutACanceledCall(t *testing.T) {
 	c, ctx := klamm.Start(t), within(t, time.Minute)
-	must(c.Produce(ctx, "orders", "tea"))
-	for position, verdict := range map[string]string{"earliest": "doubtful", "latest": "clean"} {
-		ok(c.Control(ctx, "seek", klamm.Args{"group": "billing", "topic": "orders", "to": position}, nil))
-		for _, format := range []string{"final commit failed: %w", "final commit failed: %v"} {
-			application := c.Run(func(ctx context.Context) error { return fmt.Errorf(format, idle(ctx)) })
-			equal(t, verdictOfStop(t, application), verdict)
-		}
-		equal(t, verdictOfStop(t, c.Run(idle)), "clean")
+	must(c.Produce(ctx, "orders", "tea", "milk"))
+	ok(c.Control(ctx, "seek", klamm.Args{"group": "unrelated", "topic": "orders", "to": "earliest"}, nil))
+	for _, verdict := range []string{"doubtful", "clean"} { // each run commits one of the two records
+		application := c.Run(func(ctx context.Context) error {
+			err := idle(ctx)
+			consumer := must(c.RunCommand(shell(`"$KLAMM_EXECUTABLE" consume orders --group billing --from-beginning -n 1`)))
+			ok(consumer.Wait(within(t, time.Minute)))
+			return fmt.Errorf("final commit failed: %w", err)
+		})
+		equal(t, verdictOfStop(t, application), verdict)
 	}
+	for _, format := range []string{"poll: %v", "poll: [{ -1 %v}]"} {
+		application := c.Run(func(ctx context.Context) error { return fmt.Errorf(format, idle(ctx)) })
+		equal(t, verdictOfStop(t, application), "clean")
+	}
+}
+
+func TestAKilledMemberCountsIfTheTestSaysSo(t *testing.T) {
+	c, ctx := klamm.Start(t), within(t, time.Minute)
+	must(c.Produce(ctx, "orders", "tea"))
+	application := must(c.RunCommand(shell(`exec "$KLAMM_EXECUTABLE" consume orders --group killed`)))
+	must(c.WaitForGroup(ctx, "killed", 1))
+	ok(application.Kill())
+	must(c.WaitForGroupWith(ctx, "killed", 1, klamm.GroupWaitOptions{DisconnectedOK: true}))
 }
 
 func TestAConsumerThatHasLeftBeforeTheStopGetsAWarning(t *testing.T) {
 	c := klamm.Start(t)
 	must(c.Produce(within(t, time.Minute), "orders", "tea"))
-	application := must(c.RunCommand(shell(`"$KLAMM_EXECUTABLE" consume orders --group leaving --from-beginning -n 1; echo ready; exec sleep 300`)))
+	application := must(c.RunCommand(shell(`"$KLAMM_EXECUTABLE" consume orders --group leaving --from-beginning -n 1; echo Error; echo "  at ready"; exec sleep 300`)))
 	awaitOutput(t, application, "ready")
 	equal(t, verdictOfStop(t, application), "doubtful")
 }

@@ -634,6 +634,7 @@ class Cluster(Controls["testing.Fault"]):
         cwd: str | os.PathLike[str] | None = None,
         stop_timeout: Duration = 10,
         stop_status: int | None = None,
+        stop_warnings: bool = True,
     ) -> Application:
         """Start the application under test. If it crashes, the test's current or next wait raises its error.
 
@@ -649,7 +650,8 @@ class Cluster(Controls["testing.Fault"]):
             cwd: The working directory of the command.
             stop_timeout: How long the application may take to stop, for example at the end of its `with` block.
             stop_status: The status with which the application exits when it is stopped. Any other status fails the
-                test. For a function, it applies if the function calls `sys.exit`.
+                test. A function that returns has status 0.
+            stop_warnings: Whether to warn if the application may have failed. A clear failure always fails the test.
 
         Raises:
             ApplicationError: The command cannot be started.
@@ -684,6 +686,7 @@ class Cluster(Controls["testing.Fault"]):
             started = supervisor.run_command(command, variables, None if cwd is None else os.fspath(cwd), servers)
         started._stop_timeout_s = stop_timeout_s
         started._stop_status = stop_status
+        started._has_stop_warnings = stop_warnings
         for watcher in testing.hook.watchers:
             watcher.launched(started)
         return started

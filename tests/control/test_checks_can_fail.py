@@ -210,6 +210,16 @@ def test_asserting_that_nothing_has_arrived(cluster):
     assert not [cause for cause in cluster.report()["causes"] if "orders-dlq" in cause and "typo" in cause]
 
 
+def test_nothing_has_arrived_needs_the_right_name():
+    with Cluster(topics=["orders-dlq"]) as cluster:
+        with pytest.raises(KlammWarning, match="did you mean orders-dlq"):
+            cluster.wait(topic="orders-dql", max_records=0)
+        for topic, partition, status in ("orders-*", None, 400), ("a b", None, 400), ("orders-dlq", 7, 404):
+            with pytest.raises(ControlError) as raised:
+                cluster.wait(topic=topic, partition=partition, max_records=0)
+            assert raised.value.status == status
+
+
 def test_a_correct_check_for_absence_gets_no_warning(cluster):
     assert cluster.requests(topic="invoices-dlq") == cluster.requests("Produce", topic="invoice*") == []
     assert cluster.events("other") == cluster.records("orders", where={"value": {"error": 1}}, count=0) == []

@@ -266,9 +266,15 @@ def test_wrong_arguments(cluster):
 
 
 def test_a_killed_member_counts_if_the_test_says_so(cluster):
+    def is_disconnected():
+        try:
+            cluster.wait(group="g", members=1, timeout=0)
+        except TimeoutError as error:
+            return "pass disconnected_ok" in str(error)
+        return False
+
     with cluster.run([sys.executable, "-m", "klamm", "consume", "t", "--group", "g"]) as application:
         cluster.wait(group="g", members=1, timeout=60)
         application.kill()
+        wait_until(is_disconnected)
         assert len(cluster.wait(group="g", members=1, disconnected_ok=True)["members"]) == 1
-        with pytest.raises(TimeoutError, match="pass disconnected_ok"):
-            cluster.wait(group="g", members=1, timeout=0)

@@ -106,6 +106,62 @@ def test_a_function_that_exits_after_its_handler(cluster, stop_status, outcome):
     assert outcome_of_stop(application) == outcome
 
 
+def exits_with_a_message(ready):
+    try:
+        idle(ready)
+    except KeyboardInterrupt:
+        sys.exit("ERROR: stopped")
+
+
+def returns(ready):
+    with suppress(KeyboardInterrupt):
+        idle(ready)
+
+
+def backs_off(ready):
+    try:
+        raise ConnectionError
+    except ConnectionError:
+        idle(ready)
+
+
+async def awaits_work(ready):
+    try:
+        asyncio.Queue().get_nowait()
+    except asyncio.QueueEmpty:
+        ready.set()
+        await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize(
+    ("main", "options", "outcome"),
+    [
+        (exits_with_a_message, {}, "doubtful"),
+        (exits_with_a_message, {"stop_warnings": False}, "clean"),
+        (returns, {"stop_status": 1, "stop_warnings": False}, "failed"),
+        (backs_off, {}, "clean"),
+        (awaits_work, {}, "clean"),
+    ],
+)
+def test_how_a_function_is_judged(cluster, monkeypatch, main, options, outcome):
+    monkeypatch.setattr("klamm.testing.applications.application._CLEANUP_S", 0)
+    ready = threading.Event()
+    application = cluster.run(main, ready, **options)
+    ready.wait()
+    assert outcome_of_stop(application) == outcome
+
+
+def test_an_exit_does_not_erase_an_exception_and_all_doubts_are_shown(cluster):
+    def main():
+        try:
+            raise KeyError("cups")
+        finally:
+            sys.exit(0)
+
+    with pytest.warns(KlammWarning, match="KeyError.*\nAlso, its stop_status"), cluster.run(main, stop_status=1) as job:
+        job.wait()
+
+
 @pytest.mark.parametrize("is_async", [False, True])
 def test_a_stop_does_not_erase_an_exception_in_flight(cluster, monkeypatch, is_async):
     ready = threading.Event()
@@ -130,21 +186,26 @@ def test_a_stop_does_not_erase_an_exception_in_flight(cluster, monkeypatch, is_a
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
-@pytest.mark.parametrize("case", ["unasked", "awaited", "replaced", "reads only the output"])
+@pytest.mark.parametrize("case", ["unasked", "awaited", "a job ends", "no trace", "replaced", "reads only the output"])
 def test_a_consumer_that_has_left_before_the_stop(monkeypatch, protocol, case):
     monkeypatch.setattr("klamm.testing.applications.application._CLEANUP_S", 0)
     with Cluster(topics=["t", "out"]) as cluster, ExitStack() as others:
         cluster.produce("t", "tea")
-        application = cluster.run(asyncio.sleep, 3600)
+        text = "ready" if case == "no trace" else "Error\n    at ready"
+        application = cluster.run([sys.executable, "-c", f"import time; print({text!r}); time.sleep(300)"])
+        wait_until(lambda: "ready" in application.output)
         with member(cluster, topic="out" if case == "reads only the output" else "t", protocol=protocol):
             cluster.wait(group="g")
         wait_until(lambda: any(event["kind"] == "leave" for event in cluster.events()))
         if case == "awaited":
             cluster.wait(group="g", members=0)
+        elif case == "a job ends":
+            with cluster.run(int) as job:
+                job.wait()
         elif case == "replaced":
             others.enter_context(member(cluster, protocol=protocol))
             cluster.wait(group="g")
-        assert outcome_of_stop(application) == ("doubtful" if case == "unasked" else "clean")
+        assert outcome_of_stop(application) == ("doubtful" if case in ("unasked", "awaited", "a job ends") else "clean")
 
 
 def test_a_crash_that_is_under_way_fails_with_its_own_error(cluster, monkeypatch):

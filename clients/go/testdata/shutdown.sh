@@ -3,6 +3,5 @@
 # The tests of all four languages use these files. They are here because a Go module cannot read outside its folder.
 exec 2>/dev/null # a shell may report its child as "Terminated"
 trap 'printf "%s\n" "$2"; exit "$3"' TERM
-printf '%s\n' "$1"
-(echo ready; exec sleep 300) &
+(printf 'ready\n%s\n' "$1"; exec sleep 300) &
 wait

@@ -15,6 +15,9 @@ const REGISTRY_VARIABLES = ["SCHEMA_REGISTRY_URL", "SPRING_KAFKA_PROPERTIES_SCHE
 const NAME_MAX = 100;
 /** How long an application that may be crashing gets to end by itself, so that its own error fails the test. */
 const CLEANUP_MS = 2000;
+/** How long a consumer gets from its last commit to its departure. A command gets more, because SIGTERM can erase its error. */
+const COMMAND_CLOSING_MS = 250;
+const FUNCTION_CLOSING_MS = 30;
 const LAST_TRY_MS = 100;
 const LAST_TRY_LIMIT_MS = 5000; // the test's own predicate can be what is stuck
 /** Matches the names of options and settings whose values are secrets. */
@@ -38,7 +41,7 @@ class Supervisor {
   /** The waits that an earlier test has left running. Nothing may be listening to them. */
   #abandoned = new WeakSet();
   #isClosed = false;
-  #lastEndMs = 0;
+  #lastStopMs = 0;
 
   constructor(cluster) {
     this.#cluster = cluster;
@@ -75,15 +78,15 @@ class Supervisor {
     }
   }
 
-  /** Notes that an application has ended, which explains the departures of consumers until now. */
-  ended() {
-    this.#lastEndMs = now();
+  /** Notes that the test has stopped an application, which explains the departures of consumers until now. */
+  stopped() {
+    this.#lastStopMs = now();
   }
 
   /** Resolves to a group that a consumer has left unasked since then, if any. Apache Kafka and an older klamm cannot tell. */
-  async groupLeftUnasked(sinceMs) {
-    const unaskedSince = Math.max(sinceMs, this.#lastEndMs);
-    const events = await this.#cluster.events(undefined, { unaskedSince }).catch(() => []);
+  async groupLeftUnasked(sinceMs, timeout) {
+    const unaskedSince = Math.max(sinceMs, this.#lastStopMs);
+    const events = await this.#cluster.events(undefined, { unaskedSince, timeout }).catch(() => []);
     return events[0]?.group;
   }
 
@@ -262,8 +265,8 @@ class Application {
   }
 
   async #follow(launch) {
-    const { result, error } = await launch.outcome;
-    this.#supervisor.ended();
+    const { result, error, doubt } = await launch.outcome;
+    if (doubt) warn(`klamm: ${this.name} may have failed: ${doubt}`);
     if (error) {
       const [first] = String(error.message).split("\n");
       const summary = launch.exitSummary ?? (error instanceof ApplicationError ? first : `${error.name}: ${first}`);
@@ -278,19 +281,17 @@ class Application {
 
   /** Lets a crash that is under way finish, because the request to stop could erase its error. */
   async #lookForCrash(limitMs) {
-    // A function that has returned may have left a consumer running, as with KafkaJS.
-    const wasRunning = this.#isRunning;
-    if (!wasRunning && this.#launch instanceof CommandLaunch) return;
-    const group = await this.#supervisor.groupLeftUnasked(this.#startedMs);
-    if (group === undefined) return;
-    if (wasRunning && (await resolvesWithin(this.#ended, limitMs))) return;
-    const wayOut = "If that is intended, first wait for the group's remaining number of members";
-    warn(`klamm: ${this.name} may have failed: a consumer had left group ${group} before the stop. ${wayOut}`);
+    if (!this.#isRunning) return;
+    const launch = this.#launch;
+    const closingMs = launch instanceof CommandLaunch ? COMMAND_CLOSING_MS : FUNCTION_CLOSING_MS;
+    launch.leftGroup = await this.#supervisor.groupLeftUnasked(this.#startedMs, closingMs);
+    if (launch.leftGroup) await resolvesWithin(this.#ended, limitMs);
   }
 
   async #stop(limitMs) {
     const launch = this.#launch;
     if (launch && !launch.isStopping) await this.#lookForCrash(Math.min(CLEANUP_MS, limitMs));
+    const wasRunning = this.#isRunning;
     if (launch && !launch.isStopping) {
       launch.isStopping = true;
       if (this.#isRunning) await this.#supervisor.note(`the test stops ${this.name}`);
@@ -300,6 +301,7 @@ class Application {
       if (launch.kill) await this.#kill();
       throw new ApplicationError(`${this.name} did not stop within ${limitMs / 1000} s: ${launch.hint}`);
     }
+    if (wasRunning) this.#supervisor.stopped();
     this.#supervisor.throwCrash(this);
   }
 

@@ -1,5 +1,5 @@
 // One run of an application: an async function, or a command with the processes that it starts.
-// A launch has `interrupt()`, which asks it to stop, and `outcome`, which resolves to { result } or { error }.
+// A launch has `interrupt()`, which asks it to stop, and `outcome`, which resolves to { result, doubt } or { error }.
 // Its `isEnding` is true as soon as the function has returned or the command has exited.
 // @ts-nocheck: this file is older than the type check.
 "use strict";
@@ -8,7 +8,7 @@ const { spawn, spawnSync } = require("node:child_process");
 const { once } = require("node:events");
 const { constants } = require("node:os");
 const { inspect, types } = require("node:util");
-const { printedException, shutdownOf } = require("./shutdowns.js");
+const { doubtAboutOutput, doubtAboutStop, hasFailed } = require("./shutdowns.js");
 const { resolvesWithin } = require("./time.js");
 const { warn } = require("./warnings.js");
 
@@ -60,6 +60,8 @@ class CommandLaunch {
   isEnding = false;
   /** How a failed command has exited, without its output. */
   exitSummary;
+  /** A group that some consumer had left unasked before the stop. */
+  leftGroup;
   #child;
   #redact;
   #stopStatus;
@@ -70,6 +72,7 @@ class CommandLaunch {
   #isOver = false;
 
   static async start([program, ...words], { stopStatus, ...options }, redact) {
+    if (IS_WINDOWS && stopStatus !== undefined) warn("klamm: stopStatus is not checked on Windows, where stop kills the command");
     // On POSIX, `detached` gives the command its own process group.
     const child = spawn(program, words, { ...options, stdio: ["ignore", "pipe", "pipe"], detached: !IS_WINDOWS, windowsHide: true });
     if (child.pid) return new CommandLaunch(child, redact, stopStatus);
@@ -137,23 +140,23 @@ class CommandLaunch {
     watchdog?.kill("SIGKILL");
     await resolvesWithin(closed, OUTPUT_MS);
     const stoppedAt = Math.max(this.#output.length - this.#sinceStop, 0);
-    const before = this.#output.slice(0, stoppedAt);
     const after = this.#output.slice(stoppedAt);
-    let shutdown = "failed";
-    if (wasKilled || (status === 0 && !wasStopping)) shutdown = shutdownOf(0, undefined, before, after);
-    else if (wasStopping) shutdown = shutdownOf(status ?? 128 + constants.signals[signal], this.#stopStatus, before, after);
-    if (shutdown === "clean") return { result: status };
+    let isFailed = status !== 0 && !wasKilled;
+    let doubt = doubtAboutOutput(this.#output, this.leftGroup);
+    if (wasStopping && !wasKilled) {
+      const shellStatus = status ?? 128 + constants.signals[signal];
+      isFailed = hasFailed(shellStatus, this.#stopStatus, this.#output, after);
+      doubt ||= doubtAboutStop(shellStatus, this.#stopStatus, after);
+    }
+    if (!isFailed && !doubt) return { result: status };
     const lines = await this.lastLines();
     const expectation = this.#stopStatus === undefined ? "" : ` (its stopStatus is ${this.#stopStatus})`;
-    const how = `${signal ?? `status ${status}`}${wasStopping ? ` after SIGTERM${expectation}` : ""}`;
+    const when = signal === "SIGTERM" || wasKilled ? "" : " after SIGTERM";
+    const how = `${signal ?? `status ${status}`}${wasStopping ? when + expectation : ""}`;
     this.exitSummary = `the command has exited with ${how}${lines ? "" : ", and has printed nothing"}`;
     const text = lines ? `${this.exitSummary}. Its last output:\n${lines}` : this.exitSummary;
-    if (shutdown === "doubtful") {
-      const exception = await this.#redact(printedException(before, after));
-      const reason = exception ? `It has printed this exception: ${exception}` : "If it always stops with this status, pass stopStatus.";
-      warn(`klamm: an application may have failed: ${text}\n${reason}`);
-    }
-    return { result: status, error: shutdown === "failed" ? new ApplicationError(text) : undefined };
+    if (isFailed) return { result: status, error: new ApplicationError(text) };
+    return { result: status, doubt: `${await this.#redact(doubt)}\n${text}` };
   }
 
   /** Signals the process group, and returns whether it has a process. Windows has no signals, and can only kill. */

@@ -3,47 +3,79 @@
 
 /** Success, and death by SIGTERM or SIGINT as a shell, a JVM or `exit(signal)` reports it. */
 const CLEAN_STATUSES = [0, 143, 15, 241, 130, 254];
-/** Captures an exception's line: below Python's frames, above those of Java or Node, or by its own prefix. */
-const EXCEPTION =
-  /^Traceback \(most recent call last\)[\s\S]*?\n(\S.*)|^(\S.*\r?\n)[ \t]+at \S|^((?:Exception in thread |panic: |[ +]*Exception Group Traceback).*)/gm;
-const ERROR = /\b(error|failed|fatal)\b/i;
-/** An error with these words may only report the request to stop, so it is no evidence. */
-const STOP = /interrupt|CancelledError|WakeupException|AbortError|Aborted!|context canceled|terminated|signal\W+SIGTERM/i;
+/** Words that report an error, including those of common system errors. */
+const ERROR = /(error|exception)\b|\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|refused)\b/i;
+/** Text in which such words mean nothing: stack frames, a wrapper's echo of the status, and counts of zero. */
+const NO_REPORT = /^\s+[^\s+|].*|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b/gi;
+/** The ways in which runtimes and wrappers name the request to stop. */
+const STOP =
+  /KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|signal\W+SIGTERM|Error 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user/i;
+/** A runtime's own mark of an error that nothing has caught. */
+const UNCAUGHT = /^(Exception in thread |panic: )|Task exception was never retrieved|\b(unhandledRejection|uncaughtException)\b/;
+/** The end of a stack trace of Java, Go, Node or Python. */
+const TRACE = /\n([ \t]+(at |\.\.\. \d|\S+\.go:\d)|Node\.js v\d| {2}File .*\r?\n( {4}.*\r?\n)*\S).*/;
+const FINAL_TRACE = new RegExp(`${TRACE.source}\\s*$`);
 
 /**
- * Judges a command by its exit status, and by what it has printed before and after the request to stop. An error status
- * or a stack trace alone is only doubt. An error status that comes with an error is evidence.
+ * Returns whether a stopped command has an error status, and its last report is an error rather than the request to stop.
  * @param {number} status
  * @param {number | undefined} expected
- * @param {string} before
- * @param {string} after
+ * @param {string} output
+ * @param {string} after the part of the output that follows the request to stop
  */
-function shutdownOf(status, expected, before, after) {
-  if (expected !== undefined && status !== expected) return "failed";
-  if (!CLEAN_STATUSES.includes(status)) {
-    const last = exceptions(after).at(-1);
-    if (last && !STOP.test(last)) return "failed";
-    if (expected === undefined) {
-      const reportsError = ERROR.test(after) && !STOP.test(after);
-      const isFatalSignal = status >= 132 && status <= 139; // SIGILL to SIGSEGV
-      return reportsError || isFatalSignal ? "failed" : "doubtful";
-    }
-  }
-  return printedException(before, after) ? "doubtful" : "clean";
+function hasFailed(status, expected, output, after) {
+  if (expected !== undefined && status !== expected) return true;
+  if (CLEAN_STATUSES.includes(status)) return false;
+  if (expected !== undefined) return TRACE.test(after) && endsInError(after);
+  const isFatalSignal = status >= 132 && status <= 139; // SIGILL to SIGSEGV
+  // A dying process may have printed its trace just before the request.
+  return isFatalSignal || endsInError(FINAL_TRACE.test(output) ? output : after);
 }
 
 /**
- * Returns the first exception in a command's output that the request to stop does not explain, if any.
- * @param {string} before
+ * Returns why a stopped command that has not clearly failed may have done so, or "".
+ * @param {number} status
+ * @param {number | undefined} expected
  * @param {string} after
  */
-function printedException(before, after) {
-  return exceptions(before).at(0) ?? exceptions(after).find((line) => !STOP.test(line));
+function doubtAboutStop(status, expected, after) {
+  if (expected === undefined && !CLEAN_STATUSES.includes(status)) {
+    return "it has exited with an error status. If its code does so on purpose when stopped, pass stopStatus";
+  }
+  // A shell or a JVM reports the signal, whatever has happened since. Only the last line can then tell.
+  const isStatusHidden = status !== 0 && expected === undefined;
+  if (isStatusHidden && endsInError(after.trimEnd().split("\n").at(-1) ?? "")) return "its last line reports an error";
+  return after.includes("Traceback (") && endsInError(after) ? "it has printed a traceback during its shutdown" : "";
 }
 
-/** @param {string} output */
-function exceptions(output) {
-  return [...output.matchAll(EXCEPTION)].map((groups) => groups.slice(1).join("").trim());
+/**
+ * Returns why a part of a command may have died, or "".
+ * @param {string} output
+ * @param {string | undefined} leftGroup a group that has lost a consumer
+ */
+function doubtAboutOutput(output, leftGroup) {
+  const uncaught = output.split("\n").find((line) => UNCAUGHT.test(line) && !namesStop(line));
+  if (uncaught) return `it has printed an uncaught error: ${uncaught}`;
+  if (leftGroup && TRACE.test(output)) return `it has printed a stack trace, and some consumer had left group ${leftGroup} before the stop`;
+  return "";
 }
 
-module.exports = { printedException, shutdownOf };
+/**
+ * Returns whether a line reports an error, and neither it nor a later one names the request to stop.
+ * @param {string} output
+ */
+function endsInError(output) {
+  for (const line of output.split("\n").reverse()) {
+    if (namesStop(line)) return false;
+    if (ERROR.test(line.replace(NO_REPORT, ""))) return true;
+  }
+  return false;
+}
+
+/** @param {string} line */
+function namesStop(line) {
+  // A Java frame can have any name, and a panic is a crash whatever its cause.
+  return STOP.test(line) && !line.startsWith("\tat ") && !line.startsWith("panic: ");
+}
+
+module.exports = { doubtAboutOutput, doubtAboutStop, hasFailed };

@@ -187,8 +187,15 @@ test("the shared table of shutdowns", async (t) => {
 
 test("a consumer that has left before the stop gets a warning", async (t) => {
   await cluster.produce("orders", { value: "tea", ...slow });
-  const script = '"$KLAMM_EXECUTABLE" consume orders --group leaving --from-beginning -n 1; echo ready; exec sleep 300';
+  const script = '"$KLAMM_EXECUTABLE" consume orders --group leaving --from-beginning -n 1; echo Error; echo "  at ready"; exec sleep 300';
   assert.equal(await verdictOfStop(t, await cluster.run(["sh", "-c", script])), "doubtful");
+});
+
+test("a killed member counts if the test says so", async () => {
+  const application = await cluster.run([process.env.KLAMM_EXECUTABLE, "consume", "orders", "--group", "killed"]);
+  await cluster.wait({ group: "killed", members: 1, ...slow });
+  await application.kill();
+  await cluster.wait({ group: "killed", members: 1, disconnectedOk: true, ...slow });
 });
 
 test("a failure hides the command's secrets", async () => {

@@ -130,7 +130,7 @@ def test_commands_hide_the_same_secrets_as_in_python():
 def test_shutdowns_are_judged_as_in_python():
     for path in JAVA / "Shutdown.java", NODE / "lib/shutdowns.js", GO / "shutdown.go":
         source = re.sub(r'["`]\s*\+\s*["`]', "", path.read_text().replace("\\\\", "\\"))
-        for each in shutdowns._EXCEPTION, shutdowns._ERROR, shutdowns._STOP:
+        for each in shutdowns._TRACE, shutdowns._UNCAUGHT, shutdowns._NO_REPORT, shutdowns._ERROR, shutdowns._STOP:
             assert each.pattern in source, path
 
 

@@ -47,7 +47,7 @@ async def events(call: ControlCall, *, group: str | None, unasked_since: float |
     if unasked_since is not None:
         from klamm.control.tracking.departures import let_consumers_close, unasked_departures
 
-        await let_consumers_close(call.cluster)
+        await let_consumers_close(call.cluster, 1000 * call.timeout_s)
         rows = [row for of_broker in await call.cluster.run_on_running_brokers(_events, group) for row in of_broker]
         return await unasked_departures(call.cluster, sorted(rows, key=lambda row: row["time"]), unasked_since)
     rows = [row for of_broker in await call.run_on_brokers(_events, group) for row in of_broker]

@@ -18,16 +18,16 @@ if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster
     from klamm.control.results import GroupEvent
 
-_CLOSING_MS: Final = 30
+_CLOSING_MS: Final = 250
 """The time that a closing consumer gets between its last commit, which ends a wait for the lag, and its departure."""
 
 
-async def let_consumers_close(cluster: ControlledCluster) -> None:
+async def let_consumers_close(cluster: ControlledCluster, limit_ms: float) -> None:
     """Pause briefly if a wait for a group's lag has only just returned."""
     waits = _waits_with("lag", _entries(cluster))
     if not waits:
         return
-    remaining_ms = waits[-1].time + _CLOSING_MS - cluster.clock.time_ms()
+    remaining_ms = waits[-1].time + min(_CLOSING_MS, limit_ms) - cluster.clock.time_ms()
     if 0 < remaining_ms <= _CLOSING_MS:
         pause = Reply[None]()
         cluster.clock.call_later(remaining_ms, partial(pause.resolve, None))
@@ -37,7 +37,7 @@ async def let_consumers_close(cluster: ControlledCluster) -> None:
 async def unasked_departures(
     cluster: ControlledCluster, events: Sequence[GroupEvent], since_ms: float
 ) -> list[GroupEvent]:
-    """Return each group's latest departure after `since_ms`, unless the test expects it or it is not the application's.
+    """Return each group's latest departure after `since_ms`, unless it is not the application's.
 
     A test's own consumers come and go too. So a group counts as the application's only if the test has waited for its
     lag, or has produced to a topic that it reads.
@@ -45,10 +45,9 @@ async def unasked_departures(
     entries = _entries(cluster)
     awaited_groups = {each.group for each in _waits_with("lag", entries)}
     input_topics = {each.topic for each in entries if each.control == "produce"}
-    counted_ms = {each.group: each.time for each in _waits_with("members", entries)}
     unasked = []
     for group_id, event in _unreplaced(events).items():
-        if event["time"] <= max(since_ms, counted_ms.get(group_id, 0)):
+        if event["time"] <= since_ms:
             continue
         topics = set[str]().union(*await cluster.run_on_running_brokers(former_topics, group_id))
         if group_id in awaited_groups or topics & input_topics:

@@ -21,7 +21,7 @@ from klamm.control.disruptions.groups import check_stable, epoch_of, group_of, o
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ClusterError, ControlError, NotYet
-from klamm.control.names import is_clear_typo, misspelling_of, partition_names
+from klamm.control.names import are_siblings, is_clear_typo, misspelling_of, partition_names
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.consumers import former_topics, has_looked_up_end
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
@@ -31,6 +31,7 @@ from klamm.control.waiting.lag import Lag, explanations, lags_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
+from klamm.metadata.controller.topic_names import invalid_name_reason
 from klamm.runtime.steps import Work
 from klamm.tuples import NamedTuple
 
@@ -188,7 +189,7 @@ async def _check_missing_group(call: ControlCall, group_id: str) -> None:
         return
     meant = misspelling_of(group_id, await call.run_on_any_broker(_groups_with_members))
     question = f"; did you mean {meant}, which has members?" if meant else ""
-    way_out = "if that is intended, pass missing_ok"
+    way_out = "if that is intended, pass missing_ok, or in Java call awaitEmptyOrMissingGroup"
     if meant and is_clear_typo(group_id, meant):
         raise ControlError(NOT_FOUND, f"group {group_id} does not exist{question} ({way_out})")
     call.warnings.append(f"wait: group {group_id} has no members only because it does not exist{question} ({way_out})")
@@ -285,7 +286,7 @@ def _stable(
     if maybe_dead and not disconnected_ok:
         way_out = (
             "If its process was killed, call expel, or the group waits until its session times out. "
-            "To count it anyway, pass disconnected_ok"
+            "To count it anyway, pass disconnected_ok, or in Java call awaitMembersEvenIfDisconnected"
         )
         raise NotYet(f"member {maybe_dead[0]} of group {group_id} is not connected. {way_out}", state)
     try:
@@ -522,8 +523,15 @@ async def _check_max_records(
     """Wait for `least` records, and raise ControlError if there are more than `most`."""
     if least > most:
         raise ControlError(BAD_ARGUMENT, f"records={least} contradicts max_records={most}")
-    if least == 0 and not await call.retry(lambda: _partitions_anywhere(call, [topic])):
-        if meant := misspelling_of(topic, await call.run_on_any_broker(_topic_names)):
+    if reason := invalid_name_reason(topic):
+        raise ControlError(BAD_ARGUMENT, f"max_records needs the name of one topic. {reason}")
+    existing = await call.retry(lambda: _partitions_anywhere(call, [topic]))
+    if existing and index is not None and (topic, index) not in existing:
+        raise ControlError(NOT_FOUND, f"topic {topic} has no partition {index}")
+    if least == 0 and not existing:
+        names = await call.run_on_any_broker(_topic_names)
+        clear_typos = (name for name in names if is_clear_typo(topic, name) and not are_siblings(topic, name))
+        if meant := misspelling_of(topic, names) or next(clear_typos, None):
             call.warnings.append(f"wait: topic {topic} is empty only because it does not exist; did you mean {meant}?")
         return {"topic": topic, "records": 0}
     state = await _wait_for_records(call, topic, index, least)

@@ -22,6 +22,10 @@ if TYPE_CHECKING:
 _TIMEOUT_S: Final = 10
 _CLEANUP_S: Final = 2.0
 """How long an application that may be crashing gets to finish its cleanup, so that its own error fails the test."""
+_FUNCTION_CLOSING_S: Final = 0.03
+_COMMAND_CLOSING_S: Final = 0.25
+"""How long a consumer gets from its last commit to its departure. A command gets more, because SIGTERM leaves no trace
+of an exception in flight."""
 
 
 class Listener(Protocol):
@@ -33,11 +37,11 @@ class Listener(Protocol):
     def started(self, application: Application) -> None:
         """Watch an application that has been started or restarted."""
 
-    def ended(self) -> None:
-        """Note that an application has ended, which explains the departures of consumers until now."""
+    def stopped(self) -> None:
+        """Note that the test has stopped an application, which explains the departures of consumers until now."""
 
-    def departure(self, since_ms: int) -> str:
-        """Describe a consumer that has left its group unasked since that time, or return ""."""
+    def group_left_unasked(self, since_ms: int, timeout_s: float) -> str:
+        """Return a group that a consumer has left unasked since that time, or ""."""
 
     def crashed(self, application: Application) -> None:
         """End the waits that are running."""
@@ -67,6 +71,7 @@ class Application:
         self._restarting = threading.RLock()
         self._stop_timeout_s: float = _TIMEOUT_S
         self._stop_status: int | None = None
+        self._has_stop_warnings = True
         self._start()
 
     def __repr__(self) -> str:
@@ -122,7 +127,8 @@ class Application:
         self._look_for_crash(min(_CLEANUP_S, timeout_s))
         with self._restarting:
             launch = self._launch
-            if self.is_running:
+            was_running = self.is_running
+            if was_running:
                 self._check_can_wait("stop")
                 self._request_stop()
         is_ended = launch.ended.wait(timeout_s)
@@ -133,9 +139,15 @@ class Application:
                 self.kill()
             hint = launch.hint if self._ask_to_stop is None else "its stop function has not made it return"
             raise ApplicationError(f"{self._name} did not stop within {timeout_s:g} s: {hint}")
-        doubt, launch.doubt = launch.doubt, ""
+        if was_running:
+            self._listener.stopped()
+        elif self._stop_status and launch.stop_status is None and not launch.is_stopping:
+            launch.stop_status = self._stop_status  # so that a second stop does not warn again
+            launch.doubts.append(f"its stop_status is {self._stop_status}, but it had ended before the stop")
+        doubt = "\nAlso, ".join(dict.fromkeys(launch.doubts))
+        launch.doubts.clear()
         self.raise_crash()
-        if doubt and launch.error is None:
+        if doubt and launch.error is None and self._has_stop_warnings:
             warn(f"klamm cannot tell whether {self._name} has shut down cleanly: {doubt}")
 
     def kill(self) -> None:
@@ -184,11 +196,10 @@ class Application:
         launch = self._launch
         if not self.is_running or launch.is_stopping or not launch.can_wait():
             return
-        if departure := self._listener.departure(self._started_ms):
-            if not launch.ended.wait(timeout_s):
-                launch.doubt = departure
-        elif self._ask_to_stop is None:
-            launch.await_exception(timeout_s)
+        closing_s = _COMMAND_CLOSING_S if self._is_command else _FUNCTION_CLOSING_S
+        launch.left_group = self._listener.group_left_unasked(self._started_ms, closing_s)
+        if launch.left_group or self._ask_to_stop is None:  # a stop function erases no exception
+            launch.await_crash(timeout_s)
 
     def _start(self) -> None:
         self._started_ms = real_time.time_ns() // 1_000_000
@@ -212,7 +223,6 @@ class Application:
                 self._launch.call_stop(self._ask_to_stop)
 
     def _on_end(self, launch: Launch) -> None:
-        self._listener.ended()
         if (error := launch.error) is not None:
             summary, output = (str(error) or " ").splitlines()[0], ""
             if not isinstance(error, ApplicationError):

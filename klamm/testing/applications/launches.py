@@ -29,7 +29,6 @@ _KILLED_STATUSES: Final = frozenset({1} if sys.platform == "win32" else {-9, 137
 _SHOWN_LINES: Final = 20
 _COPIED_MAX: Final = 100_000
 """The number of characters that are copied to the test's output. A command in a failure loop prints without end."""
-_STATUS_HINT: Final = "If it always stops with this status, pass that as stop_status."
 _POLL_S: Final = 0.01
 _OUTPUT_S: Final = 1.0
 """How long to wait for a command's last output. A process that has left the group may keep the pipe open."""
@@ -38,8 +37,8 @@ _OUTPUT_S: Final = 1.0
 class Launch(ABC):
     """A run of an application. When it is over, `on_end` is called, and then `ended` is set.
 
-    `error` is the reason for a crash, or None. `result` is a function's result or a command's exit status. `doubt`
-    describes a shutdown that may or may not have failed.
+    `error` is the reason for a crash, or None. `result` is a function's result or a command's exit status. `doubts`
+    has the reasons why it may have failed.
     """
 
     hint = "pass stop=, a function that makes it return, or run it as a command"
@@ -51,30 +50,31 @@ class Launch(ABC):
         self.is_stopping = False
         self.result: Any = None
         self.error: BaseException | None = None
-        self.doubt = ""
+        self.doubts: list[str] = []
         self.stop_status: int | None = None
         """The exit status that the test expects after the request to stop."""
-        self._handled_type: type[BaseException] | None = None
-        """The type of an exception that the application has been seen to survive."""
+        self.left_group = ""
+        """A group that some consumer had left unasked before the request to stop."""
 
-    def await_exception(self, timeout_s: float) -> None:
-        """Give an exception that is in flight the time to end the application, or to be handled."""
-        if (error := self._exception_in_flight()) is None:
+    def await_crash(self, timeout_s: float) -> None:
+        """Give the application time to end by itself, if a consumer has left or while an exception is in flight."""
+        error = self._exception_in_flight()
+        if self.left_group:
+            self.ended.wait(timeout_s)
+        elif error is not None:
+            deadline_s = real_time.monotonic() + timeout_s
+            while self._exception_in_flight() is error and real_time.monotonic() < deadline_s:
+                real_time.sleep(_POLL_S)
+        if error is None or self._exception_in_flight() is not error:
             return
-        deadline_s = real_time.monotonic() + timeout_s
-        while not self.ended.wait(_POLL_S):
-            if self._exception_in_flight() is not error:
-                self._handled_type = type(error)
-                return
-            if real_time.monotonic() >= deadline_s:
-                self._doubt_exception(error)
-                return
+        if self.left_group or shutdowns.is_uncaught(error):
+            self._doubt_exception(error)
 
     def _exception_in_flight(self) -> Exception | None:
         return None
 
     def _doubt_exception(self, error: BaseException) -> None:
-        self.doubt = f"it was handling {redact(repr(error)[:1000])} when it was stopped"
+        self.doubts.append(f"it was handling {redact(repr(error))[:1000]} when it ended")
 
     @abstractmethod
     def interrupt(self) -> None:
@@ -94,13 +94,13 @@ class Launch(ABC):
 
     def _fail(self, error: BaseException) -> None:
         """Record the exception that has ended a function, unless the function has only exited normally."""
+        if (displaced := shutdowns.displaced_exception(error)) is not None:
+            self._doubt_exception(displaced)
         if self.is_stopping:
             shutdown = shutdowns.of_function(error, self.stop_status)
-            displaced = shutdowns.displaced_exception(error)
-            if displaced is not None and type(displaced) is not self._handled_type:
-                self._doubt_exception(displaced)
-            elif shutdown is Shutdown.DOUBTFUL:
-                self.doubt = f"it has raised {error!r} when it was interrupted. {_STATUS_HINT}"
+            if shutdown is Shutdown.DOUBTFUL:
+                way_out = "If its code does so on purpose, pass stop_status"
+                self.doubts.append(f"it has raised {error!r} when it was interrupted. {way_out}")
             if shutdown is not Shutdown.FAILED:
                 return
         elif isinstance(error, SystemExit) and error.code in (None, 0):
@@ -113,7 +113,13 @@ class Launch(ABC):
             self.error = ApplicationError(f"the application has raised {error!r}")
             self.error.__cause__ = error
 
+    def _check_return(self) -> None:
+        if self.stop_status and self.error is None:
+            self.error = ApplicationError("the application has returned instead of exiting with a status")
+
     def _end(self) -> None:
+        if self.error is not None and self.stop_status is not None:
+            self.error.add_note(f"Its stop_status is {self.stop_status}.")
         try:
             self._on_end(self)
         finally:
@@ -140,10 +146,10 @@ class ThreadLaunch(Launch):
 
     def insist(self) -> bool:
         """Interrupt the function's event loop again, which cancels all its tasks, as a second Ctrl-C does."""
-        self.doubt = "it has not stopped when its main task was cancelled, so klamm has cancelled all its tasks"
         if not (self._is_interruptible and interrupt_event_loop(self._thread_id)):
-            self.doubt = ""
-        return bool(self.doubt)
+            return False
+        self.doubts.append("it has not stopped when its main task was cancelled, so klamm has cancelled all its tasks")
+        return True
 
     def _exception_in_flight(self) -> Exception | None:
         return exception_in_thread(self._thread_id)
@@ -164,6 +170,7 @@ class ThreadLaunch(Launch):
             if inspect.iscoroutine(self.result):
                 self.result.close()
                 raise TypeError("the function has returned a coroutine: pass the async function itself to run")
+            self._check_return()
         except BaseException as error:
             self._fail(error)
 
@@ -220,6 +227,7 @@ class TaskLaunch(Launch):
     async def _run(self) -> None:
         try:
             self.result = await self._coroutine
+            self._check_return()
         except BaseException as error:
             self.is_stopping |= self._task.cancelling() > 0  # for example, the test's event loop is closing
             if isinstance(error, RuntimeError) and _is_from_trio(error):
@@ -333,21 +341,16 @@ class CommandLaunch(Launch):
     def _judge_shutdown(self, was_stopping: bool) -> None:
         output = self.output
         stopped_at = max(len(output) - (self._printed - self._printed_before_stop), 0)
-        before = output[:stopped_at]
         after = output[stopped_at:]
         was_killed = self._is_killed and self.result in _KILLED_STATUSES
-        if was_killed or not was_stopping:
-            shutdown = shutdowns.of_command(0, None, before, after)
-        else:
-            shutdown = shutdowns.of_command(self.result, self.stop_status, before, after)
-        if shutdown is Shutdown.FAILED:
-            self.error = ApplicationError(self._exit_text(was_stopping))
-            if self.stop_status is not None:
-                self.error.add_note(f"Its stop_status is {self.stop_status}.")
-        elif shutdown is Shutdown.DOUBTFUL:
-            exception = shutdowns.printed_exception(before, after)
-            reason = f"It has printed this exception: {redact(exception[:1000])}" if exception else _STATUS_HINT
-            self.doubt = f"{self._exit_text(was_stopping)}\n{reason}"
+        doubt = shutdowns.doubt_about_output(output, self.left_group)
+        if was_stopping and not was_killed:
+            if shutdowns.has_failed(self.result, self.stop_status, output, after):
+                self.error = ApplicationError(self._exit_text(was_stopping))
+                return
+            doubt = doubt or shutdowns.doubt_about_stop(self.result, self.stop_status, after)
+        if doubt:
+            self.doubts.append(f"{redact(doubt)[:1000]}\n{self._exit_text(was_stopping)}")
 
     def _exit_text(self, was_stopping: bool) -> str:
         lines = self.last_lines()

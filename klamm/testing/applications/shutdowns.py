@@ -1,16 +1,21 @@
 """Judges an application that klamm has stopped: evidence of a failure fails the test, and doubt gives a warning.
 
-An error status alone is only doubt, because many programs report the request to stop that way. So is a stack trace
-alone, because the application may have handled that exception. An error status that comes with an error is evidence.
+A command fails if it exits with an error status, and its last report is an error rather than the request to stop. An
+error status alone is only doubt, because many programs answer that request with one. So is an uncaught error without an
+error status. A logged stack trace alone means nothing, because the application may have handled that exception.
 
 The Java, Node and Go packages have the same rule. All four are tested with `clients/go/testdata/shutdowns.json`.
 """
 
 from __future__ import annotations
 
+import ast
 import asyncio
+import linecache
 import re
+import traceback
 from enum import IntEnum, auto
+from types import FrameType
 from typing import Final
 
 INTERRUPTIONS: Final = (KeyboardInterrupt, asyncio.CancelledError)
@@ -20,19 +25,29 @@ _CLEAN_STATUSES: Final = frozenset({0, 143, 15, 241, 130, 254})
 _FATAL_STATUSES: Final = frozenset({*range(132, 140), 0xC0000005, 0xC0000409})
 """Death by a signal from SIGILL to SIGSEGV, and an access violation or an abort on Windows."""
 _WINDOWS_CTRL_C: Final = 0xC000013A
-_EXCEPTION: Final = re.compile(
-    r"^Traceback \(most recent call last\)[\s\S]*?\n(\S.*)|"
-    r"^(\S.*\r?\n)[ \t]+at \S|"
-    r"^((?:Exception in thread |panic: |[ +]*Exception Group Traceback).*)",
-    re.MULTILINE,
-)
-"""Captures an exception's line: below Python's frames, above those of Java or Node, or by its own prefix."""
-_ERROR: Final = re.compile(r"\b(error|failed|fatal)\b", re.IGNORECASE)
-_STOP: Final = re.compile(
-    r"interrupt|CancelledError|WakeupException|AbortError|Aborted!|context canceled|terminated|signal\W+SIGTERM",
+_ERROR: Final = re.compile(
+    r"(error|exception)\b|\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|refused)\b",
     re.IGNORECASE,
 )
-"""An error with these words may only report the request to stop, so it is no evidence."""
+"""Words that report an error, including those of common system errors."""
+_NO_REPORT: Final = re.compile(
+    r"^\s+[^\s+|].*|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b",
+    re.IGNORECASE,
+)
+"""Text in which such words mean nothing: stack frames, a wrapper's echo of the status, and counts of zero."""
+_STOP: Final = re.compile(
+    r"KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|"
+    r"signal\W+SIGTERM|Error 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user",
+    re.IGNORECASE,
+)
+"""The ways in which runtimes and wrappers name the request to stop."""
+_UNCAUGHT: Final = re.compile(
+    r"^(Exception in thread |panic: )|Task exception was never retrieved|\b(unhandledRejection|uncaughtException)\b"
+)
+"""A runtime's own mark of an error that nothing has caught."""
+_TRACE: Final = re.compile(r"\n([ \t]+(at |\.\.\. \d|\S+\.go:\d)|Node\.js v\d| {2}File .*\r?\n( {4}.*\r?\n)*\S).*")
+"""The end of a stack trace of Java, Go, Node or Python."""
+_FINAL_TRACE: Final = re.compile(_TRACE.pattern + r"\s*$")
 
 
 class Shutdown(IntEnum):
@@ -42,25 +57,41 @@ class Shutdown(IntEnum):
     FAILED = auto()
 
 
-def of_command(status: int, expected: int | None, before: str, after: str) -> Shutdown:
-    """Judge a command by its exit status, and by what it has printed `before` and `after` the request to stop."""
+def has_failed(status: int, expected: int | None, output: str, after: str) -> bool:
+    """Judge a stopped command. `after` is the part of its `output` that follows the request to stop."""
     status = _as_in_a_shell(status)
     if expected is not None and status != _as_in_a_shell(expected):
-        return Shutdown.FAILED
-    if status not in _CLEAN_STATUSES:
-        exceptions = _exceptions(after)
-        if exceptions and not _STOP.search(exceptions[-1]):
-            return Shutdown.FAILED
-        if expected is None:
-            reports_error = _ERROR.search(after) and not _STOP.search(after)
-            return Shutdown.FAILED if reports_error or status in _FATAL_STATUSES else Shutdown.DOUBTFUL
-    return Shutdown.DOUBTFUL if printed_exception(before, after) else Shutdown.CLEAN
+        return True
+    if status in _CLEAN_STATUSES:
+        return False
+    if expected is not None:
+        return bool(_TRACE.search(after) and _ends_in_error(after))
+    # A dying process may have printed its trace just before the request.
+    ending = output if _FINAL_TRACE.search(output) else after
+    return status in _FATAL_STATUSES or _ends_in_error(ending)
 
 
-def printed_exception(before: str, after: str) -> str:
-    """Return the first exception in a command's output that the request to stop does not explain, or ""."""
-    unexplained = _exceptions(before) + [line for line in _exceptions(after) if not _STOP.search(line)]
-    return unexplained[0] if unexplained else ""
+def doubt_about_stop(status: int, expected: int | None, after: str) -> str:
+    """Return why a stopped command that has not clearly failed may have done so, or ""."""
+    if _is_unexplained(status, expected):
+        return "it has exited with an error status. If its code does so on purpose when stopped, pass stop_status"
+    # A shell or a JVM reports the signal, whatever has happened since. Only the last line can then tell.
+    is_status_hidden = status != 0 and expected is None
+    if is_status_hidden and _ends_in_error(after.rstrip().rpartition("\n")[2]):
+        return "its last line reports an error"
+    if "Traceback (" in after and _ends_in_error(after):
+        return "it has printed a traceback during its shutdown"
+    return ""
+
+
+def doubt_about_output(output: str, left_group: str) -> str:
+    """Return why a part of a command may have died, or "". `left_group` is a group that has lost a consumer, or ""."""
+    for line in output.split("\n"):
+        if _UNCAUGHT.search(line) and not _names_stop(line):
+            return f"it has printed an uncaught error: {line}"
+    if left_group and _TRACE.search(output):
+        return f"it has printed a stack trace, and some consumer had left group {left_group} before the stop"
+    return ""
 
 
 def of_function(error: BaseException, expected: int | None) -> Shutdown:
@@ -68,23 +99,48 @@ def of_function(error: BaseException, expected: int | None) -> Shutdown:
     if isinstance(error, BaseExceptionGroup):
         return max(of_function(each, expected) for each in error.exceptions)
     if isinstance(error, INTERRUPTIONS):
-        return Shutdown.CLEAN
+        return Shutdown.CLEAN if expected is None or expected in _CLEAN_STATUSES else Shutdown.FAILED
     if not isinstance(error, SystemExit):
         return Shutdown.FAILED
-    status = error.code or 0
-    if status not in tuple(_CLEAN_STATUSES) and _is_failure(error.__context__):
+    code = error.code or 0
+    status = code if isinstance(code, int) else 1
+    if status not in _CLEAN_STATUSES and _is_failure(error.__context__):
         return Shutdown.FAILED
-    if isinstance(status, int):
-        return of_command(status, expected, "", "")
-    return of_command(1, expected, "", str(status))  # `sys.exit("message")`
+    # In `except KeyboardInterrupt: sys.exit("message")`, any message only reports the interruption.
+    message = str(code) if error.__context__ is None else ""
+    if has_failed(status, expected, message, message):
+        return Shutdown.FAILED
+    return Shutdown.DOUBTFUL if _is_unexplained(status, expected) else Shutdown.CLEAN
 
 
 def displaced_exception(error: BaseException) -> BaseException | None:
-    """Return the failure that an interruption or an exit has replaced, for example in a `finally` block."""
+    """Return the uncaught failure that an interruption or an exit has replaced, as in a `finally` block."""
     earlier = error.__context__
-    while earlier is not None and not _is_failure(earlier):
-        earlier = earlier.__context__
-    return earlier
+    if earlier is None or earlier.__traceback__ is None:
+        return None
+    if not _is_failure(earlier):
+        return displaced_exception(earlier)
+    frame = earlier.__traceback__.tb_frame
+    line = dict(traceback.walk_tb(error.__traceback__)).get(frame)
+    return earlier if _is_outside_except(frame, line) else None
+
+
+def is_uncaught(error: BaseException) -> bool:
+    """Return whether an exception in flight is passing through a cleanup, rather than being in an `except` block."""
+    trace = error.__traceback__
+    return trace is not None and _is_outside_except(trace.tb_frame, trace.tb_frame.f_lineno)
+
+
+def _is_outside_except(frame: FrameType, line: int | None) -> bool:
+    """Return whether the source shows that a line is in no `except` block. At runtime, `finally` looks the same."""
+    source = "".join(linecache.getlines(frame.f_code.co_filename))
+    if not source or line is None:
+        return False
+    try:
+        handlers = [node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.ExceptHandler)]
+    except SyntaxError:  # for example, Cython
+        return False
+    return not any(each.lineno <= line <= (each.end_lineno or line) for each in handlers)
 
 
 def _is_failure(error: BaseException | None) -> bool:
@@ -92,8 +148,23 @@ def _is_failure(error: BaseException | None) -> bool:
     return isinstance(error, Exception) and type(error).__name__ not in ("Abort", "Exit")
 
 
-def _exceptions(output: str) -> list[str]:
-    return ["".join(groups).strip() for groups in _EXCEPTION.findall(output)]
+def _is_unexplained(status: int, expected: int | None) -> bool:
+    return expected is None and _as_in_a_shell(status) not in _CLEAN_STATUSES
+
+
+def _ends_in_error(output: str) -> bool:
+    """Return whether a line reports an error, and neither it nor a later one names the request to stop."""
+    for line in reversed(output.split("\n")):
+        if _names_stop(line):
+            return False
+        if _ERROR.search(_NO_REPORT.sub("", line)):
+            return True
+    return False
+
+
+def _names_stop(line: str) -> bool:
+    # A Java frame can have any name, and a panic is a crash whatever its cause.
+    return bool(_STOP.search(line)) and not line.startswith(("\tat ", "panic: "))
 
 
 def _as_in_a_shell(status: int) -> int:

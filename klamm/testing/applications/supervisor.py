@@ -53,7 +53,7 @@ class Supervisor:
 
     def __init__(self, control: Callable[..., Any], *, has_group_events: bool) -> None:
         self._has_group_events = has_group_events
-        self._last_end_ms = 0
+        self._last_stop_ms = 0
         self._control = control
         self._lock = threading.Lock()
         self._applications: list[Application] = []
@@ -114,18 +114,15 @@ class Supervisor:
         with contextlib.suppress(ClusterError):  # the cluster has stopped
             self._control("note", text=text, is_cause=is_cause, output=output or None, has_ended=has_ended)
 
-    def ended(self) -> None:
-        self._last_end_ms = real_time.time_ns() // 1_000_000
+    def stopped(self) -> None:
+        self._last_stop_ms = real_time.time_ns() // 1_000_000
 
-    def departure(self, since_ms: int) -> str:
+    def group_left_unasked(self, since_ms: int, timeout_s: float) -> str:
         events = []
         if self._has_group_events:
             with contextlib.suppress(ClusterError):  # the cluster has stopped
-                events = self._control("events", unasked_since=max(since_ms, self._last_end_ms), timeout=0)
-        if not events:
-            return ""
-        way_out = "If that is intended, first wait for the group's remaining number of members"
-        return f"a consumer had left group {events[0]['group']} before the stop. {way_out}"
+                events = self._control("events", unasked_since=max(since_ms, self._last_stop_ms), timeout=timeout_s)
+        return events[0]["group"] if events else ""
 
     def crashed(self, application: Application) -> None:
         for wait in list(self._waits):

@@ -25,6 +25,9 @@ public final class Application implements AutoCloseable {
     private static final Duration TIMEOUT = Duration.ofSeconds(10);
     /** How long an application that may be crashing gets to end by itself, so that its own error fails the test. */
     private static final long CLEANUP_MS = 2000;
+    /** How long a consumer gets from its last commit to its departure. SIGTERM can erase a command's error. */
+    private static final Duration COMMAND_CLOSING = Duration.ofMillis(250);
+    private static final Duration TASK_CLOSING = Duration.ofMillis(30);
 
     private final Supervisor supervisor;
     private volatile String name;
@@ -65,12 +68,16 @@ public final class Application implements AutoCloseable {
      */
     public void stop(Duration timeout) {
         lookForCrash(Math.min(CLEANUP_MS, timeout.toMillis()));
+        boolean needsStop = launch != null && launch.needsStop();
         Launch stopped = requestStop();
         if (stopped != null && !endsWithin(stopped, timeout)) {
             if (stopped instanceof CommandLaunch) {
                 kill();
             }
             throw new ApplicationException(name + " did not stop within " + seconds(timeout) + ": " + stopped.hint());
+        }
+        if (needsStop) {
+            supervisor.stopped();
         }
         throwIfCrashed();
     }
@@ -99,7 +106,8 @@ public final class Application implements AutoCloseable {
         supervisor.note(name + " starts");
         Launch started = newLaunch.get();
         launch = started;
-        thread = Supervisor.newThread(() -> follow(started));
+        thread = new Thread(new WatchedThreads(name), () -> follow(started), "klamm-application");
+        thread.setDaemon(true);
         thread.start();
     }
 
@@ -157,18 +165,30 @@ public final class Application implements AutoCloseable {
     /** Lets a crash that is under way finish, because the request to stop could erase its error. */
     private void lookForCrash(long limitMs) {
         Launch latest = launch;
-        if (latest == null || latest.isStopping || !latest.needsStop()) {
+        if (latest == null || latest.isStopping || latest.ended.isDone()) {
             return;
         }
-        List<String> groups = supervisor.groupsLeftUnasked(latest.startedMs);
-        if (groups.isEmpty()) {
-            return;
+        Duration closing = latest instanceof CommandLaunch ? COMMAND_CLOSING : TASK_CLOSING;
+        List<String> groups = supervisor.groupsLeftUnasked(latest.startedMs, closing);
+        if (!groups.isEmpty()) {
+            latest.leftGroup = groups.get(0);
+            latest.ended.copy().completeOnTimeout(null, limitMs, MILLISECONDS).join();
         }
-        boolean hadReturned = latest.ended.isDone();
-        latest.ended.copy().completeOnTimeout(null, limitMs, MILLISECONDS).join();
-        if (hadReturned || !latest.ended.isDone()) {
-            Controls.warn(name + " may have failed: a consumer had left group " + groups.get(0) + " before the stop. "
-                    + "If that is intended, first wait for the group's remaining number of members");
+    }
+
+    /** Warns if a thread dies of an exception. The threads that a task starts inherit its group. */
+    private static final class WatchedThreads extends ThreadGroup {
+        WatchedThreads(String applicationName) {
+            super(applicationName);
+        }
+
+        @Override
+        public void uncaughtException(Thread dead, Throwable error) {
+            if (!TaskLaunch.isOnlyInterruption(error)) {
+                Controls.warn(getName() + " may have failed: its thread " + dead.getName() + " has died of "
+                        + error.getClass().getName());
+            }
+            super.uncaughtException(dead, error);
         }
     }
 
@@ -178,7 +198,6 @@ public final class Application implements AutoCloseable {
             launch.isStopping = true;
             supervisor.note("the test stops " + name);
             launch.interrupt(thread);
-            supervisor.ended(); // a callback can close the consumers of a task that has returned earlier
         }
         return launch;
     }
@@ -186,7 +205,9 @@ public final class Application implements AutoCloseable {
     private void follow(Launch followed) {
         try {
             Throwable error = followed.run();
-            supervisor.ended();
+            if (followed.doubt != null) {
+                Controls.warn(name + " may have failed: " + followed.doubt);
+            }
             if (error != null) {
                 boolean isExit = followed instanceof CommandLaunch;
                 String message = name + " has crashed: " + (isExit ? error.getMessage() : error);

@@ -34,6 +34,9 @@ final class CommandLaunch extends Launch {
     CommandLaunch(Command command, Supervisor supervisor) {
         this.supervisor = supervisor;
         stopStatus = command.stopStatus;
+        if (stopStatus != null && Executable.IS_WINDOWS) {
+            Controls.warn("stopStatus is not checked on Windows, where stop kills the command");
+        }
         try {
             processes = new ProcessTree(command);
         } catch (IOException error) {
@@ -93,15 +96,14 @@ final class CommandLaunch extends Launch {
         processes.closeOutput();
         String all = output();
         int stoppedAt = (int) Math.max(all.length() - sinceStop.get(), 0);
-        String before = all.substring(0, stoppedAt);
         String after = all.substring(stoppedAt);
-        Shutdown shutdown = Shutdown.FAILED;
-        if (wasKilled || status == 0 && !wasStopping) {
-            shutdown = Shutdown.of(0, null, before, after);
-        } else if (wasStopping) {
-            shutdown = Shutdown.of(status, stopStatus, before, after);
+        boolean isFailed = status != 0 && !wasKilled;
+        String reason = Shutdown.doubtAboutOutput(all, leftGroup);
+        if (wasStopping && !wasKilled) {
+            isFailed = Shutdown.hasFailed(status, stopStatus, all, after);
+            reason = reason.isEmpty() ? Shutdown.doubtAboutStop(status, stopStatus, after) : reason;
         }
-        if (shutdown == Shutdown.CLEAN) {
+        if (!isFailed && reason.isEmpty()) {
             return null;
         }
         String lines = lastLines();
@@ -110,13 +112,11 @@ final class CommandLaunch extends Launch {
                 + (wasStopping ? " after SIGTERM" + expectation : "")
                 + (lines.isEmpty() ? ", and has printed nothing" : "");
         String text = lines.isEmpty() ? exitSummary : exitSummary + ". Its last output:\n" + lines;
-        if (shutdown == Shutdown.DOUBTFUL) {
-            String reason = Shutdown.printedException(before, after)
-                    .map(line -> "It has printed this exception: " + supervisor.redact(line, why -> "(omitted)"))
-                    .orElse("If it always stops with this status, set stopStatus.");
-            Controls.warn("an application may have failed: " + text + "\n" + reason);
+        if (isFailed) {
+            return new ApplicationException(text);
         }
-        return shutdown == Shutdown.FAILED ? new ApplicationException(text) : null;
+        doubt = supervisor.redact(reason, why -> "(omitted)") + "\n" + text;
+        return null;
     }
 
     private void awaitOutput(int limitMs) {

@@ -7,6 +7,10 @@ abstract class Launch {
     /** Completes when the run is over, and the timeline and the waits know how it has ended. */
     final CompletableFuture<Void> ended = new CompletableFuture<>();
     final long startedMs = System.currentTimeMillis();
+    /** A group that some consumer had left unasked before the stop, or null. */
+    volatile String leftGroup;
+    /** Why the application may have failed, or null. It is set by {@link #run}. */
+    String doubt;
     volatile boolean isStopping;
     /** Whether the task has returned or the command has exited. Recording how it has ended takes a little longer. */
     volatile boolean isEnding;

@@ -1,66 +1,99 @@
 package dev.klamm;
 
-import java.util.List;
-import java.util.Objects;
-import java.util.Optional;
 import java.util.Set;
 import java.util.regex.Pattern;
-import java.util.stream.Stream;
 
-/** How a command has ended after it was asked to stop. */
-enum Shutdown {
-    CLEAN,
-    /** The application may have failed, but a correct one can end like this too. */
-    DOUBTFUL,
-    FAILED;
-
+/** Judges a command that klamm has stopped: evidence of a failure fails the test, and doubt gives a warning. */
+final class Shutdown {
     /** Success, and death by SIGTERM or SIGINT as the system, a JVM or {@code exit(signal)} reports it. */
     private static final Set<Integer> CLEAN_STATUSES = Set.of(0, 143, 15, 241, 130, 254);
-    /** Captures an exception's line: below Python's frames, above those of Java or Node, or by its own prefix. */
-    private static final Pattern EXCEPTION = Pattern.compile(
-            "(?m)^Traceback \\(most recent call last\\)[\\s\\S]*?\\n(\\S.*)|"
-            + "^(\\S.*\\r?\\n)[ \\t]+at \\S|"
-            + "^((?:Exception in thread |panic: |[ +]*Exception Group Traceback).*)");
-    private static final Pattern ERROR = Pattern.compile("(?i)\\b(error|failed|fatal)\\b");
-    /** An error with these words may only report the request to stop, so it is no evidence. */
+    /** Words that report an error, including those of common system errors. */
+    private static final Pattern ERROR = Pattern.compile(
+            "(?i)(error|exception)\\b|\\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|"
+            + "refused)\\b");
+    /** Text in which such words mean nothing: stack frames, a wrapper's echo of the status, and counts of zero. */
+    private static final Pattern NO_REPORT = Pattern.compile(
+            "(?i)^\\s+[^\\s+|].*|^(npm|make)\\b.*|"
+            + "\\b(0|no|without) (error|failed)|\\b\\w+=(0|null|none|<nil>)|failed: 0\\b");
+    /** The ways in which runtimes and wrappers name the request to stop. */
     private static final Pattern STOP = Pattern.compile(
-            "(?i)interrupt|CancelledError|WakeupException|AbortError|Aborted!|"
-            + "context canceled|terminated|signal\\W+SIGTERM");
+            "(?i)KeyboardInterrupt|CancelledError|(Interrupt\\w*|Wakeup)Exception|AbortError|Aborted!|"
+            + "context canceled|signal\\W+SIGTERM|Error 143|(^|: |\\] )(terminated|interrupt(ed)?)\\W*$|"
+            + "(cancell?ed|interrupted) by user");
+    /** A runtime's own mark of an error that nothing has caught. */
+    private static final Pattern UNCAUGHT = Pattern.compile(
+            "^(Exception in thread |panic: )|Task exception was never retrieved|\\b(unhandledRejection|"
+            + "uncaughtException)\\b");
+    /** The end of a stack trace of Java, Go, Node or Python. */
+    private static final Pattern TRACE = Pattern.compile(
+            "\\n([ \\t]+(at |\\.\\.\\. \\d|\\S+\\.go:\\d)|Node\\.js v\\d| {2}File .*\\r?\\n( {4}.*\\r?\\n)*\\S).*");
+    private static final Pattern FINAL_TRACE = Pattern.compile(TRACE.pattern() + "\\s*$");
+
+    private Shutdown() {
+    }
 
     /**
-     * Judges a command by its exit status, and by what it has printed before and after the request to stop. An error
-     * status or a stack trace alone is only doubt. An error status that comes with an error is evidence.
+     * Returns whether a stopped command has an error status, and its last report is an error rather than the request to
+     * stop. {@code after} is the part of its output that follows that request.
      */
-    static Shutdown of(int status, Integer expected, String before, String after) {
+    static boolean hasFailed(int status, Integer expected, String output, String after) {
         if (expected != null && status != expected) {
-            return FAILED;
+            return true;
         }
-        if (!CLEAN_STATUSES.contains(status)) {
-            List<String> lines = exceptions(after).toList();
-            if (!lines.isEmpty() && !mentionsStop(lines.get(lines.size() - 1))) {
-                return FAILED;
-            }
-            if (expected == null) {
-                boolean reportsError = ERROR.matcher(after).find() && !mentionsStop(after);
-                boolean isFatalSignal = status >= 132 && status <= 139; // SIGILL to SIGSEGV
-                return reportsError || isFatalSignal ? FAILED : DOUBTFUL;
+        if (CLEAN_STATUSES.contains(status)) {
+            return false;
+        }
+        if (expected != null) {
+            return TRACE.matcher(after).find() && endsInError(after);
+        }
+        boolean isFatalSignal = status >= 132 && status <= 139; // SIGILL to SIGSEGV
+        // A dying process may have printed its trace just before the request.
+        return isFatalSignal || endsInError(FINAL_TRACE.matcher(output).find() ? output : after);
+    }
+
+    /** Returns why a stopped command that has not clearly failed may have done so, or "". */
+    static String doubtAboutStop(int status, Integer expected, String after) {
+        if (expected == null && !CLEAN_STATUSES.contains(status)) {
+            return "it has exited with an error status. If its code does so on purpose when stopped, set stopStatus";
+        }
+        // A shell or a JVM reports the signal, whatever has happened since. Only the last line can then tell.
+        boolean isStatusHidden = status != 0 && expected == null;
+        String lastLine = after.substring(after.stripTrailing().lastIndexOf('\n') + 1);
+        if (isStatusHidden && endsInError(lastLine)) {
+            return "its last line reports an error";
+        }
+        if (after.contains("Traceback (") && endsInError(after)) {
+            return "it has printed a traceback during its shutdown";
+        }
+        return "";
+    }
+
+    /** Returns why a part of a command may have died, or "". {@code leftGroup} has lost a consumer, or is null. */
+    static String doubtAboutOutput(String output, String leftGroup) {
+        for (String line : output.split("\n")) {
+            if (UNCAUGHT.matcher(line).find() && !namesStop(line)) {
+                return "it has printed an uncaught error: " + line;
             }
         }
-        return printedException(before, after).isPresent() ? DOUBTFUL : CLEAN;
+        if (leftGroup != null && TRACE.matcher(output).find()) {
+            return "it has printed a stack trace, and some consumer had left group " + leftGroup + " before the stop";
+        }
+        return "";
     }
 
-    /** Returns the first exception in a command's output that the request to stop does not explain. */
-    static Optional<String> printedException(String before, String after) {
-        return Stream.concat(exceptions(before), exceptions(after).filter(line -> !mentionsStop(line))).findFirst();
+    /** Returns whether a line reports an error, and neither it nor a later one names the request to stop. */
+    private static boolean endsInError(String output) {
+        String[] lines = output.split("\n");
+        for (int i = lines.length - 1; i >= 0 && !namesStop(lines[i]); i--) {
+            if (ERROR.matcher(NO_REPORT.matcher(lines[i]).replaceAll("")).find()) {
+                return true;
+            }
+        }
+        return false;
     }
 
-    private static boolean mentionsStop(String text) {
-        return STOP.matcher(text).find();
-    }
-
-    private static Stream<String> exceptions(String output) {
-        return EXCEPTION.matcher(output).results()
-                .flatMap(match -> Stream.of(match.group(1), match.group(2), match.group(3)))
-                .filter(Objects::nonNull).map(String::strip);
+    private static boolean namesStop(String line) {
+        // A Java frame can have any name, and a panic is a crash whatever its cause.
+        return STOP.matcher(line).find() && !line.startsWith("\tat ") && !line.startsWith("panic: ");
     }
 }

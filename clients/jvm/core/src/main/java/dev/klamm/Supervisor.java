@@ -1,5 +1,6 @@
 package dev.klamm;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.LinkedHashMap;
@@ -22,7 +23,7 @@ final class Supervisor {
     private final Map<Application, ApplicationException> crashes = new LinkedHashMap<>();
     private final List<CompletableFuture<?>> waits = new ArrayList<>();
     private boolean isClosed;
-    private volatile long lastEndMs;
+    private volatile long lastStopMs;
 
     Supervisor(Controls controls) {
         this.controls = controls;
@@ -77,15 +78,15 @@ final class Supervisor {
         }
     }
 
-    /** Notes that an application has ended, which explains the departures of consumers until now. */
-    void ended() {
-        lastEndMs = System.currentTimeMillis();
+    /** Notes that the test has stopped an application, which explains the departures of consumers until now. */
+    void stopped() {
+        lastStopMs = System.currentTimeMillis();
     }
 
     /** Returns the groups that a consumer of the application has left unasked since that time. */
-    List<String> groupsLeftUnasked(long sinceMs) {
+    List<String> groupsLeftUnasked(long sinceMs, Duration timeout) {
         try {
-            return controls.groupsLeftUnasked(Math.max(sinceMs, lastEndMs));
+            return controls.within(timeout).groupsLeftUnasked(Math.max(sinceMs, lastStopMs));
         } catch (KlammException | IllegalStateException error) {
             return List.of(); // Apache Kafka, an older klamm and a stopped cluster cannot tell
         }

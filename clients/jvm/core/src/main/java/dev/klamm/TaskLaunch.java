@@ -36,7 +36,7 @@ final class TaskLaunch extends Launch {
      * Returns whether an interruption has caused an error, and nothing else has failed. If a resource cannot be closed
      * after the interruption, try-with-resources adds that failure as a suppressed exception.
      */
-    private static boolean isOnlyInterruption(Throwable error) {
+    static boolean isOnlyInterruption(Throwable error) {
         return isCausedByInterruption(error) && causes(error).flatMap(cause -> Stream.of(cause.getSuppressed()))
                 .allMatch(TaskLaunch::isCausedByInterruption);
     }

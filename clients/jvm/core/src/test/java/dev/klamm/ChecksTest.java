@@ -166,8 +166,27 @@ class ChecksTest {
     void aConsumerThatHasLeftBeforeTheStopGetsAWarning() throws InterruptedException {
         klamm.produce(Batch.to("orders").value("tea"));
         String script = "\"$KLAMM_EXECUTABLE\" consume orders --group leaving --from-beginning -n 1; "
-                + "echo ready; exec sleep 300";
+                + "echo Error; echo '  at ready'; exec sleep 300";
         assertEquals("doubtful", verdictOfStop(klamm.run(Command.of("sh", "-c", script))));
+    }
+
+    @Test
+    void aKilledMemberCountsIfTheTestSaysSo() {
+        Application application = klamm.run(
+                Command.of(System.getenv("KLAMM_EXECUTABLE"), "consume", "orders", "--group", "killed"));
+        klamm.within(PATIENT).awaitMembers("killed", 1);
+        application.kill();
+        klamm.within(PATIENT).awaitMembersEvenIfDisconnected("killed", 1);
+    }
+
+    @Test
+    void aWorkerThreadThatDiesGetsAWarning() {
+        Application.Task task = () -> {
+            Thread worker = new Thread(() -> Integer.parseInt("tea"), "worker");
+            worker.start();
+            worker.join();
+        };
+        assertTrue(printedBy(() -> klamm.run(task).waitFor(PATIENT)).contains("its thread worker has died"));
     }
 
     private static String verdictOfStop(Application application) throws InterruptedException {
