@@ -15,13 +15,13 @@ var cleanStatuses = []int{0, 143, 15, 241, 130, 254}
 var (
 	// Words that report an error, including those of common system errors.
 	errorWords = regexp.MustCompile(`(?i)(error|exception)\b|\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|refused)\b`)
-	// Text in which such words mean nothing: stack frames, a wrapper's echo of the status, and counts of zero.
-	noReport = regexp.MustCompile(`(?i)^\s+[^\s+|].*|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b`)
+	// Text in which such words mean nothing: stack frames, routine log lines, a wrapper's echo, and empty values.
+	noReport = regexp.MustCompile(`(?i)^(\t|\s\s)\s*[^\s+|].*|\b(info|debug) .*|\berror\W{1,3}(null\b|\x22\x22)|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b`)
 	// The ways in which runtimes and wrappers name the request to stop.
 	stopWords = regexp.MustCompile(`(?i)KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|` +
-		`signal\W+SIGTERM|Error 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user`)
+		`signal\W+SIGTERM|(Error|exit code) 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user`)
 	// A runtime's own mark of an error that nothing has caught.
-	uncaughtMark = regexp.MustCompile(`^(Exception in thread |panic: )|Task exception was never retrieved|\b(unhandledRejection|uncaughtException)\b`)
+	uncaughtMark = regexp.MustCompile(`^(Exception in thread |panic: )|Task exception was never retrieved|\b(unhandledRejection|uncaughtException)($|[^\w ]| at\b| \w*Error)`)
 	// The end of a stack trace of Java, Go, Node or Python.
 	trace      = regexp.MustCompile(`\n([ \t]+(at |\.\.\. \d|\S+\.go:\d)|Node\.js v\d| {2}File .*\r?\n( {4}.*\r?\n)*\S).*`)
 	finalTrace = regexp.MustCompile(trace.String() + `\s*$`)

@@ -46,7 +46,8 @@ class Watchdog:
             raise
         self.target = -self.process.pid if has_own_group else self.process.pid
         """The argument for `os.kill`."""
-        os.write(self._shell.stdin.fileno(), b"%d\n" % self.target)
+        self._shell.stdin.write(b"%d\n" % self.target)
+        self._shell.stdin.flush()
 
     def close(self) -> None:
         """Stop watching, and leave the program as it is."""

@@ -5,13 +5,13 @@
 const CLEAN_STATUSES = [0, 143, 15, 241, 130, 254];
 /** Words that report an error, including those of common system errors. */
 const ERROR = /(error|exception)\b|\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|refused)\b/i;
-/** Text in which such words mean nothing: stack frames, a wrapper's echo of the status, and counts of zero. */
-const NO_REPORT = /^\s+[^\s+|].*|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b/gi;
+/** Text in which such words mean nothing: stack frames, routine log lines, a wrapper's echo, and empty values. */
+const NO_REPORT = /^(\t|\s\s)\s*[^\s+|].*|\b(info|debug) .*|\berror\W{1,3}(null\b|\x22\x22)|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b/gi;
 /** The ways in which runtimes and wrappers name the request to stop. */
 const STOP =
-  /KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|signal\W+SIGTERM|Error 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user/i;
+  /KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|signal\W+SIGTERM|(Error|exit code) 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user/i;
 /** A runtime's own mark of an error that nothing has caught. */
-const UNCAUGHT = /^(Exception in thread |panic: )|Task exception was never retrieved|\b(unhandledRejection|uncaughtException)\b/;
+const UNCAUGHT = /^(Exception in thread |panic: )|Task exception was never retrieved|\b(unhandledRejection|uncaughtException)($|[^\w ]| at\b| \w*Error)/;
 /** The end of a stack trace of Java, Go, Node or Python. */
 const TRACE = /\n([ \t]+(at |\.\.\. \d|\S+\.go:\d)|Node\.js v\d| {2}File .*\r?\n( {4}.*\r?\n)*\S).*/;
 const FINAL_TRACE = new RegExp(`${TRACE.source}\\s*$`);

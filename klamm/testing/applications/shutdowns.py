@@ -31,18 +31,21 @@ _ERROR: Final = re.compile(
 )
 """Words that report an error, including those of common system errors."""
 _NO_REPORT: Final = re.compile(
-    r"^\s+[^\s+|].*|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b",
+    r"^(\t|\s\s)\s*[^\s+|].*|\b(info|debug) .*|\berror\W{1,3}(null\b|\x22\x22)|"
+    r"^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b",
     re.IGNORECASE,
 )
-"""Text in which such words mean nothing: stack frames, a wrapper's echo of the status, and counts of zero."""
+"""Text in which such words mean nothing: stack frames, routine log lines, a wrapper's echo, and empty values."""
 _STOP: Final = re.compile(
     r"KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|"
-    r"signal\W+SIGTERM|Error 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user",
+    r"signal\W+SIGTERM|(Error|exit code) 143|"
+    r"(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user",
     re.IGNORECASE,
 )
 """The ways in which runtimes and wrappers name the request to stop."""
 _UNCAUGHT: Final = re.compile(
-    r"^(Exception in thread |panic: )|Task exception was never retrieved|\b(unhandledRejection|uncaughtException)\b"
+    r"^(Exception in thread |panic: )|Task exception was never retrieved|"
+    r"\b(unhandledRejection|uncaughtException)($|[^\w ]| at\b| \w*Error)"
 )
 """A runtime's own mark of an error that nothing has caught."""
 _TRACE: Final = re.compile(r"\n([ \t]+(at |\.\.\. \d|\S+\.go:\d)|Node\.js v\d| {2}File .*\r?\n( {4}.*\r?\n)*\S).*")

@@ -11,19 +11,21 @@ final class Shutdown {
     private static final Pattern ERROR = Pattern.compile(
             "(?i)(error|exception)\\b|\\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|"
             + "refused)\\b");
-    /** Text in which such words mean nothing: stack frames, a wrapper's echo of the status, and counts of zero. */
+    /** Text in which such words mean nothing: stack frames, routine log lines, a wrapper's echo, and empty values. */
     private static final Pattern NO_REPORT = Pattern.compile(
-            "(?i)^\\s+[^\\s+|].*|^(npm|make)\\b.*|"
+            "(?i)^(\\t|\\s\\s)\\s*[^\\s+|].*|\\b(info|debug) .*|\\berror\\W{1,3}(null\\b|\\x22\\x22)|"
+            + "^(npm|make)\\b.*|"
             + "\\b(0|no|without) (error|failed)|\\b\\w+=(0|null|none|<nil>)|failed: 0\\b");
     /** The ways in which runtimes and wrappers name the request to stop. */
     private static final Pattern STOP = Pattern.compile(
             "(?i)KeyboardInterrupt|CancelledError|(Interrupt\\w*|Wakeup)Exception|AbortError|Aborted!|"
-            + "context canceled|signal\\W+SIGTERM|Error 143|(^|: |\\] )(terminated|interrupt(ed)?)\\W*$|"
+            + "context canceled|signal\\W+SIGTERM|(Error|exit code) 143|"
+            + "(^|: |\\] )(terminated|interrupt(ed)?)\\W*$|"
             + "(cancell?ed|interrupted) by user");
     /** A runtime's own mark of an error that nothing has caught. */
     private static final Pattern UNCAUGHT = Pattern.compile(
             "^(Exception in thread |panic: )|Task exception was never retrieved|\\b(unhandledRejection|"
-            + "uncaughtException)\\b");
+            + "uncaughtException)($|[^\\w ]| at\\b| \\w*Error)");
     /** The end of a stack trace of Java, Go, Node or Python. */
     private static final Pattern TRACE = Pattern.compile(
             "\\n([ \\t]+(at |\\.\\.\\. \\d|\\S+\\.go:\\d)|Node\\.js v\\d| {2}File .*\\r?\\n( {4}.*\\r?\\n)*\\S).*");
