@@ -135,6 +135,7 @@ class FetchedPartition:
             log.info("truncated %s-%d to offset %d", plog.topic, plog.partition, cut.offset)
         if cut.offset == leader_start:
             # The logs may diverge even earlier, where the leader has deleted its records and their epochs.
+            # As after OFFSET_OUT_OF_RANGE, this also drops the producer state of the deleted batches.
             plog.truncate_fully(cut.offset, wait=False)
         else:
             plog.truncate_to(cut.offset, wait=False)

@@ -102,7 +102,9 @@ async def _acknowledge(worker, partition, member, acquired, began):
     rows = [{"first_offset": each[0], "last_offset": each[-1], "acknowledge_types": [kind]} for each in acquired]
     message = request("ShareAcknowledge", share_session_epoch=1, topics=_topics(partition, rows), **member)
     refusals = ["INVALID_RECORD_STATE"]
-    if worker.model.may_have_changed(_offset_key(READING, partition), since=0):
+    earlier = [ticks for (each, _), ticks in worker.model.accepted.items() if each == partition]
+    last_confirmed = max((fetched for fetched, accepted in earlier if accepted < began), default=0)
+    if worker.model.may_have_changed(_offset_key(READING, partition), since=last_confirmed):
         refusals.append("INVALID_REQUEST")  # as in Kafka, a leader forgets all acquisitions once it notices new offsets
     await worker.ask_leader(partition, message, refusals=refusals, transient=_UNINITIALIZED)
     worker.note("acknowledges", partition, acquired, "with type", kind)
