@@ -163,7 +163,7 @@ def _with_settings_file(given: argparse.Namespace) -> argparse.Namespace:
     merged.words = command
     for name, value in vars(given).items():
         if name in _LISTS:
-            getattr(merged, name).extend(value)
+            setattr(merged, name, [*getattr(merged, name), *value])  # all these options share one default list
         elif not (value is None or value is False or value == []):
             setattr(merged, name, value)
     return merged

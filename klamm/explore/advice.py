@@ -158,7 +158,9 @@ def _choose(verdict: Verdict, evidence: Evidence, behaviour: Behaviour) -> _Advi
             return _READ_COMMITTED
         case Verdict.DUPLICATED | Verdict.WRONG_VALUE:
             has_retried = evidence.has_unanswered_write and not evidence.was_interrupted
-            return _IDEMPOTENCE if has_retried and not evidence.is_idempotent else _AT_LEAST_ONCE
+            if has_retried and not evidence.is_idempotent:
+                return _IDEMPOTENCE
+            return _AT_LEAST_ONCE if behaviour.inputs else "At-least-once delivery allows this. Readers must expect it."
         case Verdict.REORDERED:
             return _KEEP_ORDER
         case Verdict.BLOCKED:

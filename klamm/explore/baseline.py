@@ -28,11 +28,13 @@ from klamm.tuples import NamedTuple
 
 _JOBS_PER_CORE: Final = 3
 """A run mostly waits, for example for the next heartbeat."""
+_LIGHT_STARTUP_S: Final = 1.0
+"""An application that starts this quickly, unlike a JVM, leaves room for one more run on each core."""
 _JOBS_MAX: Final = 8
 _REQUESTS_MAX: Final = 5
 """More requests to a dependency than this for each record come from polling, and not from the record."""
 _NO_RESTART: Final = (
-    "A clean run with a restart before the last input was not conclusive, so klamm restarts the application only if "
+    "klamm could not confirm that a restart leaves the output unchanged, so it restarts the application only if "
     "output is missing."
 )
 
@@ -145,7 +147,7 @@ def _repeat(setup: Setup, first: CleanRun, cancelled: threading.Event) -> _Repea
     """
     options = setup.options
     part_count = min(_possible_parts(options, first), 2)
-    jobs = options.jobs or _usual_jobs(options)
+    jobs = options.jobs or _usual_jobs(options, first)
 
     def again(parts: int) -> _Result:
         return _clean_run(setup._replace(part_count=parts), first, cancelled)
@@ -184,12 +186,15 @@ def _can_rehearse(options: Options, first: CleanRun) -> bool:
     return options.check is None and any(first.output.values()) and _possible_parts(options, first) >= ALL_PARTS
 
 
-def _usual_jobs(options: Options) -> int:
+def _usual_jobs(options: Options, first: CleanRun) -> int:
     has_fixed_port = options.port or options.registry not in (False, True)
     may_share_a_database = options.before or options.has_outside_output or options.dependencies
     if has_fixed_port or may_share_a_database or options.engine != "klamm":
         return 1
-    return min(_JOBS_PER_CORE * (os.cpu_count() or 1), _JOBS_MAX)
+    per_core = _JOBS_PER_CORE
+    if first.behaviour.startup_s < _LIGHT_STARTUP_S:
+        per_core += 1
+    return min(per_core * (os.cpu_count() or 1), _JOBS_MAX)
 
 
 def _clean_run(setup: Setup, earlier: CleanRun | None, cancelled: threading.Event) -> _Result:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Final
 
+from klamm.explore.decisive import sources_of
 from klamm.explore.output_facts import brought_by_restart, has_further_output, output_facts, work_left
 from klamm.explore.outputs import NO_DOUBTS, ROWS
-from klamm.explore.verdicts import Check, Help, Input, Phase, RunFacts, Verdict, WaitEnd, judge_halt
+from klamm.explore.verdicts import Addition, Check, Help, Input, Phase, RunFacts, Verdict, WaitEnd, judge_halt
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
@@ -208,8 +209,13 @@ class Ending:
     def _work_left_in_topics(self) -> int:
         return work_left(self._difference(), self._fault)
 
+    def _may_be_overwritten(self, result: PhaseResult) -> bool:
+        """Return whether an altered copy, and no hang, can explain overdue output."""
+        has_read_all = result.phase.has_committed or not result.phase.has_unread_input
+        return self._fault.addition is Addition.ALTERED_COPY and has_read_all
+
     def _help(self, unaided: PhaseResult, restarted: PhaseResult | None) -> Help:
-        if restarted is not None:
+        if restarted is not None and not self._may_be_overwritten(unaided):
             if brought := brought_by_restart(unaided.difference, restarted.difference):
                 is_further = has_further_output(brought, self._expectation, self._parts.first, unaided.newest_item)
                 return Help.RESTART_FOR_FURTHER_INPUT if is_further else Help.RESTART_FOR_EARLIER_INPUT
@@ -222,7 +228,9 @@ class Ending:
     def _facts(self, unaided: PhaseResult, restarted: PhaseResult | None) -> RunFacts:
         run = self._run
         final = restarted or unaided
-        output = output_facts(final.difference, self._expectation, self._fault, run.observer.input_records())
+        inputs = run.observer.input_records()
+        output = output_facts(final.difference, self._expectation, self._fault, inputs)
+        diverted = sources_of(final.difference.missing, inputs) if output.is_diverted else []
         return RunFacts(
             unaided=unaided.phase,
             restarted=None if restarted is None else restarted.phase,
@@ -231,6 +239,7 @@ class Ending:
             has_crashed=bool(run.processes.exits),
             was_blocked=run.blocked_s > 0,
             has_hung_call=bool(run.feed.hung_items),
+            diverts_further_input=any(each.timestamp >= int(run.judged_ms) for each in diverted),
             can_see_output=self._has_output,
             can_restart=run.processes.can_restart,
             can_blame=run.processes.can_blame,

@@ -208,6 +208,8 @@ class Explanation:
                 return "The application stopped acknowledging its input."
             case Reason.INPUT_NOT_ACCEPTED if feed.attempts:
                 return "The application never acknowledged the last item."
+            case Reason.STILL_DIVERTS:
+                return "Even input from after the fault became dead letters, so the application may never recover."
             case Reason.TOO_EARLY:
                 return "klamm stopped the application before it had finished its work."
         return "The test ended before the application had finished its work."
@@ -224,6 +226,8 @@ class Explanation:
         has_hung = facts.help is Help.RESTART_FOR_FURTHER_INPUT and facts.unaided.end is WaitEnd.NO_PROGRESS
         if self._verdict is Verdict.LOST and has_hung:
             yield "Its further input came out only after klamm had restarted it."
+        if self._verdict is Verdict.DUPLICATED and facts.help is Help.RESTART_FOR_EARLIER_INPUT:
+            yield "Other records were missing until klamm restarted it."
         if Verdict.REORDERED in self._judgement.also:
             yield self._reordering()
         if Verdict.BLOCKED in self._judgement.also:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from klamm.explore.outputs import ROWS
 from klamm.tuples import NamedTuple
@@ -12,6 +12,9 @@ if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
     from klamm.explore.options import Options
     from klamm.explore.outputs import Expectation
+
+ITEMS: Final = "items"
+"""The subject of the gap that acknowledged items are missing from a clean run."""
 
 
 class Gap(NamedTuple):
@@ -43,6 +46,13 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
             _output(topic),
             "Not each record has the number of its item, so klamm can judge them only if all items are acknowledged.",
             "Put $KLAMM_ITEM into a field of the input that reaches the output.",
+        )
+    if expectation.absent_items:
+        yield Gap(
+            ITEMS,
+            f"Even without a fault, {len(expectation.absent_items)} of {options.items} acknowledged items do not come "
+            "out, so klamm cannot judge them.",
+            "Unless the application filters or replaces them on purpose, it loses them or hangs.",
         )
     if options.has_outside_output and not options.dependencies:
         yield Gap(

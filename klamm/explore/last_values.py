@@ -61,10 +61,6 @@ class LastValues:
     def count(self) -> int:
         return len(self._last)
 
-    @property
-    def has_growing_number(self) -> bool:
-        return bool(self._growing)
-
     def is_intermediate_number(self, expected: DecodedRecord) -> bool:
         """Return whether a record has a number that changes, and is not the last record of its key."""
         return expected != self._last[repr(expected.key)] and not self._fields.isdisjoint(_numbers(expected))

@@ -134,13 +134,16 @@ class Expectation:
         self.topics = [name for name in names if name not in self.varying]
         self._by_items = {name for name in names if items and all(map(self.items_in, runs[name][0]))}
         self.without_items = [name for name in self.topics if items and name not in self._by_items]
+        arrived = {item for name in self._by_items for record in runs[name][0] for item in self.items_in(record)}
+        self.absent_items = sorted(self._items - arrived) if arrived else []
+        """The items that are acknowledged in a clean run, but are in none of its output."""
         self._significant: dict[str, set[Word]] = {}
         self._unique: dict[str, set[Word]] = {}
         """The stable words that only one record has, by topic."""
         self._records: dict[str, dict[_Signature, list[DecodedRecord]]] = {}
         self._orders: dict[str, KeyOrder] = {}
         self.possible_totals: set[str] = set()
-        """The topics in which a number grows within a key, and whose records do not identify their input."""
+        """The topics whose records do not identify their input."""
         for name in self.topics:
             if name not in self.merged:
                 self._learn(name, runs[name])
@@ -156,9 +159,11 @@ class Expectation:
             self._significant[name] = set()
         self._records[name] = self._grouped(name, runs[0])
         self._orders[name] = KeyOrder(runs, partial(self._signature, name), self._origins.has_one_source)
-        grows = name in self._last_values and self._last_values[name].has_growing_number
-        are_events = name in self._by_items or self._origins.is_named_by_each(runs[0], self._unique[name])
-        if grows and not are_events:
+        if self._items:
+            are_events = name in self._by_items
+        else:
+            are_events = self._origins.is_named_by_each(runs[0], self._unique[name])
+        if not are_events:
             self.possible_totals.add(name)
 
     @property
@@ -169,7 +174,9 @@ class Expectation:
     def is_intermediate(self, record: DecodedRecord) -> bool:
         """Return whether an expected record may be a total that a later record of its key replaces."""
         values = self._last_values.get(record.topic)
-        return values is not None and record.topic not in self._events and values.is_intermediate_number(record)
+        if values is None or record.topic in self._events or record.topic in self._by_items:
+            return False
+        return values.is_intermediate_number(record)
 
     @property
     def count(self) -> int:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from klamm.explore.faults.fault import is_added_in_0_4
+from klamm.explore.gaps import ITEMS
 from klamm.explore.verdicts import FAILURES, FINDINGS, NOT_EXACTLY_ONCE, Verdict
 from klamm.system.text_files import decode_text
 from klamm.tuples import NamedTuple
@@ -39,7 +40,7 @@ class Policy(NamedTuple):
             return True
         if subject == ORDER:
             return Verdict.REORDERED in self.fail_on
-        return self.is_strict and not is_added_in_0_4(subject)
+        return self.is_strict and subject != ITEMS and not is_added_in_0_4(subject)
 
     def accepts(self, verdict: str | None, *faults: str) -> bool:
         return any((verdict, fault) in self.accepted for fault in faults)

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from klamm.explore import faults
 from klamm.explore.ending import Ending, OutputParts
-from klamm.explore.faults.fault import is_added_in_0_4
+from klamm.explore.faults.fault import Kind, is_added_in_0_4
+from klamm.explore.faults.outages import pause
 from klamm.explore.findings import Explanation, Outcome
-from klamm.explore.gaps import Gap, gaps_of_clean_runs
+from klamm.explore.gaps import ITEMS, Gap, gaps_of_clean_runs
 from klamm.explore.options import ExploreError, Options
 from klamm.explore.verdicts import FAILURES, FINDINGS, Reason, Verdict, judge
 from klamm.system import real_time
@@ -160,12 +162,24 @@ class Search:
         if self.is_replay or first.verdict not in FINDINGS or first.verdict in _SELF_EVIDENT:
             return first
         second = self._conclusive(fault)
+        first = first._replace(also=[each for each in first.also if each in _SELF_EVIDENT or each in second.also])
         if second.verdict == first.verdict:
+            has_hung = first.reason in (Reason.INPUT_UNREAD, Reason.NEEDED_THE_RESTART, Reason.INPUT_NOT_ACCEPTED)
+            if has_hung and self._hangs_without_a_fault:
+                effect = f"{first.effect} It also gets stuck without any fault, once its input pauses."
+                return first._replace(effect=effect, advice="This fault may not be the cause. Fix that hang first.")
             return first
         if second.verdict in _SELF_EVIDENT and first.verdict in second.also:
             return second
         effect = f"The first run's verdict was {first.verdict}, and the second's {second.verdict}."
         return first._replace(verdict=Verdict.UNCONFIRMED, effect=effect, advice="")
+
+    @cached_property
+    def _hangs_without_a_fault(self) -> bool:
+        """The clean runs are short, so a hang that only needs time would be blamed on each slow fault."""
+        if not self.baseline.abilities.holds_back:
+            return False
+        return self._conclusive(faults.Fault(Kind.PAUSE, "", "waited", pause)).verdict == Verdict.STUCK
 
     def _conclusive(self, fault: faults.Fault) -> Outcome:
         outcome = self._once(fault)
@@ -195,7 +209,7 @@ class Search:
         """Yield what has not been tested. For a replay, that concerns only the chosen faults."""
         baseline = self.baseline
         for gap in gaps_of_clean_runs(baseline.behaviour, baseline.expectation, baseline.options):
-            if not self.is_replay or gap.subject.startswith("output"):
+            if not self.is_replay or gap.subject.startswith(("output", ITEMS)):
                 yield gap
         yield from self._gaps_of_runs()
         yield from (Gap(fault.name, *fault.obstacle) for fault in self.faults if fault.obstacle)

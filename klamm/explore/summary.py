@@ -120,8 +120,8 @@ def _gaps(search: Search, policy: Policy, findings: Sequence[FindingJson]) -> It
     has_topics = any(topic != ROWS for topic in expectation.topics)
     is_order_of_interest = Verdict.REORDERED in policy.fail_on or (has_topics and not search.is_replay)
     if is_order_of_interest and not expectation.ordered:
-        reason = "No key of the output has two distinct records from one source, so klamm cannot judge their order."
-        gaps.append(Gap(ORDER, reason, "Use a key twice in the input, and keep it in the output."))
+        reason = "No key has two distinct records from one source in one output partition, so the order is not fixed."
+        gaps.append(Gap(ORDER, reason, "Use a key twice in the input, and partition the output by that key."))
     # A run without a clear verdict can still have a lesser finding for which the user wants to fail.
     failed = set()
     for run in search.outcomes:

@@ -55,6 +55,7 @@ class Reason(Enum):
     NEEDED_THE_RESTART = auto()
     CANNOT_RESTART = auto()
     HUNG_CALL = auto()
+    STILL_DIVERTS = auto()
     TOO_EARLY = auto()
     """klamm has not waited long enough to tell. The search repeats the run, and waits for `--patience`."""
 
@@ -175,6 +176,8 @@ class RunFacts(NamedTuple):
     """Whether the application has waited for a silent dependency for all of `--patience`."""
     has_hung_call: bool = False
     """Whether one of several concurrent calls of `--input` has failed only after a long time."""
+    diverts_further_input: bool = False
+    """Whether input that was sent after the fault has become a dead letter."""
     can_see_output: bool = True
     """Whether any output or check could show that work is left undone."""
     can_restart: bool = True
@@ -239,6 +242,8 @@ def _judge_completed(run: RunFacts) -> Judgement:
         if verdict is Verdict.PASSED:  # the output may only have been late, such as a leased row or a partial batch
             reason = Reason.NEEDED_THE_STOP if run.help is Help.STOP else Reason.NEEDED_THE_RESTART
             return Judgement(Verdict.UNFINISHED, reason)
+    if verdict is Verdict.PASSED and run.diverts_further_input:  # nothing is lost, but it may never recover
+        return Judgement(Verdict.UNFINISHED, Reason.STILL_DIVERTS)
     if verdict is Verdict.PASSED and run.has_hung_call:  # klamm cannot tell a deadlock from a slow machine
         return Judgement(Verdict.UNFINISHED, Reason.HUNG_CALL)
     return Judgement(verdict)

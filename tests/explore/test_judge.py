@@ -57,6 +57,7 @@ RUNS = {
     "a task cannot be restarted": (run(SILENT, output=SHORT, can_restart=False), "unfinished CANNOT_RESTART"),
     "a task has passed a record": (run(SKIPPED, output=SHORT, can_restart=False), "lost"),
     "a concurrent call hangs": (run(has_hung_call=True), "unfinished HUNG_CALL"),
+    "it never stops diverting": (run(diverts_further_input=True), "unfinished STILL_DIVERTS"),
     "totals may be merged": (with_output(is_short=True, may_be_merged=True), "unknown"),
     "an odd field causes a loss": (with_output(is_short=True, addition=Addition.ALTERED_COPY), "lost"),
     "or overwrites a row": (

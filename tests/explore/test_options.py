@@ -157,3 +157,9 @@ def test_the_abbreviations_of_earlier_releases_work():
     long = ["--seed", "--start-timeout", "--check", "--before", "--ignore", "--override", "--engine"]
     first, second = (options_of(*map("{}={}".format, names, values), "--", "app") for names in (short, long))
     assert first == second and first.start_timeout_s == 9
+
+
+def test_a_repeatable_option_beside_a_file_changes_no_other_option():
+    Path("explore.toml").write_text('command = "true"')
+    options = options_of("--config", "explore.toml", "--ignore", "ticks", "--fail-on", "blocked")
+    assert (options.ignored, options.totals, options.variables) == (["ticks"], [], {})

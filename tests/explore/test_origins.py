@@ -95,3 +95,8 @@ def test_a_late_row_is_further_output_only_if_no_newer_item_has_come_out():
     items = ["900001", "900002"]
     expectation = Expectation([written(*items)] * 2, items)
     assert [has_further_output([record(item)], expectation, (), "900002") for item in items] == [False, True]
+
+
+def test_a_balance_and_a_count_of_items_may_be_merged_too():
+    assert verdict(Expectation([written(20, 7, 13)] * 2, inputs=ORDERS), written(20, 13)) == "unknown"
+    assert verdict(Expectation([written(2, 4, 6)] * 2, ["900001"]), written(2, 6)) == "unknown"

@@ -241,3 +241,20 @@ def test_a_log_gets_a_line_of_progress_every_half_minute(monkeypatch):
     log.update(1, 9)
     log.update(2, 9)
     assert lines == ["klamm explore: clean runs (31 s)", "klamm explore: 2 of 9 faults done (62 s)"]
+
+
+@pytest.mark.parametrize(("hanging", "is_blamed"), [(["broker-down"], True), (["broker-down", "pause"], False)])
+def test_a_hang_that_needs_no_fault_is_not_blamed_on_one(hanging, is_blamed):
+    def once(fault):
+        if fault.name in hanging:
+            return Outcome(fault.name, "stuck", "", "", "Reconnect.", reason=Reason.INPUT_UNREAD)
+        return Outcome(fault.name, "passed", "", "")
+
+    search = Search(BASELINE, once, ())
+    search.work()
+    assert [each.advice == "Reconnect." for each in search.outcomes if each.verdict == "stuck"] == [is_blamed]
+
+
+def test_an_acknowledged_item_that_no_clean_run_has_is_a_gap():
+    expectation = Expectation([{"invoices": [record("900001")]}] * 2, ["900001", "900002"])
+    assert "items" in gaps_of(searched({}, [REFUSED], baseline=BASELINE._replace(expectation=expectation))[0])

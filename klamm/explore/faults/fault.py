@@ -56,6 +56,8 @@ class Kind(StrEnum):
     BACKLOG = "backlog"
     LARGE_RECORDS = "large-records"
     OFFSET_OUT_OF_RANGE = "offset-out-of-range"
+    PAUSE = "pause"
+    """No fault, but only time that passes. It shows whether a hang needs a fault at all."""
 
 
 _ADDED_IN_0_4: Final = (

@@ -112,6 +112,8 @@ def _padded(record: NewRecord | Mapping[str, Any]) -> NewRecord | dict[str, Any]
 
 def write_compacted_batch(topic: str, run: Run) -> bool:
     """Write the first record in a batch whose other records compaction then removes."""
+    if run.behaviour.starts_at_latest:
+        raise ExploreError("the application starts at the latest offset, so it would skip the compacted batch")
     partitions: list[int] = []
 
     def write(records: Sequence[Any]) -> None:

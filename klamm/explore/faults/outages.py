@@ -136,6 +136,14 @@ def _move_everything(run: Run, to: int | None) -> None:
         move(transactional_id=transactional_id)
 
 
+def pause(run: Run) -> bool:
+    """Send no input for as long as the longest outage lasts."""
+    run.begin()
+    run.settle()
+    run.sleep(max(run.options.outage_s, run.options.patience_s))
+    return True
+
+
 def empty_the_disk(run: Run) -> bool:
     """Restart the application without its local state, as on a new machine."""
     assert isinstance(run, CommandRun)
