@@ -5,6 +5,7 @@ import os
 import socket
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -40,7 +41,7 @@ time.sleep(600)
 
 
 @pytest.fixture
-def project(tmp_path, monkeypatch):
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Return a folder whose app.py the command `billing` runs, by way of a batch file on the PATH."""
     (tmp_path / "my tools").mkdir()
     (tmp_path / "my tools/billing.cmd").write_text("@python app.py %*\n")
@@ -48,12 +49,12 @@ def project(tmp_path, monkeypatch):
     return tmp_path
 
 
-def is_listening(port):
+def is_listening(port: int) -> bool:
     with socket.socket() as client:
         return client.connect_ex(("127.0.0.1", port)) == 0
 
 
-def test_a_kill_ends_the_program_below_a_batch_file(project):
+def test_a_kill_ends_the_program_below_a_batch_file(project: Path) -> None:
     (project / "app.py").write_text(LISTENER)
     launch = CommandLaunch(["billing", "a b", "c&d"], os.environ, str(project), lambda _: None)
     wait_until(lambda: "\n" in launch.output)
@@ -65,7 +66,7 @@ def test_a_kill_ends_the_program_below_a_batch_file(project):
     wait_until(lambda: not launch.processes.has_processes())
 
 
-def test_explore_reads_the_output_of_a_batch_file(project):
+def test_explore_reads_the_output_of_a_batch_file(project: Path) -> None:
     (project / "app.py").write_text(BOOKINGS)
     (project / "rows.py").write_text(ROWS)
     records = [{"value": value} for value in ("tea", "milk", "cake")]
