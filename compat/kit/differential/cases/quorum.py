@@ -184,15 +184,34 @@ def fetches(run: Run) -> None:
                 partition = {"partition": 0, "current_leader_epoch": epoch, "fetch_offset": 0, "last_fetched_epoch": 0,
                              "partition_max_bytes": 1000, **row}  # fmt: skip
                 topic = {"topic": METADATA, "topic_id": METADATA_TOPIC_ID, "partitions": [partition]}
-                _fetch(peer, version, f"{note}, {cluster_note}", cluster, [topic])
+                _fetch(peer, version, f"{note}, {cluster_note}", cluster, [topic], is_from_start=not row)
             _fetch(peer, version, f"no topic, {cluster_note}", cluster, [])
             other = {"topic": "other", "topic_id": NOBODY, "partitions": [{"partition": 0, "partition_max_bytes": 9}]}
             _fetch(peer, version, f"another topic, {cluster_note}", cluster, [other])
 
 
-def _fetch(peer: Peer, version: int, note: str, cluster: str | None, topics: list[dict[str, Any]]) -> None:
-    peer.ask(FetchRequest, version, note, _fetched, cluster_id=cluster, replica_id=-1, max_wait_ms=0, min_bytes=0,
+def _fetch(
+    peer: Peer,
+    version: int,
+    note: str,
+    cluster: str | None,
+    topics: list[dict[str, Any]],
+    *,
+    is_from_start: bool = False,
+) -> None:
+    view = _fetched_from_start if is_from_start else _fetched
+    peer.ask(FetchRequest, version, note, view, cluster_id=cluster, replica_id=-1, max_wait_ms=0, min_bytes=0,
              max_bytes=1000, session_id=0, session_epoch=-1, topics=topics)  # fmt: skip
+
+
+def _fetched_from_start(answer: Any) -> Any:
+    """Count a snapshot as records. A leader sends an empty replica its snapshot, if it has written one by then."""
+    error_code, endpoints, partitions = _fetched(answer)
+    rows = [
+        [index, error, has_records or has_snapshot, *others, False]
+        for index, error, has_records, *others, has_snapshot in partitions
+    ]
+    return [error_code, endpoints, rows]
 
 
 def _fetched(answer: Any) -> Any:
