@@ -134,7 +134,7 @@ class Expectation:
         self.topics = [name for name in names if name not in self.varying]
         self._by_items = {name for name in names if items and all(map(self.items_in, runs[name][0]))}
         self.without_items = [name for name in self.topics if items and name not in self._by_items]
-        arrived = {item for name in self._by_items for record in runs[name][0] for item in self.items_in(record)}
+        arrived = {item for name in names for record in runs[name][0] for item in self.items_in(record)}
         self.absent_items = sorted(self._items - arrived) if arrived else []
         """The items that are acknowledged in a clean run, but are in none of its output."""
         self._significant: dict[str, set[Word]] = {}

@@ -35,12 +35,13 @@ class Policy(NamedTuple):
             return True
         return self.is_exactly_once and verdict in NOT_EXACTLY_ONCE
 
-    def fails_for_gap(self, subject: str) -> bool:
+    def fails_for_gap(self, subject: str, *, is_new: bool) -> bool:
         if UNTESTED in self.fail_on:
             return True
         if subject == ORDER:
             return Verdict.REORDERED in self.fail_on
-        return self.is_strict and subject != ITEMS and not is_added_in_0_4(subject)
+        is_new_in_0_4 = is_new or subject == ITEMS or is_added_in_0_4(subject)
+        return self.is_strict and not is_new_in_0_4
 
     def accepts(self, verdict: str | None, *faults: str) -> bool:
         return any((verdict, fault) in self.accepted for fault in faults)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
 from klamm.explore.gaps import Gap
 from klamm.explore.outputs import ROWS
 from klamm.explore.policy import ORDER, UNTESTED, Policy
-from klamm.explore.verdicts import FAILURES, FINDINGS, Verdict
+from klamm.explore.verdicts import FAILURES, FINDINGS, Reason, Verdict
 
 if TYPE_CHECKING:
     from klamm.explore.findings import Outcome
@@ -127,10 +127,14 @@ def _gaps(search: Search, policy: Policy, findings: Sequence[FindingJson]) -> It
     for run in search.outcomes:
         if any(policy.fails_for(each) and not policy.accepts(each, run.fault) for each in run.also):
             failed.add(run.fault)
+    # A circuit breaker rightly diverts for a while, and klamm 0.3 let that pass with --strict.
+    diverting = {run.fault for run in search.outcomes if run.reason is Reason.STILL_DIVERTS}
     for subject, reason, remedy in gaps:
         # Whoever accepts a loss also accepts a doubt about it.
         is_accepted = subject in skipped or policy.accepts(UNTESTED, subject) or policy.accepts(Verdict.LOST, subject)
-        is_failure = (subject in failed or policy.fails_for_gap(subject)) and not is_accepted
+        is_failure = (
+            subject in failed or policy.fails_for_gap(subject, is_new=subject in diverting)
+        ) and not is_accepted
         yield GapJson(subject=subject, reason=reason, remedy=remedy, is_accepted=is_accepted, is_failure=is_failure)
 
 

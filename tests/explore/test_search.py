@@ -258,3 +258,9 @@ def test_a_hang_that_needs_no_fault_is_not_blamed_on_one(hanging, is_blamed):
 def test_an_acknowledged_item_that_no_clean_run_has_is_a_gap():
     expectation = Expectation([{"invoices": [record("900001")]}] * 2, ["900001", "900002"])
     assert "items" in gaps_of(searched({}, [REFUSED], baseline=BASELINE._replace(expectation=expectation))[0])
+
+
+def test_further_input_that_becomes_dead_letters_does_not_fail_earlier_settings():
+    search = Search(BASELINE, lambda fault: Outcome(fault.name, "unfinished", "", "", reason=Reason.STILL_DIVERTS), ())
+    search.work()
+    assert run_command(["--strict", "--", "app"], lambda *_: search) == 0
