@@ -16,7 +16,7 @@ var (
 	// Words that report an error, including those of common system errors.
 	errorWords = regexp.MustCompile(`(?i)(error|exception)\b|\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|refused)\b`)
 	// Text in which such words mean nothing: stack frames, routine log lines, a wrapper's echo, and empty values.
-	noReport = regexp.MustCompile(`(?i)^(\t|\s\s)\s*[^\s+|].*|(^|=|[\d\]] +)(info|debug) .*|\berror\W{1,3}(null[,}]|\x22\x22)|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b`)
+	noReport = regexp.MustCompile(`(?i)^(\t|\s\s)\s*[^\s+|].*|(^ ?|=|[\d\]] +)(info|debug|warn|warning) .*|\berror\W{1,3}(null[,}]|\x22\x22)|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b`)
 	// The ways in which runtimes and wrappers name the request to stop.
 	stopWords = regexp.MustCompile(`(?i)KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|` +
 		`signal\W+SIGTERM|(Error|exit code) 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user`)

@@ -6,7 +6,7 @@ const CLEAN_STATUSES = [0, 143, 15, 241, 130, 254];
 /** Words that report an error, including those of common system errors. */
 const ERROR = /(error|exception)\b|\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|refused)\b/i;
 /** Text in which such words mean nothing: stack frames, routine log lines, a wrapper's echo, and empty values. */
-const NO_REPORT = /^(\t|\s\s)\s*[^\s+|].*|(^|=|[\d\]] +)(info|debug) .*|\berror\W{1,3}(null[,}]|\x22\x22)|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b/gi;
+const NO_REPORT = /^(\t|\s\s)\s*[^\s+|].*|(^ ?|=|[\d\]] +)(info|debug|warn|warning) .*|\berror\W{1,3}(null[,}]|\x22\x22)|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b/gi;
 /** The ways in which runtimes and wrappers name the request to stop. */
 const STOP =
   /KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|signal\W+SIGTERM|(Error|exit code) 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user/i;

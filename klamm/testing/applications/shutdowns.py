@@ -31,7 +31,7 @@ _ERROR: Final = re.compile(
 )
 """Words that report an error, including those of common system errors."""
 _NO_REPORT: Final = re.compile(
-    r"^(\t|\s\s)\s*[^\s+|].*|(^|=|[\d\]] +)(info|debug) .*|\berror\W{1,3}(null[,}]|\x22\x22)|"
+    r"^(\t|\s\s)\s*[^\s+|].*|(^ ?|=|[\d\]] +)(info|debug|warn|warning) .*|\berror\W{1,3}(null[,}]|\x22\x22)|"
     r"^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b",
     re.IGNORECASE,
 )

@@ -13,7 +13,8 @@ final class Shutdown {
             + "refused)\\b");
     /** Text in which such words mean nothing: stack frames, routine log lines, a wrapper's echo, and empty values. */
     private static final Pattern NO_REPORT = Pattern.compile(
-            "(?i)^(\\t|\\s\\s)\\s*[^\\s+|].*|(^|=|[\\d\\]] +)(info|debug) .*|\\berror\\W{1,3}(null[,}]|\\x22\\x22)|"
+            "(?i)^(\\t|\\s\\s)\\s*[^\\s+|].*|(^ ?|=|[\\d\\]] +)(info|debug|warn|warning) .*|"
+            + "\\berror\\W{1,3}(null[,}]|\\x22\\x22)|"
             + "^(npm|make)\\b.*|"
             + "\\b(0|no|without) (error|failed)|\\b\\w+=(0|null|none|<nil>)|failed: 0\\b");
     /** The ways in which runtimes and wrappers name the request to stop. */
