@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from klamm.runtime.tasks import spawn
 from klamm.server.config.sources.properties import escape_value
 from klamm.testcontainers.shell.interpreter import Shell, Streams, Write
 
@@ -34,13 +35,14 @@ async def run_tool(shell: Shell, words: list[str], streams: Streams, variables: 
     with tempfile.TemporaryDirectory(dir=shell.container.files.root.parent) as name:
         folder = Path(name)
         addresses = _write_addresses(shell, folder)
-        (folder / "input").write_bytes(streams.stdin)
-        with open(folder / "input", "rb") as stdin:
-            process = await asyncio.create_subprocess_exec(
-                sys.executable, "-P", "-m", "klamm.testcontainers.tool", addresses, *_with_files(shell, words, folder),
-                stdin=stdin, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE, env=environ,
-            )  # fmt: skip
-        assert process.stdout is not None and process.stderr is not None
+        process = await asyncio.create_subprocess_exec(
+            sys.executable, "-P", "-m", "klamm.testcontainers.tool", addresses, *_with_files(shell, words, folder),
+            stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE, env=environ,
+        )  # fmt: skip
+        assert process.stdin is not None and process.stdout is not None and process.stderr is not None
+        if not _reads_input(words):  # leave the input for the script's next command
+            streams = streams._replace(stdin=b"")
+        feeding = spawn(_feed(streams, process.stdin), f"pass the input to {words[0]}")
         copying = asyncio.gather(_copy(process.stdout, streams.out), _copy(process.stderr, streams.err))
         try:
             while not (await asyncio.wait([copying], timeout=_REFRESH_S))[0]:
@@ -49,7 +51,20 @@ async def run_tool(shell: Shell, words: list[str], streams: Streams, variables: 
         finally:
             with contextlib.suppress(ProcessLookupError):
                 process.kill()
-            await asyncio.gather(copying, process.wait(), return_exceptions=True)
+            feeding.cancel()
+            await asyncio.gather(feeding, copying, process.wait(), return_exceptions=True)
+
+
+def _reads_input(words: list[str]) -> bool:
+    asks_for_confirmation = words[0] == "kafka-acls" and "--remove" in words and "--force" not in words
+    return words[0] == "kafka-console-producer" or asks_for_confirmation
+
+
+async def _feed(streams: Streams, pipe: asyncio.StreamWriter) -> None:
+    with contextlib.suppress(ConnectionError), contextlib.closing(pipe):
+        async for chunk in streams.chunks():
+            pipe.write(chunk)
+            await pipe.drain()
 
 
 def _write_addresses(shell: Shell, folder: Path) -> Path:

@@ -8,7 +8,7 @@ import copy
 import glob
 import posixpath
 import re
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from klamm.testcontainers.container import Container
@@ -28,11 +28,23 @@ _DEPTH_MAX: Final = 20
 
 
 class Streams(NamedTuple):
-    """The standard streams of a command. The input is complete before the command starts."""
+    """The standard streams of a command. The input may never end, so only a program that needs it may wait for it."""
 
-    stdin: bytes
+    stdin: bytes | asyncio.StreamReader
     out: Write
     err: Write
+
+    async def chunks(self) -> AsyncIterator[bytes]:
+        """Yield the input as it arrives."""
+        if isinstance(self.stdin, bytes):
+            yield self.stdin
+            return
+        while chunk := await self.stdin.read(65536):
+            yield chunk
+
+    async def read(self) -> bytes:
+        """Wait for the end of the input, and return all of it."""
+        return b"".join([chunk async for chunk in self.chunks()])
 
 
 class Exit(Exception):

@@ -67,7 +67,7 @@ async def _sh(shell: Shell, words: list[str], streams: Streams) -> int:
         child.reset()
         await _set(child, ["set", *(re.sub("[cl]", "", each) if each[0] == "-" else each for each in flags)], streams)
         if not rest:
-            return await child.run_text(decode_text(streams.stdin), streams._replace(stdin=b""))
+            return await child.run_text(decode_text(await streams.read()), streams._replace(stdin=b""))
         if any(each[0] == "-" and "c" in each for each in flags):
             child.arguments = rest[1:] or words[:1]
             return await child.run_text(rest[0], streams)
@@ -225,17 +225,17 @@ async def _printf(shell: Shell, words: list[str], streams: Streams) -> int:
             return 0
 
 
-def _input(shell: Shell, name: str, paths: list[str], streams: Streams) -> bytes | None:
+async def _input(shell: Shell, name: str, paths: list[str], streams: Streams) -> bytes | None:
     """Return the content of the files, or the standard input if there are none. None means that one is missing."""
     try:
-        return b"".join(map(shell.read, paths)) if paths else streams.stdin
+        return b"".join(map(shell.read, paths)) if paths else await streams.read()
     except OSError as error:
         streams.err(f"{name}: {' '.join(paths)}: {error.strerror}\n".encode())
         return None
 
 
 async def _cat(shell: Shell, words: list[str], streams: Streams) -> int:
-    content = _input(shell, "cat", options(words, "")[1], streams)
+    content = await _input(shell, "cat", options(words, "")[1], streams)
     streams.out(content or b"")
     return int(content is None)
 
@@ -260,7 +260,7 @@ async def _grep(shell: Shell, words: list[str], streams: Streams) -> int:
     pattern = _pattern(text, is_extended=bool(given.keys() & {"-E", "-F"}), flags=re.IGNORECASE * ("-i" in given))
     if "-w" in given:
         pattern = re.compile(rb"(?<!\w)(?:%b)(?!\w)" % pattern.pattern, pattern.flags)
-    if (content := _input(shell, "grep", rest[1:], streams)) is None:
+    if (content := await _input(shell, "grep", rest[1:], streams)) is None:
         return 2
     matches = pattern.fullmatch if "-x" in given else pattern.search
     lines = [line + b"\n" for line in content.splitlines() if bool(matches(line)) != ("-v" in given)]
@@ -289,8 +289,8 @@ async def _sed(shell: Shell, words: list[str], streams: Streams) -> int:
     return 0
 
 
-def _print_column(streams: Streams, separator: bytes | None, number: int) -> int:
-    for line in streams.stdin.splitlines():
+async def _print_column(streams: Streams, separator: bytes | None, number: int) -> int:
+    for line in (await streams.read()).splitlines():
         streams.out(b"".join(line.split(separator)[number - 1 : number]) + b"\n")
     return 0
 
@@ -298,14 +298,14 @@ def _print_column(streams: Streams, separator: bytes | None, number: int) -> int
 async def _awk(shell: Shell, words: list[str], streams: Streams) -> int:
     if len(words) != 2 or not (match := re.fullmatch(r"\s*\{\s*print \$([1-9])\s*\}\s*", words[1])):
         raise _only(words, "awk '{print $2}'")
-    return _print_column(streams, None, int(match[1]))
+    return await _print_column(streams, None, int(match[1]))
 
 
 async def _cut(shell: Shell, words: list[str], streams: Streams) -> int:
     given, rest = options(words, "d:f:")
     if rest or not re.fullmatch("[1-9]", given.get("-f", "")):
         raise _only(words, "cut -d' ' -f1")
-    return _print_column(streams, (given.get("-d") or "\t").encode(), int(given["-f"]))
+    return await _print_column(streams, (given.get("-d") or "\t").encode(), int(given["-f"]))
 
 
 # -- files and the network --
@@ -331,9 +331,9 @@ async def _hostname(shell: Shell, words: list[str], streams: Streams) -> int:
 
 async def _nc(shell: Shell, words: list[str], streams: Streams) -> int:
     given, rest = options(words, "vzw:")
-    if len(rest) != 2 or ("-z" not in given and streams.stdin.strip() != b"ruok"):
+    if len(rest) != 2 or ("-z" not in given and (await streams.read()).strip() != b"ruok"):
         raise _only(words, "nc -z HOST PORT")
-    if _input(shell, "nc", [f"/dev/tcp/{rest[0]}/{rest[1]}"], streams) is None:
+    if await _input(shell, "nc", [f"/dev/tcp/{rest[0]}/{rest[1]}"], streams) is None:
         return 1
     streams.out(b"" if "-z" in given else b"imok")
     return 0
