@@ -104,13 +104,24 @@ class _Threads:
         self._finished: deque[tuple[Done, Exception | None]] = deque()
         self._unfinished = 0
         """The number of jobs whose `done` has not been called yet."""
+        self._is_halted = False
 
     @property
     def is_idle(self) -> bool:
         return not self._unfinished
 
+    def close(self) -> None:
+        raise NotImplementedError
+
+    def halt(self) -> None:
+        """Wait for the running jobs, and stop the threads. Queued and later jobs are dropped, and no `done` runs."""
+        self._is_halted = True
+        self.close()
+
     def _do(self, work: Work, done: Done) -> None:
         """Run a job on a worker thread, and queue its result."""
+        if self._is_halted:
+            return
         error: Exception | None = None
         try:
             work()
@@ -131,6 +142,8 @@ class _Threads:
     def deliver(self) -> None:
         """Run the `done` callbacks of the finished jobs. Must be called on the event loop."""
         finished = self._finished
+        if self._is_halted:
+            finished.clear()
         try:
             while finished:
                 done, error = finished.popleft()
@@ -139,6 +152,12 @@ class _Threads:
         except Exception:
             self._ask_to_deliver()  # the remaining jobs must not wait until another one finishes
             raise
+
+
+def halt_threads(io: IoThread) -> None:
+    """Halt `io` if it has real threads. A simulation decides itself what becomes of the jobs of a killed node."""
+    if isinstance(io, _Threads):
+        io.halt()
 
 
 class ThreadIo(_Threads):
@@ -150,6 +169,8 @@ class ThreadIo(_Threads):
         self._thread: threading.Thread | None = None
 
     def submit(self, work: Work, done: Done, lane: Hashable = None) -> None:
+        if self._is_halted:
+            return
         if self._thread is None:
             self._thread = _Worker(self._run, self._name)
             self._thread.start()
@@ -208,6 +229,8 @@ class LanesIo(_Threads):
         self._is_posted = False
 
     def submit(self, work: Work, done: Done, lane: Hashable = None) -> None:
+        if self._is_halted:
+            return
         self._unfinished += 1
         with self._changed:
             jobs = self._lanes.get(lane)

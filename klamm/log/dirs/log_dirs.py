@@ -31,6 +31,7 @@ from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
 from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.io_thread import IoThread, halt_threads
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Lane, in_parts, run_to_completion
 from klamm.tuples import NamedTuple
@@ -41,7 +42,6 @@ if TYPE_CHECKING:
     from klamm.log.disk.log_ages import LogAges
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.entropy import Entropy
-    from klamm.runtime.io_thread import IoThread
     from klamm.runtime.runtime import Runtime
 
 _logger = logging.getLogger(__name__)
@@ -748,13 +748,18 @@ class LogDirs(Directories):
             closing.result()
 
     def release(self) -> None:
-        """Release the directories without closing anything, like a killed process."""
+        """Free the threads, files and locks without writing anything, as the system does for a killed process."""
         self._rounds.close()
         self._deletions.close()
         if self.cleaner is not None:
             self.cleaner.close()
+        halt_threads(self.writer)
+        halt_threads(self.flusher)
         for directory in self.directories:
             directory.on_failure = None
+            for log in self._all_logs(directory).values():
+                with suppress(OSError):
+                    log.segments.close()
             directory.release()
 
 

@@ -260,6 +260,12 @@ class RealFile:
         if fd >= 0:
             DESCRIPTORS.close(fd)
 
+    def __del__(self) -> None:
+        """Close a file that the unfinished work of a killed node has left open."""
+        if self._fd >= 0:
+            with suppress(OSError):
+                os.close(self._fd)  # the garbage collector may run while this thread has the lock of `DESCRIPTORS`
+
 
 class _RealLock:
     def __init__(self, path: str, fd: int, held: set[str]) -> None:

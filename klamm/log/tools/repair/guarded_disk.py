@@ -41,6 +41,7 @@ class _GuardedFile(RealFile):
 
     def __init__(self, file: RealFile, actions: Actions) -> None:
         super().__init__(file.path, file._fd)
+        file._fd = -1  # this object owns the descriptor now
         self._actions = actions
 
     def truncate(self, size: int) -> None:
