@@ -15,7 +15,9 @@ from typing import Final
 
 from klamm.runtime.tasks import spawn
 from klamm.server.config.sources.properties import escape_value
-from klamm.testcontainers.shell.interpreter import Shell, Streams, Write
+from klamm.testcontainers.errors import Refused
+from klamm.testcontainers.shell.interpreter import Shell
+from klamm.testcontainers.shell.streams import Exit, Streams, Write
 
 _FILE_OPTION: Final = re.compile(r"--(.+[-.]config|.+-file)")
 _CONFIG_IS_A_FILE: Final = ("cub", "ub", "kafka-storage")
@@ -43,11 +45,14 @@ async def run_tool(shell: Shell, words: list[str], streams: Streams, variables: 
         if not _reads_input(words):  # leave the input for the script's next command
             streams = streams._replace(stdin=b"")
         feeding = spawn(_feed(streams, process.stdin), f"pass the input to {words[0]}")
-        copying = asyncio.gather(_copy(process.stdout, streams.out), _copy(process.stderr, streams.err))
+        copying = asyncio.gather(
+            _copy(process, process.stdout, streams.out), _copy(process, process.stderr, streams.err)
+        )
         try:
             while not (await asyncio.wait([copying], timeout=_REFRESH_S))[0]:
                 _write_addresses(shell, folder)  # the tool may be waiting for a broker that is still starting
-            return await process.wait()
+            status = await process.wait()
+            return status if status >= 0 else 128 - status  # the shell's status for a signal
         finally:
             with contextlib.suppress(ProcessLookupError):
                 process.kill()
@@ -61,7 +66,7 @@ def _reads_input(words: list[str]) -> bool:
 
 
 async def _feed(streams: Streams, pipe: asyncio.StreamWriter) -> None:
-    with contextlib.suppress(ConnectionError), contextlib.closing(pipe):
+    with contextlib.suppress(ConnectionError, Refused), contextlib.closing(pipe):  # a pipeline reports its refusal
         async for chunk in streams.chunks():
             pipe.write(chunk)
             await pipe.drain()
@@ -72,9 +77,13 @@ def _write_addresses(shell: Shell, folder: Path) -> Path:
     return (folder / "new").replace(folder / "addresses")
 
 
-async def _copy(source: asyncio.StreamReader, write: Write) -> None:
+async def _copy(process: asyncio.subprocess.Process, source: asyncio.StreamReader, write: Write) -> None:
     while data := await source.read(65536):
-        write(data)
+        try:
+            write(data)
+        except Exit:  # the next command of the pipeline has exited, as `head` does
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
 
 
 def _with_files(shell: Shell, words: list[str], folder: Path) -> list[str]:

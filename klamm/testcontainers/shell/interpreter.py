@@ -5,58 +5,32 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
-import glob
 import posixpath
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
 from typing import Final, TypeAlias
 
+from klamm.runtime.tasks import spawn
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.errors import Refused
-from klamm.testcontainers.shell.syntax import Command, Part, Pipeline, Script, Statement, Word, parse
-from klamm.tuples import NamedTuple
+from klamm.testcontainers.shell.expansion import Expansion
+from klamm.testcontainers.shell.streams import Break, Continue, Exit, Jump, Pipe, Return, Streams, Write, reader_of
+from klamm.testcontainers.shell.syntax import ASSIGNMENT, Command, Pipeline, Redirection, Script, Statement, Word, parse
 
-Write: TypeAlias = Callable[[bytes], object]
+__all__ = ["Program", "Shell", "Streams", "Write"]
+
 Program: TypeAlias = "Callable[[Shell, list[str], Streams], Awaitable[int]]"
 """A program gets its name and its arguments, and returns its exit status."""
-_ASSIGNMENT: Final = re.compile(r"[A-Za-z_]\w*=", re.ASCII)
-_FILE_UTILITIES: Final = ("mkdir", "touch", "sed")
-_PATTERN: Final = re.compile(r"[*?]|\[.+\]")
+_Saved: TypeAlias = dict[str, tuple[str | None, list[str] | None]]
+"""The earlier entries of `environ` and `unexported`, for variables that are changed temporarily."""
+_FILE_UTILITIES: Final = ("mkdir", "touch", "sed", "cat", "head", "tail", "wc", "sort", "cut")
+_DECLARATIONS: Final = ("export", "local", "declare", "readonly")
+_LOOPS: Final = ("for", "for ((", "while", "until")
+_STANDARD_DESCRIPTORS: Final = ("0", "1", "2", "&")
 _LOOP_PAUSE_S: Final = 0.002
 """The pause after each round of a loop, so that an endless loop does not block other containers."""
 _DEPTH_MAX: Final = 20
-
-
-class Streams(NamedTuple):
-    """The standard streams of a command. The input may never end, so only a program that needs it may wait for it."""
-
-    stdin: bytes | asyncio.StreamReader
-    out: Write
-    err: Write
-
-    async def chunks(self) -> AsyncIterator[bytes]:
-        """Yield the input as it arrives."""
-        if isinstance(self.stdin, bytes):
-            yield self.stdin
-            return
-        while chunk := await self.stdin.read(65536):
-            yield chunk
-
-    async def read(self) -> bytes:
-        """Wait for the end of the input, and return all of it."""
-        return b"".join([chunk async for chunk in self.chunks()])
-
-
-class Exit(Exception):
-    """Ends the current shell with an exit status."""
-
-    def __init__(self, status: int) -> None:
-        super().__init__(status)
-        self.status = status
-
-
-class Break(Exception):
-    """Ends the innermost loop."""
 
 
 class Shell:
@@ -66,27 +40,75 @@ class Shell:
         """`is_main` is set for the container's own command, and not for `exec` or a health check."""
         self.container, self.programs, self.is_main = container, programs, is_main
         self.environ = {"HOSTNAME": container.hostname, "HOME": "/", "PATH": "/usr/bin:/bin", **container.environ}
-        self.unexported: dict[str, str] = {}
+        self.unexported: dict[str, list[str]] = {}
+        """The other variables. As in bash, a plain variable is an array with one element."""
+        self.functions: dict[str, Script] = {}
         self.arguments = ["sh"]
         self.directory: str = container.config.get("WorkingDir") or "/"
         self.status = 0
         self.modes = frozenset[str]()
         """The active options of `set`, such as "errexit"."""
-        self.jobs: list[asyncio.Task[int]] = []
-        self._conditions = self._depth = 0
+        self.jobs: dict[str, asyncio.Task[int]] = {}
+        """The background jobs, by the process id that `$!` has shown."""
+        self._locals: _Saved | None = None
+        self._conditions = 0
+        self._depth = 0
 
     def child(self) -> Shell:
         """Return a subshell, whose changes to variables do not affect this shell."""
         child = copy.copy(self)
-        child.environ, child.unexported, child.jobs = dict(self.environ), dict(self.unexported), []
+        child.environ = dict(self.environ)
+        child.unexported = dict(self.unexported)
+        child.functions = dict(self.functions)
+        child.jobs = {}
+        child._locals = copy.copy(self._locals)
         return child
 
     def reset(self) -> None:
         """Turn a subshell into a new shell, which inherits only the exported variables and the directory."""
-        self.unexported, self.modes, self._conditions = {}, frozenset(), 0
+        self.unexported = {"IFS": [" \t\n"]}
+        self.functions = {}
+        self.modes = frozenset()
+        self._locals = None
+        self._conditions = 0
 
     def assign(self, name: str, value: str) -> None:
-        (self.environ if name in self.environ else self.unexported)[name] = value
+        if name in self.environ:
+            self.environ[name] = value
+        else:
+            self.unexported[name] = [value]
+
+    def assign_array(self, name: str, values: list[str]) -> None:
+        self.unset(name)
+        self.unexported[name] = values
+
+    def unset(self, name: str) -> None:
+        self.environ.pop(name, None)
+        self.unexported.pop(name, None)
+
+    def variables(self) -> dict[str, str]:
+        return {name: values[0] for name, values in self.unexported.items() if values} | self.environ
+
+    def values_of(self, name: str) -> list[str]:
+        """Return the elements of a variable. An unset variable has none."""
+        if name in ("@", "*"):
+            return self.arguments[1:]
+        if name.isdecimal():
+            return self.arguments[int(name) : int(name) + 1]
+        plain = self.environ | {"PWD": self.directory, "?": str(self.status), "#": str(len(self.arguments) - 1)}
+        if name in plain:
+            return [plain[name]]
+        return self.unexported.get(name, [])
+
+    def blanks(self) -> str:
+        """Return the whitespace in IFS."""
+        return "".join(filter(str.isspace, self.variables().get("IFS", " \t\n")))
+
+    def separator(self) -> re.Pattern[str]:
+        """Return what separates two fields: another character of IFS with the blanks around it, or only blanks."""
+        blank = _one_of(self.blanks())
+        other = _one_of("".join(self.variables().get("IFS", "").split()))
+        return re.compile(f"{blank}*{other}{blank}*|{blank}+")
 
     def path(self, path: str) -> str:
         """Return the absolute form of a path."""
@@ -106,11 +128,17 @@ class Shell:
 
     async def run_text(self, text: str, streams: Streams) -> int:
         """Run a script in this shell, and return its status."""
+        return await self._nested(parse(text), streams._replace(stdin=streams.reader()))
+
+    async def _nested(self, script: Script, streams: Streams) -> int:
+        """Run a file or a function."""
         if self._depth > _DEPTH_MAX:
             raise Refused("a shell script calls itself endlessly")
         self._depth += 1
         try:
-            return await self._script(parse(text), streams)
+            return await self._script(script, streams)
+        except Return as end:
+            return end.status
         finally:
             self._depth -= 1
 
@@ -118,10 +146,14 @@ class Shell:
         """Run `work` in a subshell, and return its exit status."""
         try:
             return await work(self.child())
-        except Exit as end:
+        except Jump as end:
             return end.status
-        except Break:
-            return 0
+
+    async def output_of(self, script: Script, streams: Streams) -> str:
+        """Run the script in `$(...)`."""
+        output = bytearray()
+        self.status = await self.run_process(lambda shell: shell._script(script, streams._replace(out=output.extend)))
+        return output.decode(errors="replace").rstrip("\n")
 
     async def run(self, words: list[str], streams: Streams) -> int:
         """Run a program, or a script that was copied into the container. Raises Refused for any other."""
@@ -144,7 +176,10 @@ class Shell:
         self.status = self.status if script else 0
         for statement in script:
             if statement.is_background:
-                self.jobs.append(self.container.background(self.child()._job(statement, streams)))
+                process_id = str(100 + len(self.jobs))
+                job = self.child()._job(statement, streams._replace(stdin=b""))
+                self.jobs[process_id] = self.container.background(job)
+                self.assign("!", process_id)
                 self.status = 0
             else:
                 await self._statement(statement, streams)
@@ -159,9 +194,14 @@ class Shell:
                 continue
             with self._as_condition(pipeline is not statement.pipelines[-1] or pipeline.is_negated):
                 self.status = await self._pipeline(pipeline, streams)
-                if self.status and "errexit" in self.modes and not self._conditions:
-                    raise Exit(self.status)
+                # A loop or an `if` has the status of its last command, to which `set -e` has already been applied.
+                if pipeline.commands[1:] or pipeline.commands[0].kind in ("simple", "(", "((", "[["):
+                    self._apply_errexit(self.status)
         return self.status
+
+    def _apply_errexit(self, status: int) -> None:
+        if status and "errexit" in self.modes and not self._conditions:
+            raise Exit(status)
 
     @contextlib.contextmanager
     def _as_condition(self, is_condition: bool = True) -> Iterator[None]:
@@ -173,72 +213,155 @@ class Shell:
             self._conditions -= is_condition
 
     async def _pipeline(self, pipeline: Pipeline, streams: Streams) -> int:
-        earlier = 0
-        for command in pipeline.commands[:-1]:
-            streams = streams._replace(stdin=await self._output([_alone(command)], streams))
-            earlier = self.status or earlier
-        status = await self._command(pipeline.commands[-1], streams) or earlier * ("pipefail" in self.modes)
+        if pipeline.commands[1:]:
+            status = await self._piped(pipeline.commands, streams)
+        else:
+            status = await self._command(pipeline.commands[0], streams)
         return int(not status) if pipeline.is_negated else status
 
-    async def _output(self, script: Script, streams: Streams) -> bytes:
-        output = bytearray()
-        self.status = await self.run_process(lambda shell: shell._script(script, streams._replace(out=output.extend)))
-        return bytes(output)
+    async def _piped(self, commands: list[Command], streams: Streams) -> int:
+        """Run the commands of a pipeline at the same time, each in a subshell."""
+        *earlier, last = commands
+        if not earlier:
+            return await self.run_process(lambda shell: shell._command(last, streams))
+        pipe = Pipe()
+
+        async def write() -> int | Refused:
+            with contextlib.closing(pipe):
+                try:
+                    return await self._piped(earlier, streams._replace(out=pipe.write))
+                except Refused as error:
+                    pipe.reader.set_exception(error)  # the reader must not take the output for complete
+                    return error
+
+        writing = spawn(write(), "run a pipeline")
+        try:
+            await asyncio.sleep(0)  # let the writer begin
+            status = await self._piped([last], streams._replace(stdin=pipe.reader))
+            pipe.close()
+            result = await writing
+        finally:
+            writing.cancel()
+            await asyncio.wait([writing])
+        if isinstance(result, Refused):
+            raise result
+        if "pipefail" in self.modes:
+            return status or result
+        return status
 
     async def _command(self, command: Command, streams: Streams) -> int:
         redirected = streams
         with contextlib.ExitStack() as files:
             for redirection in command.redirections:
-                target = await self._text(redirection.target, streams)
+                target = await Expansion(self, streams).text(redirection.target)
                 try:
-                    redirected = self._redirect(redirection.operator, target, redirected, files)
+                    redirected = self._redirect(redirection, target, redirected, files)
                 except OSError as error:
                     redirected.err(f"sh: {target}: {error.strerror}\n".encode())
+                    self._apply_errexit(1)
                     return 1
+            if _only_checks_port(command):
+                return 0
             if command.kind == "simple":
                 return await self._simple(command.words, redirected)
-            with contextlib.suppress(Break) if command.kind in ("for", "while", "until") else contextlib.nullcontext():
-                return await self._compound(command, redirected)
-        return 0
+            if command.kind in _LOOPS:
+                return await self._loop(command, redirected)
+            return await self._compound(command, redirected)
 
-    def _redirect(self, operator: str, target: str, streams: Streams, files: contextlib.ExitStack) -> Streams:
+    def _redirect(
+        self, redirection: Redirection, target: str, streams: Streams, files: contextlib.ExitStack
+    ) -> Streams:
+        descriptor = redirection.descriptor
+        operator = redirection.operator
+        is_port = target.startswith("/dev/tcp/")
+        is_copy = operator.endswith("&")
+        if descriptor not in _STANDARD_DESCRIPTORS:
+            if is_port:
+                self.read(target)
+            elif not (is_copy and target == "-"):
+                raise Refused("klamm's containers support other file descriptors only as in `3<>/dev/tcp/HOST/PORT`")
+            return streams
+        if is_copy and (operator == "<&" or target not in ("1", "2")):
+            raise Refused(f"klamm's containers do not support `{operator}` with other file descriptors")
         if operator.startswith("<<"):
-            return streams._replace(stdin=(f"{target}\n" if operator == "<<<" else target).encode())
-        if operator == "<":
-            return streams._replace(stdin=self.read(target))
+            text = f"{target}\n" if operator == "<<<" else target
+            return streams._replace(stdin=reader_of(text.encode()))
+        if operator.startswith("<"):
+            return streams._replace(stdin=reader_of(self.read(target)))
         write: Write
-        if operator.endswith("&") or target in ("/dev/stdout", "/dev/stderr"):
+        if is_copy or target in ("/dev/stdout", "/dev/stderr"):
             write = streams.out if target in ("1", "/dev/stdout") else streams.err
-        elif target == "/dev/null" or target.startswith("/dev/tcp/"):
+        elif target == "/dev/null" or is_port:
             self.read(target)
-            write = len
+            write = _discard
         else:
             path = self.container.files.writable(self.path(target))
-            write = files.enter_context(open(path, "ab" if operator.endswith(">>") else "wb", buffering=0)).write  # noqa: SIM115
-        return Streams(
-            streams.stdin, streams.out if operator[0] == "2" else write, write if operator[0] in "2&" else streams.err
-        )
+            write = files.enter_context(open(path, "ab" if operator == ">>" else "wb", buffering=0)).write  # noqa: SIM115
+        if descriptor in ("1", "&"):
+            streams = streams._replace(out=write)
+        if descriptor in ("2", "&"):
+            streams = streams._replace(err=write)
+        return streams
 
     async def _compound(self, command: Command, streams: Streams) -> int:
-        scripts, status = command.scripts, 0
-        if command.kind == "(":
-            return await self.run_process(lambda shell: shell._script(scripts[0], streams))
-        if command.kind == "{":
-            return await self._script(scripts[0], streams)
-        if command.kind == "if":
-            for condition, body in zip(scripts[::2], scripts[1::2], strict=False):
-                if await self._holds(condition, streams):
-                    return await self._script(body, streams)
-            return await self._script(scripts[-1], streams) if len(scripts) % 2 else 0
-        if command.kind == "for":
-            name, *values = await self._fields(command.words, streams)
-            for value in values:
-                self.assign(name, value)
-                status = await self._script(scripts[0], streams)
-            return status
-        while await self._holds(scripts[0], streams) == (command.kind == "while"):
-            status = await self._script(scripts[1], streams)
-            await asyncio.sleep(_LOOP_PAUSE_S)
+        scripts = command.scripts
+        expansion = Expansion(self, streams)
+        match command.kind:
+            case "(":
+                return await self.run_process(lambda shell: shell._script(scripts[0], streams))
+            case "{":
+                return await self._script(scripts[0], streams)
+            case "((":
+                return 0 if await expansion.number(command.words[0]) else 1
+            case "[[":
+                return await self.run(["[[", *[await expansion.text(word) for word in command.words], "]]"], streams)
+            case "function":
+                self.functions[await expansion.text(command.words[0])] = scripts[0]
+            case "if":
+                for condition, body in zip(scripts[::2], scripts[1::2], strict=False):
+                    if await self._holds(condition, streams):
+                        return await self._script(body, streams)
+                if len(scripts) % 2:
+                    return await self._script(scripts[-1], streams)
+            case "case":
+                subject = await expansion.text(command.words[0])
+                for patterns, body in zip(command.patterns, scripts, strict=True):
+                    for pattern in patterns:
+                        if fnmatchcase(subject, await expansion.pattern(pattern)):
+                            return await self._script(body, streams)
+            case _:
+                raise Refused(f"klamm's containers do not support `{command.kind}`")
+        return 0
+
+    async def _loop(self, command: Command, streams: Streams) -> int:
+        body = command.scripts[-1]
+        expansion = Expansion(self, streams)
+        status = 0
+        try:
+            if command.kind == "for":
+                name = await expansion.text(command.words[0])
+                for value in await expansion.fields(command.words[1:]):
+                    self.assign(name, value)
+                    status = await self._round(body, streams)
+            elif command.kind == "for ((":
+                start, condition, step = command.words
+                await expansion.number(start)
+                while await expansion.number(condition):
+                    status = await self._round(body, streams)
+                    await expansion.number(step)
+            else:
+                while await self._holds(command.scripts[0], streams) == (command.kind == "while"):
+                    status = await self._round(body, streams)
+        except Break:
+            return 0
+        return status
+
+    async def _round(self, body: Script, streams: Streams) -> int:
+        try:
+            status = await self._script(body, streams)
+        except Continue:
+            status = 0
+        await asyncio.sleep(_LOOP_PAUSE_S)
         return status
 
     async def _holds(self, condition: Script, streams: Streams) -> bool:
@@ -246,81 +369,109 @@ class Shell:
             return not await self._script(condition, streams)
 
     async def _simple(self, words: Sequence[Word], streams: Streams) -> int:
-        count = next((index for index, word in enumerate(words) if not _is_assignment(word)), len(words))
+        expansion = Expansion(self, streams)
+        count = next((index for index, word in enumerate(words) if not _assignment(word)), len(words))
         if count == len(words):
-            has_output = any(part.script is not None for word in words for part in word)
             for word in words:
-                self.assign(*(await self._text(word, streams)).split("=", 1))
-            return self.status if has_output else 0
-        fields = await self._fields(words[count:], streams)
-        if not count:
-            return await self.run(fields, streams) if fields else 0
-        assignments = [await self._text(word, streams) for word in words[:count]]
-        return await self.run(["env", *assignments, *fields], streams)
+                await self._assign_word(word, expansion)
+            has_command = any(part.script is not None for word in words for part in word)
+            return self.status if has_command else 0
+        if (keyword := _literal(words[0])) in _DECLARATIONS:
+            for word in words[1:]:
+                await self._declare(keyword, word, expansion)
+            return 0
+        fields = await expansion.fields(words[count:])
+        with self._restoring() as saved:
+            for word in words[:count]:
+                name, _, value = (await expansion.text(word)).partition("=")
+                self._save(name, saved)
+                self.environ[name] = value
+            if not fields:
+                return 0
+            if fields[0] in self.functions:
+                return await self._call(fields, streams)
+            return await self.run(fields, streams)
 
-    async def _fields(self, words: Sequence[Word], streams: Streams) -> list[str]:
-        """Expand words. The value of an unquoted variable or command is split at whitespace."""
-        fields: list[str] = []
-        for word in words:
-            if fields == ["export"] or (fields[:1] == ["export"] and _is_assignment(word)):
-                fields.append(await self._text(word, streams))
-            elif len(word) == 1 and word[0].variable == "@":
-                fields += self.arguments[1:]
-            else:
-                has_pattern = any(_PATTERN.search(part.text or "*") for part in word if not part.is_quoted)
-                has_pattern &= not any(_PATTERN.search(part.text) for part in word if part.is_quoted)
-                for field in await self._split(word, streams):
-                    fields += self._matching(field) if has_pattern and fields[:1] != ["[["] else [field]
-        return fields
+    async def _assign_word(self, word: Word, expansion: Expansion) -> None:
+        match = _assignment(word)
+        assert match is not None
+        name, plus = match.groups()
+        earlier = self.values_of(name) if plus else []
+        if (elements := word[-1].elements) is not None:
+            self.assign_array(name, earlier + await expansion.fields(elements))
+        else:
+            value = (await expansion.text(word))[match.end() :]
+            self.assign(name, "".join(earlier) + value)
 
-    def _matching(self, pattern: str) -> list[str]:
-        """Return the paths that match a pattern, or the pattern itself if there are none."""
-        if not _PATTERN.search(pattern):
-            return [pattern]
-        found = sorted(glob.glob(self.path(pattern).lstrip("/"), root_dir=self.container.files.root))
-        paths = [
-            f"/{each}" if pattern.startswith("/") else posixpath.relpath(f"/{each}", self.directory) for each in found
-        ]
-        return paths or [pattern]
+    async def _declare(self, keyword: str, word: Word, expansion: Expansion) -> None:
+        """Apply one argument of `export`, `local`, `declare` or `readonly`."""
+        saved = self._locals if keyword in ("local", "declare") else None
+        match = _assignment(word)
+        for field in [match[1]] if match else await expansion.fields([word]):
+            if field in ("-a", "-r"):
+                continue
+            if field.startswith("-"):
+                raise Refused(f"klamm's containers cannot run `{keyword} {field[:30]}`")
+            name, equals, value = field.partition("=")
+            if saved is not None:
+                self._save(name, saved)
+            if match:
+                await self._assign_word(word, expansion)
+            elif equals:
+                self.assign(name, value)
+            elif saved is not None:
+                self.unset(name)
+            if keyword == "export" and len(self.unexported.get(name, [])) == 1:
+                (self.environ[name],) = self.unexported.pop(name)
 
-    async def _split(self, word: Word, streams: Streams) -> list[str]:
-        fields, current, exists = [], "", False
-        for part in word:
-            value = await self._value(part, streams)
-            first, *others = [value] if part.is_quoted or part.text else re.split(r"\s+", value)
-            current, exists = current + first, exists or part.is_quoted or bool(first)
-            for other in others:
-                fields += [current] * exists
-                current, exists = other, bool(other)
-        return fields + [current] * exists
+    async def _call(self, words: list[str], streams: Streams) -> int:
+        outer_arguments = self.arguments
+        outer_locals = self._locals
+        with self._restoring() as saved:
+            self.arguments = [outer_arguments[0], *words[1:]]
+            self._locals = saved
+            try:
+                return await self._nested(self.functions[words[0]], streams)
+            finally:
+                self.arguments = outer_arguments
+                self._locals = outer_locals
 
-    async def _text(self, word: Word, streams: Streams) -> str:
-        return "".join([await self._value(part, streams) for part in word])
+    def _save(self, name: str, saved: _Saved) -> None:
+        saved.setdefault(name, (self.environ.get(name), self.unexported.get(name)))
 
-    async def _value(self, part: Part, streams: Streams) -> str:
-        if part.script is not None:
-            return (await self._output(part.script, streams)).decode(errors="replace").rstrip("\n")
-        if not part.variable:
-            return part.text
-        given = " ".join(self.arguments[1:])
-        special = {
-            "PWD": self.directory,
-            "?": str(self.status),
-            "#": str(len(self.arguments) - 1),
-            "@": given,
-            "*": given,
-        }
-        numbered = {str(index): value for index, value in enumerate(self.arguments)}
-        value = (self.unexported | self.environ | special | numbered).get(part.variable)
-        if value is None and part.default is None and "nounset" in self.modes:
-            streams.err(f"sh: {part.variable}: unbound variable\n".encode())
-            raise Exit(1)
-        return value or await self._text(part.default or [], streams)
-
-
-def _alone(command: Command) -> Statement:
-    return Statement([Pipeline("", False, [command])], False)
+    @contextlib.contextmanager
+    def _restoring(self) -> Iterator[_Saved]:
+        """Restore the variables that `_save` adds to the result."""
+        saved: _Saved = {}
+        try:
+            yield saved
+        finally:
+            for name, (exported, unexported) in saved.items():
+                self.unset(name)
+                if exported is not None:
+                    self.environ[name] = exported
+                if unexported is not None:
+                    self.unexported[name] = unexported
 
 
-def _is_assignment(word: Word) -> bool:
-    return not word[0].is_quoted and bool(_ASSIGNMENT.match(word[0].text))
+def _discard(data: bytes) -> None:
+    pass
+
+
+def _one_of(characters: str) -> str:
+    """Return a regular expression for any of the characters. Without characters, it matches nothing."""
+    return f"[{re.escape(characters)}]" if characters else r"[^\s\S]"
+
+
+def _literal(word: Word) -> str:
+    return word[0].text if len(word) == 1 else ""
+
+
+def _assignment(word: Word) -> re.Match[str] | None:
+    return None if word[0].is_quoted else ASSIGNMENT.match(word[0].text)
+
+
+def _only_checks_port(command: Command) -> bool:
+    """Return whether a command is like `exec 3<>/dev/tcp/kafka/9092`, which leaves the standard streams alone."""
+    is_bare_exec = command.kind == "simple" and [_literal(word) for word in command.words] == ["exec"]
+    return is_bare_exec and all(each.descriptor not in _STANDARD_DESCRIPTORS for each in command.redirections)
