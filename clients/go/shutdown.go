@@ -15,11 +15,15 @@ var cleanStatuses = []int{0, 143, 15, 241, 130, 254}
 var (
 	// Words that report an error, including those of common system errors.
 	errorWords = regexp.MustCompile(`(?i)(error|exception)\b|\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|refused)\b`)
-	// Text in which such words mean nothing: stack frames, routine log lines, a wrapper's echo, and empty values.
-	noReport = regexp.MustCompile(`(?i)^(\t|\s\s)\s*[^\s+|].*|(^ ?|=|[\d\]] +)(info|debug|warn|warning) .*|\berror\W{1,3}(null[,}]|\x22\x22)|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b`)
+	// Where such words mean nothing: an interruption, frames, routine log lines, a wrapper's echo, empty values.
+	noReport = regexp.MustCompile(`(?i)^.*(: |\] )(terminated|interrupt(ed)?)\W*$|^(\t|\s\s)\s*[^\s+|].*|(^ ?|=|[\d\]] +)(info|debug|warn|warning) .*|\berror\W{1,3}(null[,}]|\x22\x22)|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b`)
 	// The ways in which runtimes and wrappers name the request to stop.
 	stopWords = regexp.MustCompile(`(?i)KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|` +
-		`signal\W+SIGTERM|(Error|exit code) 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user`)
+		`signal\W+SIGTERM|(Error|exit code) 143|(cancell?ed|interrupted) by user`)
+	frameOrPanic = regexp.MustCompile(`^(\s+at |panic: )`)
+	// A line that reports only the request to stop. It explains an error status, unless the runtime reports a crash.
+	onlyStop  = regexp.MustCompile(`(?m)^(signal: terminated|npm .* SIGTERM|(make.*)?Terminated|Aborted!|(.*\d |Error: )?context canceled)\s*$`)
+	crashMark = regexp.MustCompile(`(?m)^(Traceback \(|Exception in thread |panic: |Node\.js v\d)`)
 	// A runtime's own mark of an error that nothing has caught.
 	uncaughtMark = regexp.MustCompile(`^(Exception in thread |panic: )|Task exception was never retrieved|\b(unhandledRejection|uncaughtException)($|[^\w ]| at\b| \w*Error)`)
 	// The end of a stack trace of Java, Go, Node or Python.
@@ -44,7 +48,8 @@ func hasFailed(status int, expected *int, output, after string) bool {
 		ending = output
 	}
 	isFatalSignal := status >= 132 && status <= 139 // SIGILL to SIGSEGV
-	return isFatalSignal || endsInError(ending)
+	isExplained := onlyStop.MatchString(after) && !crashMark.MatchString(after)
+	return isFatalSignal || (!isExplained && endsInError(ending))
 }
 
 // doubtAboutStop returns why a stopped command that has not clearly failed may have done so, or "".
@@ -93,8 +98,8 @@ func endsInError(output string) bool {
 }
 
 func namesStop(line string) bool {
-	// A Java frame can have any name, and a panic is a crash whatever its cause.
-	return stopWords.MatchString(line) && !strings.HasPrefix(line, "\tat ") && !strings.HasPrefix(line, "panic: ")
+	// A frame can have any name, and a panic is a crash whatever its cause.
+	return stopWords.MatchString(line) && !frameOrPanic.MatchString(line)
 }
 
 // warnOfCanceledWork warns if a function reports that the stop has canceled one of its calls, and a group that a consumer

@@ -211,6 +211,7 @@ def _options(args: argparse.Namespace) -> Options:
             if not (time_ms := parse_duration_ms(given)):
                 raise ValueError(f"{_option(name)} must be above 0: seconds, or {DURATIONS}; not {given!r}")
             values[f"{name}_s"] = time_ms / 1000
+    values["stall_s"] = values.get("outage_s")
     services = _services(args)
     return Options(
         services,

@@ -120,8 +120,12 @@ class CommandFeed(Feed):
         return not self.sender.pending
 
     @property
+    def lacks_one_item(self) -> bool:
+        return len(self.sender.pending) == 1
+
+    @property
     def is_refused(self) -> bool:
-        if self.restarted_ms is not None:  # the last item is new, so it cannot be refused as a repetition
+        if self.restarted_ms is not None:  # the restart is followed by a single item
             return bool(self.sender.pending)
         return len(self.sender.pending) > 1
 

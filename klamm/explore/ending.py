@@ -117,7 +117,11 @@ class Ending:
         left_before_stop = self._work_left_in_topics()
         run.processes.stop()
         observer.look(is_final=True)
-        difference = self._difference(run.read_outside_output(), run.feed.doubts())
+        rows = run.read_outside_output()
+        difference = self._difference(rows, run.feed.doubts())
+        is_all_stored = self._has_output and not self._difference(rows).outstanding
+        if run.feed.lacks_one_item and is_all_stored:  # the application refuses that item as a repetition
+            phase = phase._replace(input=Input.INCOMPLETE)
         check, check_output = self._check()
         is_due_to_a_copy = self._fault.adds_copies and observer.has_committed
         lacks_output = check is Check.FAILED and not is_due_to_a_copy

@@ -70,6 +70,11 @@ class Feed:
         return True
 
     @property
+    def lacks_one_item(self) -> bool:
+        """Whether exactly one item is unacknowledged."""
+        return False
+
+    @property
     def is_refused(self) -> bool:
         """Whether the application fails items that it has no reason to refuse."""
         return False

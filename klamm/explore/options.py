@@ -59,6 +59,8 @@ class Options(NamedTuple):
     patience_s: float = 15
     outage_s: float = 5
     budget_s: float = 0
+    stall_s: float | None = None
+    """How long a dependency stays silent, if the user has given `--outage`."""
 
     @property
     def has_all_placeholders(self) -> bool:

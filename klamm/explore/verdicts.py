@@ -216,6 +216,10 @@ def judge_halt(phase: Phase, run: RunFacts) -> Judgement | None:
         return Judgement(Verdict.UNFINISHED, Reason.INPUT_NOT_ACCEPTED)
     # If all output is there, unread input does no harm: it is a transaction marker, for example.
     if has_stalled and phase.is_overdue:
+        # An altered copy that overwrites its original also leaves output overdue. Then only the lag counts.
+        has_other_output = run.output.has_other_records or run.output.check is Check.FAILED
+        if run.output.addition is Addition.ALTERED_COPY and has_other_output and not still_lags:
+            return Judgement(Verdict.UNFINISHED, Reason.INPUT_UNREAD)
         return _stuck(Reason.INPUT_UNREAD, run)
     if has_stalled and not run.can_see_output and not phase.has_committed:
         return _stuck(Reason.INPUT_UNREAD, run) if still_lags else Judgement(Verdict.UNFINISHED, Reason.INPUT_UNREAD)

@@ -12,9 +12,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM
 OUTBOX = Path(__file__).with_name("relays") / "outbox.py"
 
 
-def explore(tmp_path, reaction, *options):
+def explore(tmp_path, reaction, *options, send="touch {run_dir}/{item}.row"):
     command = [sys.executable, "-m", "klamm", "explore", "--json", "found.json", "--quiet", "0.5", *options]
-    command += ["--input", "touch {run_dir}/{item}.row", "--replay", "refused-write:events"]
+    command += ["--input", send, "--replay", "refused-write:events"]
     done = subprocess.run(
         [*command, "--", sys.executable, OUTBOX, reaction], cwd=tmp_path, capture_output=True, text=True
     )
@@ -43,3 +43,10 @@ def test_an_application_that_repeats_its_output_at_any_start_is_not_restarted(tm
     status, found = explore(tmp_path, "retries and forgets", "--exactly-once")
     assert (status, found["runs"][0]["verdict"]) == (0, "passed")
     assert "only if output is missing" in found["notes"][0]
+
+
+def test_a_last_item_that_is_stored_but_refused_is_no_hang(tmp_path):
+    send = """sh -c 'd={run_dir}; [ -e $d/{item}.seen ] || touch $d/{item}.seen $d/{item}.row
+        [ {item} != 900006 ] || [ ! -e $d/refused ]'"""
+    status, found = explore(tmp_path, "postpones", "--patience", "4", send=send)
+    assert (status, found["runs"][0]["verdict"]) == (0, "unfinished")

@@ -42,6 +42,10 @@ RUNS = {
         run(LAGGING, can_see_output=False, ends_with_odd_record=True),
         "unfinished INPUT_UNREAD",
     ),
+    "an uncommitted copy has overwritten a row": (
+        run(HALTED, output=OutputFacts(addition=Addition.ALTERED_COPY, check=Check.FAILED), ends_with_odd_record=True),
+        "unfinished INPUT_UNREAD",
+    ),
     "several items fail": (run(SILENT._replace(input=Input.REFUSED)), "stuck INPUT_NOT_ACCEPTED"),
     "one item fails": (run(SILENT._replace(input=Input.INCOMPLETE)), "unfinished INPUT_NOT_ACCEPTED"),
     "a test waits in vain": (run(HALTED._replace(input=Input.INCOMPLETE)), "stuck INPUT_UNREAD"),

@@ -163,3 +163,7 @@ def test_a_repeatable_option_beside_a_file_changes_no_other_option():
     Path("explore.toml").write_text('command = "true"')
     options = options_of("--config", "explore.toml", "--ignore", "ticks", "--fail-on", "blocked")
     assert (options.ignored, options.totals, options.variables) == (["ticks"], [], {})
+
+
+def test_an_explicit_outage_limits_the_silence_of_a_dependency():
+    assert [options_of(*words, "--", "true").stall_s for words in ([], ["--outage", "2"])] == [None, 2]

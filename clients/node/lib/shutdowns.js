@@ -5,16 +5,20 @@
 const CLEAN_STATUSES = [0, 143, 15, 241, 130, 254];
 /** Words that report an error, including those of common system errors. */
 const ERROR = /(error|exception)\b|\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|refused)\b/i;
-/** Text in which such words mean nothing: stack frames, routine log lines, a wrapper's echo, and empty values. */
-const NO_REPORT = /^(\t|\s\s)\s*[^\s+|].*|(^ ?|=|[\d\]] +)(info|debug|warn|warning) .*|\berror\W{1,3}(null[,}]|\x22\x22)|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b/gi;
+/** Where such words mean nothing: an interruption, frames, routine log lines, a wrapper's echo, empty values. */
+const NO_REPORT = /^.*(: |\] )(terminated|interrupt(ed)?)\W*$|^(\t|\s\s)\s*[^\s+|].*|(^ ?|=|[\d\]] +)(info|debug|warn|warning) .*|\berror\W{1,3}(null[,}]|\x22\x22)|^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b/gi;
 /** The ways in which runtimes and wrappers name the request to stop. */
 const STOP =
-  /KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|signal\W+SIGTERM|(Error|exit code) 143|(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user/i;
+  /KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|signal\W+SIGTERM|(Error|exit code) 143|(cancell?ed|interrupted) by user/i;
+const FRAME_OR_PANIC = /^(\s+at |panic: )/;
+/** A line that reports only the request to stop. It explains an error status, unless the runtime reports a crash. */
+const ONLY_STOP = /^(signal: terminated|npm .* SIGTERM|(make.*)?Terminated|Aborted!|(.*\d |Error: )?context canceled)\s*$/m;
+const CRASH = /^(Traceback \(|Exception in thread |panic: |Node\.js v\d)/m;
 /** A runtime's own mark of an error that nothing has caught. */
 const UNCAUGHT = /^(Exception in thread |panic: )|Task exception was never retrieved|\b(unhandledRejection|uncaughtException)($|[^\w ]| at\b| \w*Error)/;
 /** The end of a stack trace of Java, Go, Node or Python. */
 const TRACE = /\n([ \t]+(at |\.\.\. \d|\S+\.go:\d)|Node\.js v\d| {2}File .*\r?\n( {4}.*\r?\n)*\S).*/;
-const FINAL_TRACE = new RegExp(`${TRACE.source}\\s*$`);
+const FINAL_TRACE = new RegExp(`${TRACE.source}$`);
 
 /**
  * Returns whether a stopped command has an error status, and its last report is an error rather than the request to stop.
@@ -28,8 +32,10 @@ function hasFailed(status, expected, output, after) {
   if (CLEAN_STATUSES.includes(status)) return false;
   if (expected !== undefined) return TRACE.test(after) && endsInError(after);
   const isFatalSignal = status >= 132 && status <= 139; // SIGILL to SIGSEGV
+  if (isFatalSignal) return true;
+  if (ONLY_STOP.test(after) && !CRASH.test(after)) return false;
   // A dying process may have printed its trace just before the request.
-  return isFatalSignal || endsInError(FINAL_TRACE.test(output) ? output : after);
+  return endsInError(FINAL_TRACE.test(output.trimEnd()) ? output : after);
 }
 
 /**
@@ -74,8 +80,8 @@ function endsInError(output) {
 
 /** @param {string} line */
 function namesStop(line) {
-  // A Java frame can have any name, and a panic is a crash whatever its cause.
-  return STOP.test(line) && !line.startsWith("\tat ") && !line.startsWith("panic: ");
+  // A frame can have any name, and a panic is a crash whatever its cause.
+  return STOP.test(line) && !FRAME_OR_PANIC.test(line);
 }
 
 module.exports = { doubtAboutOutput, doubtAboutStop, hasFailed };

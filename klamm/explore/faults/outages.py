@@ -185,14 +185,15 @@ def stall(name: str, moment: Moment, run: Run) -> bool:
     held = _hold(run, name, "request", moment)
     if held is None:
         return False
-    limit_s = max(run.options.outage_s, run.options.patience_s)
+    limit_s = run.options.stall_s or max(run.options.outage_s, run.options.patience_s)
     deadline_s = real_time.monotonic() + limit_s
     while not held.is_abandoned and real_time.monotonic() < deadline_s:
         run.sleep(_CLOSE_S)
     if held.is_abandoned:
         add_event(run.cluster, Event.DEPENDENCY, f"the application closes that connection to {name}")
     else:
-        run.blocked_s = limit_s
+        if limit_s >= run.options.patience_s:  # after a shorter silence, a timeout may still have come
+            run.blocked_s = limit_s
         add_event(run.cluster, Event.DEPENDENCY, f"klamm cuts that connection to {name}")
     held.cut()
     run.observer.restart_timers()

@@ -31,18 +31,26 @@ _ERROR: Final = re.compile(
 )
 """Words that report an error, including those of common system errors."""
 _NO_REPORT: Final = re.compile(
+    r"^.*(: |\] )(terminated|interrupt(ed)?)\W*$|"
     r"^(\t|\s\s)\s*[^\s+|].*|(^ ?|=|[\d\]] +)(info|debug|warn|warning) .*|\berror\W{1,3}(null[,}]|\x22\x22)|"
     r"^(npm|make)\b.*|\b(0|no|without) (error|failed)|\b\w+=(0|null|none|<nil>)|failed: 0\b",
     re.IGNORECASE,
 )
-"""Text in which such words mean nothing: stack frames, routine log lines, a wrapper's echo, and empty values."""
+"""Where such words mean nothing: an interruption, frames, routine log lines, a wrapper's echo, empty values."""
 _STOP: Final = re.compile(
     r"KeyboardInterrupt|CancelledError|(Interrupt\w*|Wakeup)Exception|AbortError|Aborted!|context canceled|"
     r"signal\W+SIGTERM|(Error|exit code) 143|"
-    r"(^|: |\] )(terminated|interrupt(ed)?)\W*$|(cancell?ed|interrupted) by user",
+    r"(cancell?ed|interrupted) by user",
     re.IGNORECASE,
 )
 """The ways in which runtimes and wrappers name the request to stop."""
+_FRAME_OR_PANIC: Final = re.compile(r"^(\s+at |panic: )")
+_ONLY_STOP: Final = re.compile(
+    r"^(signal: terminated|npm .* SIGTERM|(make.*)?Terminated|Aborted!|(.*\d |Error: )?context canceled)\s*$",
+    re.MULTILINE,
+)
+"""A line that reports only the request to stop. It explains an error status, unless the runtime reports a crash."""
+_CRASH: Final = re.compile(r"^(Traceback \(|Exception in thread |panic: |Node\.js v\d)", re.MULTILINE)
 _UNCAUGHT: Final = re.compile(
     r"^(Exception in thread |panic: )|Task exception was never retrieved|"
     r"\b(unhandledRejection|uncaughtException)($|[^\w ]| at\b| \w*Error)"
@@ -50,7 +58,7 @@ _UNCAUGHT: Final = re.compile(
 """A runtime's own mark of an error that nothing has caught."""
 _TRACE: Final = re.compile(r"\n([ \t]+(at |\.\.\. \d|\S+\.go:\d)|Node\.js v\d| {2}File .*\r?\n( {4}.*\r?\n)*\S).*")
 """The end of a stack trace of Java, Go, Node or Python."""
-_FINAL_TRACE: Final = re.compile(_TRACE.pattern + r"\s*$")
+_FINAL_TRACE: Final = re.compile(_TRACE.pattern + "$")
 
 
 class Shutdown(IntEnum):
@@ -69,9 +77,12 @@ def has_failed(status: int, expected: int | None, output: str, after: str) -> bo
         return False
     if expected is not None:
         return bool(_TRACE.search(after) and _ends_in_error(after))
+    if status in _FATAL_STATUSES:
+        return True
+    if _ONLY_STOP.search(after) and not _CRASH.search(after):
+        return False
     # A dying process may have printed its trace just before the request.
-    ending = output if _FINAL_TRACE.search(output) else after
-    return status in _FATAL_STATUSES or _ends_in_error(ending)
+    return _ends_in_error(output if _FINAL_TRACE.search(output.rstrip()) else after)
 
 
 def doubt_about_stop(status: int, expected: int | None, after: str) -> str:
@@ -166,8 +177,8 @@ def _ends_in_error(output: str) -> bool:
 
 
 def _names_stop(line: str) -> bool:
-    # A Java frame can have any name, and a panic is a crash whatever its cause.
-    return bool(_STOP.search(line)) and not line.startswith(("\tat ", "panic: "))
+    # A frame can have any name, and a panic is a crash whatever its cause.
+    return bool(_STOP.search(line)) and not _FRAME_OR_PANIC.match(line)
 
 
 def _as_in_a_shell(status: int) -> int:

@@ -11,9 +11,10 @@ final class Shutdown {
     private static final Pattern ERROR = Pattern.compile(
             "(?i)(error|exception)\\b|\\b(traceback|panic|fatal|failed|cannot|could not|unable to|no such|denied|"
             + "refused)\\b");
-    /** Text in which such words mean nothing: stack frames, routine log lines, a wrapper's echo, and empty values. */
+    /** Where such words mean nothing: an interruption, frames, routine log lines, a wrapper's echo, empty values. */
     private static final Pattern NO_REPORT = Pattern.compile(
-            "(?i)^(\\t|\\s\\s)\\s*[^\\s+|].*|(^ ?|=|[\\d\\]] +)(info|debug|warn|warning) .*|"
+            "(?i)^.*(: |\\] )(terminated|interrupt(ed)?)\\W*$|"
+            + "^(\\t|\\s\\s)\\s*[^\\s+|].*|(^ ?|=|[\\d\\]] +)(info|debug|warn|warning) .*|"
             + "\\berror\\W{1,3}(null[,}]|\\x22\\x22)|"
             + "^(npm|make)\\b.*|"
             + "\\b(0|no|without) (error|failed)|\\b\\w+=(0|null|none|<nil>)|failed: 0\\b");
@@ -21,8 +22,14 @@ final class Shutdown {
     private static final Pattern STOP = Pattern.compile(
             "(?i)KeyboardInterrupt|CancelledError|(Interrupt\\w*|Wakeup)Exception|AbortError|Aborted!|"
             + "context canceled|signal\\W+SIGTERM|(Error|exit code) 143|"
-            + "(^|: |\\] )(terminated|interrupt(ed)?)\\W*$|"
             + "(cancell?ed|interrupted) by user");
+    private static final Pattern FRAME_OR_PANIC = Pattern.compile("^(\\s+at |panic: )");
+    /** A line that reports only the request to stop. It explains an error status, unless a crash is reported too. */
+    private static final Pattern ONLY_STOP = Pattern.compile(
+            "(?m)^(signal: terminated|npm .* SIGTERM|(make.*)?Terminated|Aborted!|"
+            + "(.*\\d |Error: )?context canceled)\\s*$");
+    private static final Pattern CRASH = Pattern.compile(
+            "(?m)^(Traceback \\(|Exception in thread |panic: |Node\\.js v\\d)");
     /** A runtime's own mark of an error that nothing has caught. */
     private static final Pattern UNCAUGHT = Pattern.compile(
             "^(Exception in thread |panic: )|Task exception was never retrieved|\\b(unhandledRejection|"
@@ -30,7 +37,7 @@ final class Shutdown {
     /** The end of a stack trace of Java, Go, Node or Python. */
     private static final Pattern TRACE = Pattern.compile(
             "\\n([ \\t]+(at |\\.\\.\\. \\d|\\S+\\.go:\\d)|Node\\.js v\\d| {2}File .*\\r?\\n( {4}.*\\r?\\n)*\\S).*");
-    private static final Pattern FINAL_TRACE = Pattern.compile(TRACE.pattern() + "\\s*$");
+    private static final Pattern FINAL_TRACE = Pattern.compile(TRACE.pattern() + "$");
 
     private Shutdown() {
     }
@@ -50,8 +57,14 @@ final class Shutdown {
             return TRACE.matcher(after).find() && endsInError(after);
         }
         boolean isFatalSignal = status >= 132 && status <= 139; // SIGILL to SIGSEGV
+        if (isFatalSignal) {
+            return true;
+        }
+        if (ONLY_STOP.matcher(after).find() && !CRASH.matcher(after).find()) {
+            return false;
+        }
         // A dying process may have printed its trace just before the request.
-        return isFatalSignal || endsInError(FINAL_TRACE.matcher(output).find() ? output : after);
+        return endsInError(FINAL_TRACE.matcher(output.stripTrailing()).find() ? output : after);
     }
 
     /** Returns why a stopped command that has not clearly failed may have done so, or "". */
@@ -96,7 +109,7 @@ final class Shutdown {
     }
 
     private static boolean namesStop(String line) {
-        // A Java frame can have any name, and a panic is a crash whatever its cause.
-        return STOP.matcher(line).find() && !line.startsWith("\tat ") && !line.startsWith("panic: ");
+        // A frame can have any name, and a panic is a crash whatever its cause.
+        return STOP.matcher(line).find() && !FRAME_OR_PANIC.matcher(line).find();
     }
 }
