@@ -134,6 +134,13 @@ class Partition(Replica):
         # After a crash the checkpointed high watermark may be too low. If the leader is the only in-sync replica, its
         # whole log is committed; Kafka's new leaders also count their own log end.
         self._advance()
+        if log.has_pending_writes or log.flushing.is_required:
+            log.flush().then(self._earlier_records_synced)
+
+    def _earlier_records_synced(self, error: Exception | None) -> None:
+        """Commit what this broker was still writing when it was elected. No append or fetch may follow to do that."""
+        if not self._resigned_code:
+            self._written(error)
 
     # -- appending --
 

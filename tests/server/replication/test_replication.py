@@ -157,6 +157,22 @@ async def test_a_replaced_leader_syncs_before_it_fetches(harness: ReplicationHar
     await eventually(lambda: harness[2].log().high_watermark == 4)
 
 
+async def test_a_follower_that_is_elected_during_a_sync_commits_after_it(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    await harness[2].stop()
+    slow = harness[2].flusher = DeferredIo()
+    await harness[2].start()
+    harness.create([1, 2], flush_messages="1")
+    slow.run_all()
+    harness[1].produce(batch(3))
+    await eventually(lambda: harness[2].log().log_end_offset == 3)
+    await harness[1].stop()
+    harness.change(leader=2, isr=[2])
+    assert harness[2].log().high_watermark == 0
+    slow.run_all()
+    assert harness[2].log().high_watermark == 3
+
+
 async def test_a_leader_that_missed_another_leader_does_not_trust_old_offsets(harness: ReplicationHarness) -> None:
     """Broker 3 had all records, and truncated its log as a follower of 2, which 1 does not know."""
     await harness.start(3)
