@@ -19,6 +19,8 @@ while True:
         continue
     producer.produce("events", rows[0].stem, "account", on_delivery=lambda error, _: errors.append(error))
     producer.flush()
+    if errors[-1] is not None:
+        rows[0].with_name("refused").touch()
     if errors.pop() is None:
         sent.append(rows[0])
         if reaction != "retries and forgets":
