@@ -1,4 +1,4 @@
-"""`klamm testcontainers`: runs a command with its own Docker endpoint, whose Kafka containers are klamm clusters."""
+"""`klamm testcontainers`: serves a Docker endpoint whose Kafka containers are klamm clusters."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from typing import Final
 from klamm.kproto.request import LOOPBACK
 from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.sources.profiles import PROFILES
+from klamm.server.config.sources.properties import PropertiesError, decode, parse_properties
 from klamm.system.calls import SYSTEM
 from klamm.system.foreground import run_in_foreground
 
@@ -23,7 +24,10 @@ _EPILOG: Final = """\
 examples:
   klamm testcontainers -- pytest
   klamm testcontainers -- mvn test
+  klamm testcontainers --socket ~/.klamm.sock --console
   klamm testcontainers --image registry.example.com/our-kafka=kafka -- go test ./..."""
+HOST_VARIABLES: Final = ("TESTCONTAINERS_HOST_OVERRIDE", "TC_HOST")
+"""The variables that tell Testcontainers where published ports are."""
 _KINDS: Final = ("kafka", "redpanda", "zookeeper", "registry")
 _REAL_ENGINE_VARIABLES: Final = ("DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_TLS", "DOCKER_CERT_PATH")
 _DOCKER_STUB: Final = """\
@@ -37,8 +41,20 @@ esac
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.epilog, parser.usage = _EPILOG, "klamm testcontainers [OPTION]... -- COMMAND [ARGUMENT]..."
+    parser.epilog = _EPILOG
+    parser.usage = (
+        "klamm testcontainers [OPTION]... -- COMMAND [ARGUMENT]...\n"
+        "       klamm testcontainers [OPTION]... --socket PATH"
+    )
     parser.add_argument("words", nargs=argparse.REMAINDER, metavar="COMMAND", help="the command that runs the tests")
+    parser.add_argument(
+        "--socket",
+        metavar="PATH",
+        type=_socket,
+        help="serve on this Unix socket, and keep its named volumes;\nwithout a command, serve until stopped",
+    )
+    parser.add_argument("--console", action="store_true", help="give each broker the web console, on loopback")
+    parser.add_argument("--control", action="store_true", help="give each broker a control port, on loopback")
     parser.add_argument(
         "--image",
         metavar="NAME=KIND",
@@ -74,6 +90,13 @@ def _image(text: str) -> tuple[str, str]:
     return name, kind
 
 
+def _socket(text: str) -> str:
+    path = text.removeprefix("unix://")
+    if not path or "://" in path:
+        raise argparse.ArgumentTypeError("expected the path of a file, such as ~/.klamm.sock")
+    return os.path.abspath(os.path.expanduser(path))
+
+
 def _docker_host(text: str) -> str:
     if text != "none" and not re.fullmatch(r"unix:///.+|tcp://[^/\[\]]+:[0-9]{1,5}", text):
         raise argparse.ArgumentTypeError("expected unix:///PATH, tcp://HOST:PORT or none")
@@ -82,7 +105,7 @@ def _docker_host(text: str) -> str:
 
 def run(args: argparse.Namespace) -> int:
     command = args.words[1:] if args.words[:1] == ["--"] else args.words
-    if problem := _problem(command, os.environ):
+    if problem := _problem(command, args.socket, os.environ):
         return _fail(problem, 2)
     try:
         overrides = parse_overrides(args.override)
@@ -93,14 +116,21 @@ def run(args: argparse.Namespace) -> int:
         "docker_host": args.docker_host,
         "profile": args.profile,
         "overrides": overrides,
+        "socket": args.socket,
+        "has_command": bool(command),
+        "has_console": args.console,
+        "has_control": args.control,
     }
-    with SYSTEM.spawn_python(["-P", "-m", "klamm.testcontainers", json.dumps(options)], os.environ) as endpoint:
+    arguments = ["-P", "-m", "klamm.testcontainers", json.dumps(options)]
+    if not command:
+        os.execv(sys.executable, [sys.executable, *arguments])
+    with SYSTEM.spawn_python(arguments, os.environ) as endpoint:
         assert endpoint.stdin is not None and endpoint.stdout is not None
         if not (line := endpoint.stdout.readline()):
             return _fail("the Docker endpoint did not start", 1)
         folder = Path(os.fsdecode(line.rstrip(b"\n")))
         try:
-            status = run_in_foreground(command, _environment(folder))
+            status = run_in_foreground(command, _environment(folder, args.socket))
         except OSError as error:
             is_missing = isinstance(error, FileNotFoundError)
             status = _fail(f"cannot run {command[0]}: {error.strerror}", 127 if is_missing else 126)
@@ -117,27 +147,35 @@ def _fail(message: str, status: int) -> int:
     return status
 
 
-def _problem(command: list[str], environ: Mapping[str, str]) -> str:
+def _problem(command: list[str], socket: str | None, environ: Mapping[str, str]) -> str:
     """Return why the tests would not reach klamm, or ""."""
     if sys.platform == "win32":
         return "Windows is not supported: use WSL, or klamm's image"
-    if not command:
-        return "name the command that runs the tests, as in 'klamm testcontainers -- pytest'"
-    for name in ("TESTCONTAINERS_HOST_OVERRIDE", "TC_HOST"):
-        if environ.get(name) and environ[name] not in LOOPBACK:
-            return f"{name} sends the tests to {environ[name]}, but klamm's containers are on localhost: unset it"
-    file = Path(environ.get("HOME", ""), ".testcontainers.properties")
-    with contextlib.suppress(OSError):
-        if re.search(rb"(?m)^\s*tc\.host\s*[=:]\s*\S", file.read_bytes()):
-            return f"tc.host in {file} overrides klamm's Docker endpoint: remove that line"
+    if not command and not socket:
+        return "name the command that runs the tests, as in 'klamm testcontainers -- pytest', or pass --socket PATH"
+    preferred = user_properties(environ).get("tc.host")
+    if preferred and preferred != f"unix://{socket}":
+        return "tc.host in ~/.testcontainers.properties overrides klamm's Docker endpoint: remove that line"
     return ""
 
 
-def _environment(folder: Path) -> dict[str, str]:
+def user_properties(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the settings in `~/.testcontainers.properties`. The libraries themselves report a damaged file."""
+    try:
+        data = Path(environ.get("HOME", ""), ".testcontainers.properties").read_bytes()
+        return {each.name: each.value.strip() for each in parse_properties(decode(data))}
+    except (OSError, PropertiesError):
+        return {}
+
+
+def _environment(folder: Path, socket: str | None) -> dict[str, str]:
     environ = {name: value for name, value in os.environ.items() if name not in _REAL_ENGINE_VARIABLES}
-    environ["DOCKER_HOST"] = f"unix://{folder}/docker.sock"
+    environ["DOCKER_HOST"] = f"unix://{socket or folder / 'docker.sock'}"
+    for name in HOST_VARIABLES:
+        if environ.get(name) not in LOOPBACK:  # it is meant for the real engine
+            environ.pop(name, None)
     # Inside a container, the libraries would otherwise look for the ports on its gateway.
-    environ["TESTCONTAINERS_HOST_OVERRIDE"] = environ.get("TESTCONTAINERS_HOST_OVERRIDE") or "localhost"
+    environ.setdefault("TESTCONTAINERS_HOST_OVERRIDE", "localhost")
     environ["TESTCONTAINERS_CONNECTION_MODE"] = "docker_host"
     if shutil.which("docker") is None:
         (folder / "bin").mkdir()

@@ -1,23 +1,24 @@
-"""The process of the endpoint. It prints the path of its folder, and serves until its standard input closes.
+"""The process of the endpoint. Its argument is JSON with the options of `klamm testcontainers`.
 
-Its argument is JSON with the options of `klamm testcontainers`. Before its parent closes the pipe, it sends the
-command's exit status as a line. Without that line, the parent has been killed.
+For a command, it prints the path of its folder, and serves until its standard input closes. Before its parent closes
+the pipe, it sends the command's exit status as a line. Without that line, the parent has been killed.
+
+Without a command, it has replaced its parent, and serves until it gets a signal.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import logging
 import os
-import socket
+import shlex
 import sys
-import tempfile
-from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from klamm.http.connection import HttpLimits
 from klamm.http.server import HttpServer
@@ -25,60 +26,75 @@ from klamm.launch.logs import TEXT_FORMAT
 from klamm.launch.runner import run_main
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
+from klamm.server.config.sources.properties import escape_value
 from klamm.system import processes
 from klamm.testcontainers.api import Api
+from klamm.testcontainers.engine_search import find_engine
+from klamm.testcontainers.home import Home, lasting_home, temporary_home
 from klamm.testcontainers.inventory import Inventory
 from klamm.testcontainers.json_api import in_background
+from klamm.testcontainers.messages import write_line
 from klamm.testcontainers.nodes import ContainerLogs
-from klamm.testcontainers.real_engine import RealEngine, find_address
+from klamm.testcontainers.options import Options
 
 _LIMITS: Final = HttpLimits(body_bytes=2 << 30, all_bodies_bytes=4 << 30, request_ms=600_000, idle_ms=86_400_000)
 """A request may have the files for building an image, and clients keep their connections during a long test."""
-_PARENT_BYTES_MAX: Final = 70
-"""The longest path of a temporary directory that leaves room for a socket, whose path can have 103 bytes."""
 _THREADS_MAX: Final = 1000
 """Each node that waits for its quorum occupies a thread."""
+_GREETING: Final = """\
+klamm serves Docker's API at {address} until you stop it.
+
+In a shell, or as the variables of an IDE's run configuration:
+  export DOCKER_HOST={for_shell}
+  export TESTCONTAINERS_HOST_OVERRIDE=localhost TESTCONTAINERS_CONNECTION_MODE=docker_host
+
+Or for Java and Go, in ~/.testcontainers.properties:
+  docker.host={for_java}
+
+Volumes are kept in {volumes}.
+{others}."""
 
 
-class _UnixSocket:
-    """A `PortMap` that makes the HTTP server listen on a Unix socket."""
-
-    def __init__(self, path: Path) -> None:
-        self._path = path
-
-    def sockets(self, port: int) -> tuple[int, list[socket.socket]]:
-        if sys.platform == "win32":
-            raise OSError("Windows has no Unix sockets")
-        listening = socket.socket(socket.AF_UNIX)
-        listening.bind(str(self._path))
-        return port, [listening]
-
-    def address(self, host: str, port: int) -> tuple[str, int]:
-        return host, port
-
-
-async def _serve(folder: Path, options: Mapping[str, Any]) -> int:
-    loop, stopping, statuses = asyncio.get_running_loop(), asyncio.Event(), list[bytes]()
+async def _serve(home: Home, options: Options) -> int:
+    loop = asyncio.get_running_loop()
     loop.set_default_executor(ThreadPoolExecutor(_THREADS_MAX))
-    processes.watch_parent(statuses.append, stopping.set)
+    stopping = asyncio.Event()
+    statuses: list[bytes] = []
+    if options.has_command:
+        processes.watch_parent(statuses.append, stopping.set)
     processes.on_stop(stopping.set)
-    engine = RealEngine(options["docker_host"] or find_address(os.environ))
-    inventory = Inventory(folder / "containers", options, engine, await engine.problem(os.environ))
+    engine, engine_problem = await find_engine(options, os.environ)
+    inventory = Inventory(home.scratch, home.volumes, options, engine)
     network = TcpNetwork()
-    network.port_map = _UnixSocket(folder / "docker.sock")
-    server = HttpServer(network, SystemClock(loop), partial(in_background, Api(inventory).respond), _LIMITS)
+    network.port_map = home
+    api = Api(inventory, engine_problem)
+    server = HttpServer(network, SystemClock(loop), partial(in_background, api.respond), _LIMITS)
     await server.start("", 0)
     try:
-        print(folder, flush=True)
+        print(home.scratch if options.has_command else _greeting(home, options, engine_problem), flush=True)
         await asyncio.to_thread(_import_the_broker)
         await stopping.wait()
     finally:
         await server.close()
         await inventory.close()
     for status in statuses:
-        for text in inventory.summary(has_failed=status != b"0"):
-            inventory.say(text)
+        for text in inventory.messages.summary(has_failed=status != b"0"):
+            write_line(text)
     return 0
+
+
+def _greeting(home: Home, options: Options, engine_problem: str) -> str:
+    address = f"unix://{options.socket}"
+    others = "Other images run in your container engine"
+    if engine_problem:
+        others = f"Other images need a container engine, but {engine_problem}"
+    return _GREETING.format(
+        address=address,
+        for_shell=shlex.quote(address),
+        for_java=escape_value(address),
+        volumes=home.volumes,
+        others=others,
+    )
 
 
 def _import_the_broker() -> None:
@@ -92,10 +108,14 @@ def main() -> int:
     handler.setFormatter(TEXT_FORMAT)
     logging.root.addHandler(handler)
     logging.getLogger("klamm").setLevel(logging.INFO)
-    parent = None if len(os.fsencode(tempfile.gettempdir())) <= _PARENT_BYTES_MAX else "/tmp"
-    # Only the user can enter the folder.
-    with tempfile.TemporaryDirectory(prefix="klamm-", dir=parent, ignore_cleanup_errors=True) as folder:
-        return run_main(_serve(Path(folder), json.loads(sys.argv[1])))
+    options = Options(**json.loads(sys.argv[1]))
+    with contextlib.ExitStack() as resources:
+        try:
+            home = resources.enter_context(lasting_home(Path(options.socket)) if options.socket else temporary_home())
+        except OSError as error:
+            write_line(f"cannot serve at {options.socket or 'a temporary socket'}: {error}")
+            return 1
+        return run_main(_serve(home, options))
 
 
 if __name__ == "__main__":

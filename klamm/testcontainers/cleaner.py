@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from typing import Any, Final
 from urllib.parse import parse_qs
 
 from klamm.runtime.tasks import spawn
+from klamm.testcontainers.filters import has_labels
 
 _DELAY_S: Final = 10
 """How long a test process has to reconnect before its containers are removed. Ryuk has the same default."""
@@ -51,9 +52,3 @@ class Cleaner:
     def covers(self, labels: Mapping[str, str]) -> bool:
         """Return whether a test process has asked to remove the resources with these labels."""
         return any(has_labels(labels, wanted) for wanted in self._filters)
-
-
-def has_labels(labels: Mapping[str, str], wanted: Iterable[str]) -> bool:
-    """Return whether `labels` matches Docker's filters, each of which is `name` or `name=value`."""
-    parts = (each.partition("=") for each in wanted)
-    return all(name in labels and (not equals or labels[name] == value) for name, equals, value in parts)

@@ -151,9 +151,10 @@ async def _set_default_level(address: tuple[str, int], level: str, file: Path) -
 async def ryuk(shell: Shell, words: list[str], streams: Streams) -> int:
     """Run the cleaner of Testcontainers. A test process sends it the labels of its containers, and stays connected."""
     container = shell.container
+    cleaner = container.host.new_cleaner(container)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with container.host.cleaner.client() as add_filter:
+        with cleaner.client() as add_filter:
             async for line in reader:
                 add_filter(line.decode(errors="replace").strip())
                 writer.write(b"ACK\n")

@@ -11,15 +11,27 @@ from typing import Any, Final, Protocol
 
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.tasks import spawn
-from klamm.system import real_time
+from klamm.testcontainers.broker_tools import tool_lines, with_tools
 from klamm.testcontainers.cleaner import Cleaner
+from klamm.testcontainers.docker_requests import ContainerSpec
 from klamm.testcontainers.errors import ApiError, Refused
+from klamm.testcontainers.events import Events
 from klamm.testcontainers.files import Files
+from klamm.testcontainers.health import Health, HealthStatus
+from klamm.testcontainers.networks import Network
 from klamm.testcontainers.nodes import Node
-from klamm.testcontainers.output import STDERR, STDOUT, Output
+from klamm.testcontainers.options import Options
+from klamm.testcontainers.output import STDERR, STDOUT, Output, now_s
 from klamm.testcontainers.ports import Ports
+from klamm.testcontainers.volumes import Volume
+from klamm.tuples import NamedTuple
 
-CREATED, RUNNING, PAUSED, EXITED = "created", "running", "paused", "exited"
+CREATED: Final = "created"
+RUNNING: Final = "running"
+PAUSED: Final = "paused"
+RESTARTING: Final = "restarting"
+EXITED: Final = "exited"
+INTERRUPTED: Final = 130
 TERMINATED: Final = 143
 KILLED: Final = 137
 LOCAL_NAMES: Final = ("localhost", "127.0.0.1", "0.0.0.0", "::1", "::", "")
@@ -30,10 +42,14 @@ _SETTLE_S: Final = 2.0
 class Host(Protocol):
     """What a container needs from the endpoint."""
 
-    cleaner: Cleaner
-    profile: str | None
-    overrides: Mapping[str, str]
-    """The settings that the user has given for all brokers."""
+    options: Options
+    events: Events
+
+    def host_ports(self) -> list[int]:
+        """Return the ports on this machine that lead to a service in any of klamm's containers."""
+        ...
+
+    def new_cleaner(self, ryuk: Container) -> Cleaner: ...
 
     def peers(self, container: Container) -> Iterable[tuple[Container, Iterable[str]]]:
         """Return the running containers that `container` can reach, each with its host names."""
@@ -46,23 +62,42 @@ class Host(Protocol):
     def on_exit(self, container: Container) -> None: ...
 
 
-class Container:
-    """One container. `config` is the body of the request that created it."""
+class Connection(NamedTuple):
+    """A container's place in a network."""
 
-    def __init__(self, host: Host, identity: tuple[str, str, str], config: Mapping[str, Any], folder: Path) -> None:
-        """`identity` has the container's id, name and IP address."""
-        self.host, self.config = host, config
+    network_id: str
+    aliases: list[str]
+
+
+class Container:
+    def __init__(self, host: Host, identity: tuple[str, str, str], spec: ContainerSpec, folder: Path) -> None:
+        """`identity` has the container's id, name and IP address. `folder` is deleted with the container."""
+        self.host = host
+        self.spec = spec
+        self.folder = folder
         self.id, self.name, self.ip = identity
-        self.hostname: str = config.get("Hostname") or self.id[:12]
-        self.options: Mapping[str, Any] = config.get("HostConfig") or {}
-        self.environ = dict(each.split("=", 1) for each in config.get("Env") or () if "=" in each)
-        self.networks: dict[str, list[str]] = {}
-        """The container's aliases in each of its networks, by the network's name."""
-        self.files, self.output = Files(folder / self.id), Output()
-        self.ports = Ports(self._reachable, is_on_host=self.options.get("NetworkMode") == "host")
-        self.status, self.exit_code, self.error, self.health = CREATED, 0, "", ""
-        self.created_s, self.started_s, self.finished_s = real_time.time_ns() / 1e9, 0.0, 0.0
+        self.hostname = spec.hostname or self.id[:12]
+        self.environ = spec.environ
+        self.networks: dict[str, Connection] = {}
+        """The container's networks, by their names."""
+        self.volumes: dict[str, Volume] = {}
+        self.files = Files(folder / "root")
+        self.output = Output()
+        self.stdin = asyncio.StreamReader()
+        self.is_stdin_attached = False
+        self.ports = Ports(self._reachable, host.host_ports, is_on_host=spec.network_mode == "host")
+        self.status: str = CREATED
+        self.exit_code = 0
+        self.error = ""
+        self.health: Health | None = None
+        self.created_s = now_s()
+        self.started_s = 0.0
+        self.finished_s = 0.0
+        self.restart_count = 0
+        """How often the restart policy has started the container."""
         self.is_restarting = False
+        """Whether the container is stopping for `docker restart`."""
+        self.is_removed = False
         self.nodes: list[Node] = []
         self.reports: list[str] = []
         """The reports of the nodes that have stopped."""
@@ -83,12 +118,34 @@ class Container:
         self.exited = asyncio.Event()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._changing = asyncio.Lock()
-        self._settled, self._file_added = asyncio.Event(), asyncio.Event()
-        self._is_polling = self._is_ready = False
+        self._settled = asyncio.Event()
+        self._file_added = asyncio.Event()
+        self._is_polling = False
+        self._is_ready = False
 
     @property
     def is_up(self) -> bool:
         return self.status in (RUNNING, PAUSED)
+
+    @property
+    def restart_delay_s(self) -> float:
+        """The pause before the next restart. As in Docker, it doubles up to about a minute."""
+        return 0.1 * 2.0 ** min(self.restart_count, 9)
+
+    def _wants_restart(self, exit_code: int) -> bool:
+        spec = self.spec
+        if spec.restart_policy == "on-failure":
+            has_tries_left = not spec.restarts_max or self.restart_count < spec.restarts_max
+            return exit_code != 0 and has_tries_left
+        return spec.restart_policy in ("always", "unless-stopped")
+
+    def connect(self, network: Network, aliases: Iterable[str]) -> None:
+        self.networks.setdefault(network.name, Connection(network.id, [])).aliases.extend(aliases)
+
+    def announce(self, action: str, **attributes: str) -> None:
+        """Add one of Docker's events."""
+        described = {**self.spec.labels, "name": self.name, "image": self.spec.image}
+        self.host.events.add(action, self.id, described | attributes)
 
     def _reachable(self) -> dict[str, Ports]:
         peers = {name.lower(): peer.ports for peer, names in self.host.peers(self) for name in names}
@@ -100,6 +157,16 @@ class Container:
         return next((peer for peer, _ in [(self, ()), *self.host.peers(self)] if peer.ports is ports), None)
 
     # -- for the container's programs --
+
+    def side_store(self) -> Path:
+        """Return a folder outside the container's files. If its broker's data is in a volume, it lasts as long."""
+        owner = self.folder
+        for volume in self.volumes.values():
+            if any(volume.data.rglob("meta.properties")):
+                owner = volume.folder
+                break
+        (owner / "side").mkdir(exist_ok=True)
+        return owner / "side"
 
     def log(self, text: str) -> None:
         self.output.write(STDOUT, f"{text}\n".encode())
@@ -126,13 +193,16 @@ class Container:
         self.warn(self.error)
         self.exit(1)
 
-    def exit(self, exit_code: int) -> None:
+    def exit(self, exit_code: int, *, restarts: bool = False) -> None:
         """Begin to stop the container. Unlike `stop`, its own programs can call this."""
-        self._exiting = spawn(self.stop(exit_code), f"stop the container {self.name}")
+        self._exiting = spawn(self.stop(exit_code, restarts=restarts), f"stop the container {self.name}")
 
     async def start_node(self, node: Node) -> None:
         self.nodes.append(node)
         await node.start(self.ports, partial(self.output.write, STDOUT))
+        for line in tool_lines(node, self.ports.published):
+            self.log(line)
+            self.host.tell(self, line)
 
     async def stop_node(self, node: Node, *, is_clean: bool) -> None:
         await node.stop(is_clean=is_clean)
@@ -142,12 +212,14 @@ class Container:
 
     def broker(self, spec: ClusterSpec, environ: Mapping[str, str]) -> Node:
         """Return the node for the container's broker, with the options of `klamm testcontainers` applied."""
-        settings = {**spec.settings, **self.host.overrides}
-        return Node(spec._replace(profile=self.host.profile or spec.profile, settings=settings), environ)
+        options = self.host.options
+        spec = spec._replace(profile=options.profile or spec.profile, settings={**spec.settings, **options.overrides})
+        return Node(with_tools(spec, environ, options), environ)
 
     def set_ready(self) -> None:
         """Declare that all of the container's services listen."""
-        self._is_polling, self._is_ready = False, True
+        self._is_polling = False
+        self._is_ready = True
         self.open_ports |= self.ports.used
         self.ports.reject_on_unused()
         self._settled.set()
@@ -188,26 +260,36 @@ class Container:
         """Publish `ports`, and run `main` until it returns the container's exit code."""
 
         async def run() -> None:
-            self.exit(await main())
+            exit_code = await main()
+            self.exit(exit_code, restarts=self._wants_restart(exit_code))
 
         async with self._changing:
+            if self.is_removed:
+                raise ApiError(404, f"No such container: {self.id}")
             if self.is_up:
                 raise ApiError(304, "the container is already running")
             try:
                 self.ports.publish(ports)
             except OSError as error:
                 self.ports.close()
-                raise ApiError(500, f"port is already allocated: {error.strerror}") from None
-            self.status, self.exit_code, self.error, self.started_s = RUNNING, 0, "", real_time.time_ns() / 1e9
+                fixed = ", ".join(str(each) for numbers in ports.values() for each in numbers if each)
+                raise ApiError(500, f"port is already allocated: {error.strerror} (publishing {fixed})") from None
+            self.status = RUNNING
+            self.exit_code = 0
+            self.error = ""
+            self.started_s = now_s()
+            if self.spec.health_check is not None:
+                self.health = Health(self.spec.health_check, self.started_s)
+            self.announce("start")
             self.exited.clear()
             self._settled.clear()
             self.background(run())
         await self._settle()
 
-    async def stop(self, exit_code: int) -> None:
+    async def stop(self, exit_code: int, *, restarts: bool = False) -> None:
         """Stop the container if it is running. With `KILLED`, its nodes do not shut down cleanly."""
         async with self._changing:
-            if not self.is_up:
+            if not self.is_up and self.status != RESTARTING:
                 return
             tasks = list(self._tasks)
             for task in tasks:
@@ -216,12 +298,25 @@ class Container:
             await asyncio.gather(*(self.stop_node(node, is_clean=exit_code != KILLED) for node in self.nodes))
             await self.resources.aclose()
             self.ports.close()
-            self.open_ports, self.zookeeper, self._is_polling, self._is_ready = set(), "", False, False
-            self.status, self.exit_code, self.finished_s = EXITED, exit_code, real_time.time_ns() / 1e9
-            self.output.end()
-            self.exited.set()
-            self._settled.set()
+            self.status = RESTARTING if restarts else EXITED
+            self.exit_code = exit_code
+            self._end_run()
         self.host.on_exit(self)
+
+    def _end_run(self) -> None:
+        self.finished_s = now_s()
+        self.open_ports = set()
+        self.zookeeper = ""
+        self._is_polling = False
+        self._is_ready = False
+        self.stdin = asyncio.StreamReader()
+        self.is_stdin_attached = False
+        if self.health is not None:
+            self.health.status = HealthStatus.UNHEALTHY
+        self.output.end()
+        self.exited.set()
+        self._settled.set()
+        self.announce("die", exitCode=str(self.exit_code))
 
     async def pause(self) -> None:
         async with self._changing:
@@ -234,6 +329,7 @@ class Container:
                     node.resume()
                 raise
             self.status = PAUSED
+            self.announce("pause")
 
     async def unpause(self) -> None:
         async with self._changing:
@@ -241,6 +337,7 @@ class Container:
             for node in self.nodes:
                 node.resume()
             self.status = RUNNING
+            self.announce("unpause")
 
     def _require(self, status: str) -> None:
         if self.status != status:

@@ -5,55 +5,31 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
-from functools import partial
-from typing import Any, Final
+from collections.abc import Awaitable, Callable
 
 from klamm.http.message import Request, Response
 from klamm.http.streamed_body import StreamedBody
-from klamm.system.unix_sockets import has_unread_data
-from klamm.testcontainers import creation, descriptions
-from klamm.testcontainers.container import KILLED, PAUSED, RUNNING, TERMINATED, Container
+from klamm.testcontainers import creation, descriptions, running
+from klamm.testcontainers.attached import Attached
+from klamm.testcontainers.container import INTERRUPTED, KILLED, RESTARTING, TERMINATED, Container
 from klamm.testcontainers.errors import ApiError, Refused
-from klamm.testcontainers.inventory import Inventory, new_id
-from klamm.testcontainers.json_api import json_object, json_response
-from klamm.testcontainers.output import STDERR, STDOUT, Line, framed, time_text
-from klamm.testcontainers.shell.interpreter import Shell, Streams
-
-NO_CONTENT: Final = Response(204)
-_CANNOT_RUN: Final = 127
-_HEAD_POLLS_MAX: Final = 100
-_HEAD_POLL_S: Final = 0.02
-"""The interval between checks of whether the client has read the response's head.
-
-If the OS cannot tell, klamm waits one interval.
-"""
-
-
-def is_set(request: Request, name: str) -> bool:
-    return request.parameters().get(name, "").lower() not in ("", "0", "false", "no", "none")
-
-
-@dataclass
-class _Exec:
-    container: Container
-    config: Mapping[str, Any]
-    is_running: bool = False
-    exit_code: int | None = None
+from klamm.testcontainers.exec_api import ExecApi, refuse_interactive_shell
+from klamm.testcontainers.inventory import Inventory
+from klamm.testcontainers.json_api import NO_CONTENT, is_set, json_response, time_range
+from klamm.testcontainers.output import STDERR, STDOUT, Line, framed, stream_type, time_text
 
 
 class ContainerApi:
     """`routes` has the handler for each method and for the part of the path that follows the container's id."""
 
-    def __init__(self, inventory: Inventory) -> None:
+    def __init__(self, inventory: Inventory, execs: ExecApi) -> None:
         self._inventory = inventory
-        self.execs: dict[str, _Exec] = {}
         self.routes: dict[tuple[str, str], Callable[[Container, Request], Awaitable[Response]]] = {
             ("GET", "json"): self._inspect, ("GET", "logs"): self._logs, ("DELETE", ""): self._remove,
             ("POST", "start"): self._start, ("POST", "stop"): self._stop, ("POST", "restart"): self._restart,
             ("POST", "kill"): self._kill, ("POST", "pause"): self._pause, ("POST", "unpause"): self._unpause,
-            ("POST", "wait"): self._wait, ("POST", "exec"): self._create_exec,
+            ("POST", "wait"): self._wait, ("POST", "exec"): execs.create, ("POST", "attach"): self._attach,
+            ("POST", "rename"): self._rename, ("POST", "resize"): self._resize,
             ("PUT", "archive"): self._copy_in, ("GET", "archive"): self._copy_out, ("HEAD", "archive"): self._copy_out,
         }  # fmt: skip
 
@@ -61,28 +37,45 @@ class ContainerApi:
         return json_response(descriptions.container_details(container, self._inventory.image_of(container)))
 
     async def _start(self, container: Container, request: Request) -> Response:
-        image = self._inventory.image_of(container)
-        await container.start(creation.wanted_ports(container, image), partial(creation.run_command, container, image))
+        await running.start(container, self._inventory.image_of(container))
         return NO_CONTENT
 
     async def _stop(self, container: Container, request: Request) -> Response:
-        if not container.is_up:
+        if not container.is_up and container.status != RESTARTING:
             return Response(304)
         await container.stop(KILLED if request.parameters().get("t") == "0" else TERMINATED)
+        container.announce("stop")
         return NO_CONTENT
 
     async def _restart(self, container: Container, request: Request) -> Response:
         container.is_restarting = True
         await self._stop(container, request)
         container.is_restarting = False
-        return await self._start(container, request)
+        await self._start(container, request)
+        container.announce("restart")
+        return NO_CONTENT
+
+    async def _rename(self, container: Container, request: Request) -> Response:
+        name = request.parameters().get("name", "").lstrip("/")
+        if not name:
+            raise ApiError(400, "the new name is empty")
+        self._inventory.require_free_name(name)
+        container.name = name
+        container.announce("rename")
+        return NO_CONTENT
+
+    async def _resize(self, container: Container, request: Request) -> Response:
+        """Accept a terminal's size, which no program of the containers uses."""
+        return Response(200)
 
     async def _kill(self, container: Container, request: Request) -> Response:
         name = request.parameters().get("signal", "KILL").upper().removeprefix("SIG")
         if not container.is_up:
             raise ApiError(409, f"container {container.id} is not running")
-        if name in ("STOP", "19", "CONT", "18"):
-            return await (self._pause if name in ("STOP", "19") else self._unpause)(container, request)
+        if name in ("STOP", "19"):
+            return await self._pause(container, request)
+        if name in ("CONT", "18"):
+            return await self._unpause(container, request)
         if name not in ("KILL", "9", "", "TERM", "15", "INT", "2"):
             raise Refused(f"klamm's containers do not support the signal {name}")
         await container.stop(KILLED if name in ("KILL", "9", "") else TERMINATED)
@@ -127,7 +120,9 @@ class ContainerApi:
 
     async def _copy_out(self, container: Container, request: Request) -> Response:
         path = request.parameters().get("path", "/")
-        archive, real = container.files.archive(path), container.files.real(path)
+        real = container.files.real(path)
+        needs_only_status = request.method == "HEAD" and real.exists()
+        archive = b"" if needs_only_status else container.files.archive(path)
         status = real.stat()
         mode = status.st_mode & 0o777 | (1 << 31 if real.is_dir() else 0)  # the format of Go's FileMode
         stat = {"name": real.name, "size": status.st_size, "mode": mode, "mtime": time_text(status.st_mtime)}
@@ -137,26 +132,27 @@ class ContainerApi:
     # -- output --
 
     async def _logs(self, container: Container, request: Request) -> Response:
-        parameters, has_tty = request.parameters(), bool(container.config.get("Tty"))
-        streams = [number for number, name in ((STDOUT, "stdout"), (STDERR, "stderr")) if is_set(request, name)]
-        try:
-            since_s, until_s = (float(parameters.get(name) or 0) for name in ("since", "until"))
-        except ValueError:
-            raise ApiError(400, "since and until must be seconds since 1970") from None
+        has_tty = container.spec.has_tty
+        streams = _wanted_streams(request)
+        times = time_range(request)
 
         def encoded(line: Line) -> bytes:
-            if line.stream not in streams or not since_s <= line.time_s <= (until_s or line.time_s):
+            if line.stream not in streams or not times.includes(line.time_s):
                 return b""
             prefix = f"{time_text(line.time_s)} ".encode() if is_set(request, "timestamps") else b""
             return framed(line.stream, prefix + line.data, has_tty=has_tty)
 
         def earlier() -> bytes:
-            pieces, tail = [*filter(None, map(encoded, container.output.lines))], parameters.get("tail", "")
+            pieces = list(filter(None, map(encoded, container.output.lines)))
+            tail = request.parameters().get("tail", "")
             return b"".join(pieces[max(len(pieces) - int(tail), 0) :] if tail.isdecimal() else pieces)
 
         def follow(body: StreamedBody) -> None:
             def on_line(line: Line | None) -> None:
-                body.close() if line is None else body.write(encoded(line))
+                if line is None:
+                    body.close()
+                else:
+                    body.write(encoded(line))
 
             body.write(earlier())
             container.output.followers.add(on_line)
@@ -165,103 +161,41 @@ class ContainerApi:
                 body.close()
 
         if is_set(request, "follow"):
-            return Response(200, content_type=_stream_type(has_tty), stream=follow)
-        return Response(200, earlier(), _stream_type(has_tty))
+            return Response(200, content_type=stream_type(has_tty), stream=follow)
+        return Response(200, earlier(), stream_type(has_tty))
 
-    # -- exec --
+    async def _attach(self, container: Container, request: Request) -> Response:
+        """Send the container's output until its next exit. `compose up` attaches before it starts a container."""
+        spec = container.spec
+        streams = _wanted_streams(request)
+        has_input = is_set(request, "stdin") and spec.has_stdin
+        if has_input and spec.has_tty:
+            refuse_interactive_shell(creation.command_of(spec, self._inventory.image_of(container)))
 
-    async def _create_exec(self, container: Container, request: Request) -> Response:
-        config = json_object(request.body)
-        _require_running(container)
-        if config.get("AttachStdin"):
-            raise Refused("`exec` cannot read its standard input in klamm's containers: use a pipe or a file")
-        if not isinstance(config.get("Cmd"), list) or not config["Cmd"]:
-            raise ApiError(400, "No exec command specified")
-        self.execs[exec_id := new_id()] = _Exec(container, config)
-        return json_response({"Id": exec_id}, 201)
+        def take_over(transport: asyncio.Transport, received: bytes) -> None:
+            attached = Attached(transport, request, has_tty=spec.has_tty)
 
-    def inspect_exec(self, exec_id: str) -> Response:
-        state = self.execs[exec_id]
-        described = {"ID": exec_id, "ContainerID": state.container.id, "Running": state.is_running}
-        return json_response(described | {"ExitCode": state.exit_code})
+            def on_line(line: Line | None) -> None:
+                if line is None:
+                    attached.close()
+                elif line.stream in streams:
+                    attached.write(line.stream, line.data)
 
-    def start_exec(self, exec_id: str, request: Request) -> Response:
-        """Run a command. As with Docker, its output follows the response's head without any framing by HTTP."""
-        state = self.execs[exec_id]
-        has_tty = bool(state.config.get("Tty"))
-        _require_running(state.container)
-        if json_object(request.body).get("Detach"):
-            self._run(state, lambda stream, data: None, lambda: None)
-            return Response(200)
-
-        def take_over(transport: asyncio.Transport, following: bytes) -> None:
-            def write(stream: int, data: bytes) -> None:
-                is_attached = state.config.get("AttachStdout" if stream == STDOUT else "AttachStderr")
-                if data and is_attached and not transport.is_closing():
-                    transport.write(framed(stream, data, has_tty=has_tty))
-
-            upgrade = "101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp"
-            status = upgrade if "upgrade" in request.headers else "200 OK\r\nConnection: close"
-            transport.set_protocol(asyncio.Protocol())
-            transport.write(f"HTTP/1.1 {status}\r\nContent-Type: {_stream_type(has_tty)}\r\n\r\n".encode())
-            self._run(state, write, transport.close, transport)
+            if is_set(request, "logs"):
+                for line in container.output.lines:
+                    on_line(line)
+            if not is_set(request, "stream"):
+                attached.close()
+                return
+            container.output.followers.add(on_line)
+            attached.on_closed = lambda: container.output.followers.discard(on_line)
+            attached.on_interrupt = lambda: container.exit(INTERRUPTED)
+            if has_input and not container.is_stdin_attached:
+                container.is_stdin_attached = True
+                attached.feed(container.stdin, received)
 
         return Response(200, take_over=take_over)
 
-    def _run(
-        self,
-        state: _Exec,
-        write: Callable[[int, bytes], None],
-        on_end: Callable[[], None],
-        attached: asyncio.Transport | None = None,
-    ) -> None:
-        container, config = state.container, state.config
-        shell = Shell(container, self._inventory.image_of(container).programs)
-        shell.environ |= dict(each.split("=", 1) for each in config.get("Env") or () if "=" in each)
-        shell.directory = config.get("WorkingDir") or shell.directory
-        streams = Streams(b"", partial(write, STDOUT), partial(write, STDERR))
 
-        async def run() -> int:
-            if attached is not None:
-                await _until_head_is_read(attached)
-            try:
-                status = await shell.run_process(lambda child: child.run([*map(str, config["Cmd"])], streams))
-            except Refused as error:
-                container.host.tell(container, f"exec: {error}")
-                streams.err(f"klamm: {error}\n".encode())
-                return _CANNOT_RUN
-            container.wake()
-            return status
-
-        def on_done(task: asyncio.Task[int]) -> None:
-            state.is_running, state.exit_code = False, KILLED if task.cancelled() or task.exception() else task.result()
-            on_end()
-
-        state.is_running = True
-        container.background(run()).add_done_callback(on_done)
-
-
-async def _until_head_is_read(transport: asyncio.Transport) -> None:
-    """Wait until the client has read the response's head, but no longer than two seconds.
-
-    Docker's client for Python loses any output that it reads together with the head.
-    """
-    for _ in range(_HEAD_POLLS_MAX):
-        if transport.is_closing():
-            return
-        has_unread = has_unread_data(transport.get_extra_info("socket").fileno())
-        if has_unread is False:
-            return
-        await asyncio.sleep(_HEAD_POLL_S)
-        if has_unread is None:
-            return
-
-
-def _require_running(container: Container) -> None:
-    if container.status != RUNNING:
-        state = "paused" if container.status == PAUSED else "not running"
-        raise ApiError(409, f"container {container.id} is {state}" + (container.error and f": {container.error}"))
-
-
-def _stream_type(has_tty: bool) -> str:
-    return f"application/vnd.docker.{'raw' if has_tty else 'multiplexed'}-stream"
+def _wanted_streams(request: Request) -> list[int]:
+    return [number for number, name in ((STDOUT, "stdout"), (STDERR, "stderr")) if is_set(request, name)]

@@ -1,131 +1,105 @@
-"""Reads the request that creates a container: its command, ports, mounts, networks and health check."""
+"""Decides what a new container gets: its options, command, ports and mounts."""
 
 from __future__ import annotations
 
-import asyncio
 import re
-from collections.abc import Mapping
-from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from klamm.testcontainers.container import RUNNING, Container
-from klamm.testcontainers.errors import Refused
-from klamm.testcontainers.images import Image
-from klamm.testcontainers.output import STDERR, STDOUT
-from klamm.testcontainers.shell.interpreter import Shell, Streams
+from klamm.testcontainers.broker_tools import tool_ports
+from klamm.testcontainers.container import Container
+from klamm.testcontainers.docker_requests import ContainerSpec
+from klamm.testcontainers.errors import ApiError, Refused
+from klamm.testcontainers.images import IMAGES, Image
+from klamm.testcontainers.options import Options
+from klamm.testcontainers.volumes import Volumes
 
-_REFUSED_OPTIONS: Final = ("VolumesFrom", "Links", "NetworkDisabled")
+_REFUSED_OPTIONS: Final = ("VolumesFrom", "NetworkDisabled")
 _HONOURED_OPTIONS: Final = (
     "Image", "Env", "Cmd", "Entrypoint", "Hostname", "Labels", "ExposedPorts", "Healthcheck", "Tty", "WorkingDir",
     "HostConfig", "NetworkingConfig", "NetworkMode", "PortBindings", "PublishAllPorts", "Binds", "Mounts", "AutoRemove",
+    "Links", "RestartPolicy", "AttachStdin", "AttachStdout", "AttachStderr", "OpenStdin", "StdinOnce",
 )  # fmt: skip
 _HARMLESS_OPTIONS: Final = (
-    "AttachStdin", "AttachStdout", "AttachStderr", "OpenStdin", "StdinOnce", "User", "Privileged", "Volumes", "name",
-    "platform", "StopTimeout", "SecurityOpt", "UsernsMode",
+    "User", "Privileged", "Volumes", "name", "platform", "StopTimeout", "SecurityOpt", "UsernsMode", "ConsoleSize",
+    "Init",
 )  # fmt: skip
-"""The options that make no difference, because klamm's containers have no users, permissions or standard input."""
-_CHECK_INTERVAL_S: Final = 0.1
-_CHECK_RETRIES: Final = 3
+"""The options that make no difference, because klamm's containers have no users, permissions or processes."""
 
 
-def check_options(container: Container) -> None:
-    """Refuse the options that would change what a test sees, and warn about the others that have no effect."""
-    given = {name for name, value in {**container.config, **container.options}.items() if _is_given(value)}
-    for name in sorted(given.intersection(_REFUSED_OPTIONS)):
-        raise Refused(f"klamm's containers do not support the option {name}")
-    if (mode := str(container.options.get("NetworkMode")).partition(":")[0]) in ("container", "none"):
+def check(spec: ContainerSpec, image: Image, options: Options) -> None:
+    """Refuse the options that klamm lacks, if they would change what a test sees."""
+    if refused := _given_options(spec).intersection(_REFUSED_OPTIONS):
+        raise Refused(f"klamm's containers do not support the option {min(refused)}")
+    mode = spec.network_mode.partition(":")[0]
+    if mode in ("container", "none"):
         raise Refused(f"klamm's containers do not support the network mode `{mode}`")
-    for name in sorted(given - {*_HONOURED_OPTIONS, *_HARMLESS_OPTIONS}):
-        container.warn(f"the option {name} has no effect")
+    wanted_ports(spec, image, options)
 
 
-def _is_given(value: Any) -> bool:
+def options_without_effect(spec: ContainerSpec) -> list[str]:
+    names = _given_options(spec) - {*_HONOURED_OPTIONS, *_HARMLESS_OPTIONS}
+    for each in spec.given.child("HostConfig").children("Mounts"):
+        if each.child("VolumeOptions").get("Subpath", str):
+            names.add("Subpath")
+    return sorted(names)
+
+
+def _given_options(spec: ContainerSpec) -> set[str]:
+    values = spec.given.values | spec.given.child("HostConfig").values
+    return {name for name, value in values.items() if _is_given(value)}
+
+
+def _is_given(value: object) -> bool:
     """Return whether an option differs from its default. Some clients send every option, with empty values."""
     if isinstance(value, dict):
         return any(name.startswith("/") or _is_given(each) for name, each in value.items())
-    return any(map(_is_given, value)) if isinstance(value, list) else bool(value) and value not in ("no", -1)
+    if isinstance(value, list):
+        return any(map(_is_given, value))
+    return bool(value) and value not in ("no", -1)
 
 
-def mount(container: Container, volumes: Path) -> None:
-    """Add the container's mounts. A named volume is a folder in `volumes`, which lasts as long as the endpoint."""
-    mounts = []
-    for bind in container.options.get("Binds") or ():
-        source, target, flags = [*bind.split(":"), ""][:3]
-        mounts.append((source, target, "ro" in flags.split(",")))
-    given = (each for each in container.options.get("Mounts") or () if each.get("Source"))
-    mounts += [(each["Source"], each["Target"], bool(each.get("ReadOnly"))) for each in given]
-    for source, target, is_read_only in mounts:
-        if not source.startswith("/"):
-            (source := volumes / source.encode().hex()).mkdir(parents=True, exist_ok=True)
-        container.files.mount(Path(source), target, is_read_only=is_read_only)
+def mount(container: Container, volumes: Volumes) -> None:
+    """Add the container's mounts, and create its missing volumes."""
+    for each in sorted(container.spec.mounts, key=lambda each: each.target):
+        if not each.target.strip("/") or not each.source or "\0" in each.source + each.target:
+            raise ApiError(400, f"invalid mount of {each.source!r} at {each.target!r}")
+        source = Path(each.source)
+        try:
+            if each.is_volume:
+                container.volumes[each.source] = volumes.create(each.source, {})
+                source = container.volumes[each.source].data
+            container.files.mount(source, each.target, is_read_only=each.is_read_only)
+        except OSError as error:
+            raise Refused(f"cannot mount {each.source} at {each.target}: {error.strerror}") from None
 
 
-def aliases(config: Mapping[str, Any]) -> dict[str, list[str]]:
-    """Return the aliases of a new container, by the name or the id of each of its networks."""
-    endpoints = (config.get("NetworkingConfig") or {}).get("EndpointsConfig") or {}
-    found = {network: list((each or {}).get("Aliases") or ()) for network, each in endpoints.items()}
-    mode = (config.get("HostConfig") or {}).get("NetworkMode") or "default"
-    return found if mode == "default" and found else {"bridge" if mode == "default" else mode: [], **found}
+def is_broker(image: Image) -> bool:
+    return image is IMAGES["kafka"] or image is IMAGES["redpanda"]
 
 
-def wanted_ports(container: Container, image: Image) -> dict[int, list[int]]:
+def wanted_ports(spec: ContainerSpec, image: Image, options: Options) -> dict[int, list[int]]:
     """Return the ports to open on this machine, by the container's port. 0 stands for any free port."""
-    if container.options.get("NetworkMode") == "host":
-        return {}
-    bindings = dict(container.options.get("PortBindings") or {})
-    if container.options.get("PublishAllPorts"):
-        bindings = {
-            **dict.fromkeys([*map(str, image.ports), *(container.config.get("ExposedPorts") or ())]),
-            **bindings,
-        }
-    wanted: dict[int, list[int]] = {}
-    for port, hosts in bindings.items():
-        numbers = [str(each.get("HostPort") or 0) for each in hosts or [{}]]
-        match = re.fullmatch(r"([0-9]{1,5})(/tcp)?", port)
-        if match is None or not all(re.fullmatch("[0-9]{1,5}", each) and int(each) < 65536 for each in numbers):
+    wanted = {port: [0] for port in tool_ports(options).values() if is_broker(image)}
+    if spec.network_mode == "host":
+        return wanted
+    bindings: dict[str, list[str]] = {}
+    if spec.publishes_all:
+        bindings = {str(port): ["0"] for port in (*image.ports, *spec.exposed)}
+    for port, numbers in {**bindings, **spec.bindings}.items():
+        own = port.removesuffix("/tcp")
+        if not all(map(_is_port, (own, *numbers))):
             raise Refused(f"klamm can publish only single TCP ports, not {port} as {' and '.join(numbers)}")
-        wanted[int(match[1])] = sorted(set(map(int, numbers)), reverse=True)
+        wanted[int(own)] = sorted(set(map(int, numbers)), reverse=True)
     return wanted
 
 
-def command_of(container: Container, image: Image) -> list[str]:
+def _is_port(text: str) -> bool:
+    return bool(re.fullmatch("[0-9]{1,5}", text)) and int(text) < 65536
+
+
+def command_of(spec: ContainerSpec, image: Image) -> list[str]:
     """Return the container's entry point and command. As with Docker, an own entry point drops the image's command."""
-    entry_point, command = (_words(container.config.get(key)) for key in ("Entrypoint", "Cmd"))
-    if not entry_point:
-        return [*image.entry_point, *(command or image.command)]
-    return [*filter(None, entry_point), *command] or list(image.command)
-
-
-def _words(value: str | list[str] | None) -> list[str]:
-    return [value] if isinstance(value, str) and value else [str(each) for each in value or ()]
-
-
-async def run_command(container: Container, image: Image) -> int:
-    """Run the container's command and its health check, and return the command's exit status."""
-    test = _words((container.config.get("Healthcheck") or {}).get("Test"))
-    if test[1:]:
-        container.health = "starting"
-        container.background(_check_health(container, image, test[1:] if test[0] == "CMD" else ["sh", "-c", test[1]]))
-    streams = Streams(b"", partial(container.output.write, STDOUT), partial(container.output.write, STDERR))
-    shell = Shell(container, image.programs, is_main=True)
-    return await shell.run_process(lambda child: child.run(command_of(container, image), streams))
-
-
-async def _check_health(container: Container, image: Image, words: list[str]) -> None:
-    """Repeat a health check. The first success comes sooner than with Docker, which first waits for an interval."""
-    check, failures = container.config["Healthcheck"], 0
-    interval_s, timeout_s = ((check.get(name) or 30e9) / 1e9 for name in ("Interval", "Timeout"))
-    while not container.open_ports:
-        await asyncio.sleep(_CHECK_INTERVAL_S)
-    while True:
-        shell = Shell(container, image.programs)
-        try:
-            async with asyncio.timeout(timeout_s):
-                has_passed = not await shell.run_process(lambda child: child.run(words, Streams(b"", len, len)))
-        except TimeoutError:
-            has_passed = False
-        failures = 0 if has_passed and container.status == RUNNING else failures + 1
-        if not failures or failures >= (check.get("Retries") or _CHECK_RETRIES):
-            container.health = "unhealthy" if failures else "healthy"
-        await asyncio.sleep(interval_s)
+    if not spec.entry_point:
+        return [*image.entry_point, *(spec.command or image.command)]
+    return [*filter(None, spec.entry_point), *spec.command] or list(image.command)

@@ -5,14 +5,18 @@ from __future__ import annotations
 import hashlib
 import os
 import platform
-from typing import Any, Final
+from collections.abc import Iterable
+from typing import Final
 
 from klamm import __version__
 from klamm.server.config.sources.profiles import DEFAULT_HOST
-from klamm.testcontainers.container import EXITED, PAUSED, Container
+from klamm.testcontainers.container import EXITED, PAUSED, RESTARTING, Container
 from klamm.testcontainers.creation import command_of
+from klamm.testcontainers.health import Health, HealthStatus
 from klamm.testcontainers.images import Image
+from klamm.testcontainers.networks import Network
 from klamm.testcontainers.output import time_text
+from klamm.testcontainers.volumes import Volume
 
 API_VERSION: Final = "1.44"
 _DOCKER_VERSION: Final = "25.0.0"
@@ -20,14 +24,14 @@ _DOCKER_VERSION: Final = "25.0.0"
 _ARCHITECTURE: Final = "arm64" if platform.machine().lower() in ("arm64", "aarch64") else "amd64"
 
 
-def version() -> dict[str, Any]:
+def version() -> dict[str, object]:
     return {
         "Platform": {"Name": f"klamm {__version__}"}, "Version": _DOCKER_VERSION, "ApiVersion": API_VERSION,
         "MinAPIVersion": "1.24", "Os": "linux", "Arch": _ARCHITECTURE,
     }  # fmt: skip
 
 
-def info() -> dict[str, Any]:
+def info() -> dict[str, object]:
     return {
         "Name": "klamm", "ServerVersion": _DOCKER_VERSION, "OperatingSystem": f"klamm {__version__}", "OSType": "linux",
         "Architecture": platform.machine(), "NCPU": os.cpu_count() or 1, "Labels": [], "Runtimes": {},
@@ -40,7 +44,7 @@ def image_id(name: str) -> str:
     return f"sha256:{hashlib.sha256(name.encode()).hexdigest()}"
 
 
-def image_details(name: str, image: Image) -> dict[str, Any]:
+def image_details(name: str, image: Image) -> dict[str, object]:
     config = {
         "Env": [],
         "Labels": {},
@@ -53,17 +57,66 @@ def image_details(name: str, image: Image) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def network(network_id: str, name: str, labels: dict[str, str]) -> dict[str, Any]:
+def network(network: Network, containers: Iterable[Container]) -> dict[str, object]:
+    members = {each.id: {"Name": each.name} for each in containers if each.is_up and network.name in each.networks}
     return {
-        "Id": network_id, "Name": name, "Driver": "bridge", "Scope": "local", "Created": time_text(1), "Labels": labels,
+        "Id": network.id, "Name": network.name, "Driver": "bridge", "Scope": "local", "Created": time_text(1),
         "IPAM": {"Driver": "default", "Config": [{"Subnet": "192.0.2.0/24", "Gateway": DEFAULT_HOST}]},
-        "Containers": {}, "Options": {},
+        "Labels": network.labels, "Containers": members, "Options": {},
     }  # fmt: skip
 
 
-def _networks(container: Container) -> dict[str, Any]:
+def volume(volume: Volume) -> dict[str, object]:
+    return {
+        "Name": volume.name, "Driver": "local", "Scope": "local", "Mountpoint": str(volume.data),
+        "Labels": volume.labels, "Options": {},
+    }  # fmt: skip
+
+
+def _networks(container: Container) -> dict[str, object]:
     address = {"IPAddress": container.ip if container.is_up else "", "IPPrefixLen": 24, "Gateway": DEFAULT_HOST}
-    return {name: {"NetworkID": name, "Aliases": aliases, **address} for name, aliases in container.networks.items()}
+    return {
+        name: {"NetworkID": each.network_id, "Aliases": each.aliases, **address}
+        for name, each in container.networks.items()
+    }
+
+
+def _mounts(container: Container) -> list[object]:
+    rows: list[object] = []
+    for each in container.spec.mounts:
+        row = {"Type": "bind", "Source": each.source, "Destination": each.target, "RW": not each.is_read_only}
+        if each.is_volume:
+            row |= {"Type": "volume", "Name": each.source, "Source": str(container.volumes[each.source].data)}
+        rows.append(row)
+    return rows
+
+
+def _health(health: Health) -> dict[str, object]:
+    log = [
+        {
+            "Start": time_text(each.began_s),
+            "End": time_text(each.ended_s),
+            "ExitCode": each.exit_code,
+            "Output": each.output,
+        }
+        for each in health.probes
+    ]
+    return {"Status": health.status, "FailingStreak": health.failures, "Log": log}
+
+
+def _status_text(container: Container) -> str:
+    """Return the column STATUS of `docker ps`."""
+    if container.status in (EXITED, RESTARTING):
+        return f"{container.status.title()} ({container.exit_code})"
+    if not container.is_up:
+        return "Created"
+    if container.status == PAUSED:
+        return "Up (Paused)"
+    if container.health is None:
+        return "Up"
+    if container.health.status is HealthStatus.STARTING:
+        return "Up (health: starting)"
+    return f"Up ({container.health.status})"
 
 
 def _published(container: Container) -> list[tuple[int, int]]:
@@ -71,44 +124,45 @@ def _published(container: Container) -> list[tuple[int, int]]:
     return [(port, number) for port, numbers in published.items() for number in numbers]
 
 
-def container_details(container: Container, image: Image) -> dict[str, Any]:
+def container_details(container: Container, image: Image) -> dict[str, object]:
     """Return the response to `GET /containers/{id}/json`."""
-    given = {key: value for key, value in container.config.items() if value is not None}
-    path, *arguments = command_of(container, image)
+    given = container.spec.given.values | {"Image": container.spec.image}
+    path, *arguments = command_of(container.spec, image)
     ports: dict[str, list[dict[str, str]]] = {}
     for port, number in _published(container):
         # The sockets are on loopback, but the libraries look for Docker's usual entry.
         ports.setdefault(f"{port}/tcp", []).append({"HostIp": "0.0.0.0", "HostPort": str(number)})
     state = {
         "Status": container.status, "Running": container.is_up, "Paused": container.status == PAUSED,
-        "Restarting": False, "OOMKilled": False, "Dead": False, "Pid": os.getpid() if container.is_up else 0,
-        "ExitCode": container.exit_code, "Error": container.error,
+        "Restarting": container.status == RESTARTING, "OOMKilled": False, "Dead": False,
+        "Pid": os.getpid() if container.is_up else 0, "ExitCode": container.exit_code, "Error": container.error,
         "StartedAt": time_text(container.started_s), "FinishedAt": time_text(container.finished_s),
-        **({"Health": {"Status": container.health, "FailingStreak": 0, "Log": []}} if container.health else {}),
     }  # fmt: skip
+    if container.health is not None:
+        state["Health"] = _health(container.health)
     config = {"Env": [], "Labels": {}, "Tty": False, **given, "Hostname": container.hostname}
-    options = {"PortBindings": {}, **{key: value for key, value in container.options.items() if value is not None}}
+    options = {"PortBindings": {}, **container.spec.given.child("HostConfig").values}
     return {
         "Id": container.id, "Name": f"/{container.name}", "Created": time_text(container.created_s), "Path": path,
-        "Args": arguments, "Image": image_id(given["Image"]), "State": state, "RestartCount": 0, "Mounts": [],
-        "Platform": "linux",
+        "Args": arguments, "Image": image_id(container.spec.image), "State": state, "Mounts": _mounts(container),
+        "RestartCount": container.restart_count, "Platform": "linux",
         "Config": {key: value for key, value in config.items() if key not in ("HostConfig", "NetworkingConfig")},
-        "HostConfig": options | {"NetworkMode": options.get("NetworkMode") or "bridge"},
+        "HostConfig": options | {"NetworkMode": container.spec.network_mode},
         "NetworkSettings": {"Ports": ports, "Networks": _networks(container), "IPAddress": container.ip},
     }  # fmt: skip
 
 
-def container_summary(container: Container, image: Image) -> dict[str, Any]:
+def container_summary(container: Container, image: Image) -> dict[str, object]:
     """Return a container's row in the response to `GET /containers/json`."""
     ports = [
         {"IP": "0.0.0.0", "PrivatePort": port, "PublicPort": number, "Type": "tcp"}
         for port, number in _published(container)
     ]
-    status = f"Exited ({container.exit_code})" if container.status == EXITED else "Up" if container.is_up else "Created"
     return {
-        "Id": container.id, "Names": [f"/{container.name}"], "Image": container.config["Image"],
-        "ImageID": image_id(container.config["Image"]), "Command": " ".join(command_of(container, image)),
-        "Created": int(container.created_s), "Ports": ports, "Labels": container.config.get("Labels") or {},
-        "State": container.status, "Status": status, "NetworkSettings": {"Networks": _networks(container)},
-        "HostConfig": {"NetworkMode": container.options.get("NetworkMode") or "bridge"}, "Mounts": [],
+        "Id": container.id, "Names": [f"/{container.name}"], "Image": container.spec.image,
+        "ImageID": image_id(container.spec.image), "Command": " ".join(command_of(container.spec, image)),
+        "Created": int(container.created_s), "Ports": ports, "Labels": container.spec.labels,
+        "State": container.status, "Status": _status_text(container),
+        "NetworkSettings": {"Networks": _networks(container)},
+        "HostConfig": {"NetworkMode": container.spec.network_mode}, "Mounts": _mounts(container),
     }  # fmt: skip

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
+from urllib.parse import unquote
 
 from klamm.http.message import Request, Response
 from klamm.runtime.reply import Reply
 from klamm.runtime.tasks import spawn
 from klamm.testcontainers.errors import ApiError
+from klamm.tuples import NamedTuple
 
+NO_CONTENT: Final = Response(204)
 _RUNNING: Final = set[asyncio.Task[None]]()
 
 
@@ -43,3 +47,30 @@ def json_object(text: bytes | str) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise ApiError(400, "invalid JSON: an object is expected")
     return value
+
+
+def plain_path(request: Request) -> str:
+    """Return a request's path without the API version."""
+    return unquote(re.sub(r"^/v[0-9.]+/", "/", request.path))
+
+
+def is_set(request: Request, name: str) -> bool:
+    return request.parameters().get(name, "").lower() not in ("", "0", "false", "no", "none")
+
+
+class TimeRange(NamedTuple):
+    """Two times in seconds since 1970. 0 is no limit."""
+
+    since_s: float
+    until_s: float
+
+    def includes(self, time_s: float) -> bool:
+        return self.since_s <= time_s and (not self.until_s or time_s <= self.until_s)
+
+
+def time_range(request: Request) -> TimeRange:
+    parameters = request.parameters()
+    try:
+        return TimeRange(float(parameters.get("since") or 0), float(parameters.get("until") or 0))
+    except ValueError:
+        raise ApiError(400, "since and until must be seconds since 1970") from None

@@ -76,7 +76,7 @@ def _plan(shell: Shell, file: str | None, overrides: Mapping[str, str]) -> Node:
     is_generated = file in (None, _GENERATED_FILE)
     if file is None or (file in _STOCK_FILES and not files.real(file).exists()):
         file = _settings_file(files, environ)
-    if "/confluent-local" in container.config["Image"]:
+    if "/confluent-local" in container.spec.image:
         # A default variable would override the file, and could replace a secured listener. The real image writes its
         # defaults into one file, so overrides of that file only add to them.
         given = {*image.read_settings(file, files.variables), *(() if is_generated else overrides)}
@@ -103,7 +103,7 @@ def _plan(shell: Shell, file: str | None, overrides: Mapping[str, str]) -> Node:
         _claim_zookeeper(container, settings.get("zookeeper.connect", ""))
     config_file = None if file is None else str(files.real(file))
     profile = image.default_profile(settings)
-    older = TIMESTAMPS_BEFORE_KAFKA_4 if _BEFORE_KAFKA_4.search(container.config["Image"]) else {}
+    older = TIMESTAMPS_BEFORE_KAFKA_4 if _BEFORE_KAFKA_4.search(container.spec.image) else {}
     added = {name: value for name, value in older.items() if name not in settings} | dict(overrides) | paths
     return container.broker(ClusterSpec(profile=profile, config_file=config_file, settings=added), environ)
 

@@ -32,7 +32,8 @@ class Output:
 
     def write(self, stream: int, data: bytes) -> None:
         for text in data.splitlines(keepends=True):
-            self.lines.append(line := Line(real_time.time_ns() / 1e9, stream, text))
+            line = Line(now_s(), stream, text)
+            self.lines.append(line)
             for follower in list(self.followers):
                 follower(line)
 
@@ -45,6 +46,14 @@ class Output:
 def framed(stream: int, data: bytes, *, has_tty: bool) -> bytes:
     """Encode output for a client. Without a terminal, each piece has a header with its stream and size."""
     return data.replace(b"\n", b"\r\n") if has_tty else struct.pack(">BxxxI", stream, len(data)) + data
+
+
+def stream_type(has_tty: bool) -> str:
+    return f"application/vnd.docker.{'raw' if has_tty else 'multiplexed'}-stream"
+
+
+def now_s() -> float:
+    return real_time.time_ns() / 1e9
 
 
 def time_text(time_s: float) -> str:

@@ -12,7 +12,13 @@ from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.system.port_map import look_up
 from klamm.system.tcp import BACKLOG, bind_loopback
 
+HOST_ALIASES = ("host.docker.internal", "host.containers.internal")
 _HOST_NAMES = ("localhost", DEFAULT_HOST)
+_REJECT_S = 1
+"""How long a connection to an unused port stays open.
+
+Spring Boot waits until no published port closes at once, including one that klamm lacks, such as that of JMX.
+"""
 
 
 class Ports:
@@ -22,9 +28,16 @@ class Ports:
     backlog until the node listens.
     """
 
-    def __init__(self, reachable: Callable[[], Mapping[str, Ports]], *, is_on_host: bool) -> None:
-        """`reachable` returns the ports of each host name. With `is_on_host`, every port keeps its number."""
-        self._reachable, self._is_on_host = reachable, is_on_host
+    def __init__(
+        self, reachable: Callable[[], Mapping[str, Ports]], host_ports: Callable[[], list[int]], *, is_on_host: bool
+    ) -> None:
+        """`reachable` returns the ports of each host name, and `host_ports` the published ones of all containers.
+
+        With `is_on_host`, every port keeps its number.
+        """
+        self._reachable = reachable
+        self._host_ports = host_ports
+        self._is_on_host = is_on_host
         self._lock = threading.Lock()
         self._sockets: dict[int, list[socket.socket]] = {}
         self._unused: list[socket.socket] = []
@@ -62,9 +75,19 @@ class Ports:
         for host, ports in self._reachable().items():
             with ports._lock:
                 table |= {f"{host}:{port}": ports._sockets[port][0].getsockname()[1] for port in ports.used}
-        with self._lock:  # the broker may send its own tools to the address that it advertises to tests
-            own = [number for port in self.used for number in self.published.get(port, ())]
-        return {f"{host}:{number}": number for host in _HOST_NAMES for number in own} | table
+        of_all = self._host_ports()
+        # The broker may send its own tools to the address that it advertises to tests.
+        local = of_all if self._is_on_host else self.served_on_host()
+        published = {f"{host}:{number}": number for host in _HOST_NAMES for number in local}
+        published |= {f"{host}:{number}": number for host in HOST_ALIASES for number in of_all}
+        return published | table
+
+    def served_on_host(self) -> list[int]:
+        """Return the ports on this machine that lead to a service of the container."""
+        with self._lock:
+            if self._is_on_host:
+                return [self._sockets[port][0].getsockname()[1] for port in self.used]
+            return [number for port in self.used for number in self.published.get(port, ())]
 
     def address(self, host: str, port: int) -> tuple[str, int]:
         return look_up(self.addresses(), host, port)
@@ -81,7 +104,8 @@ class Ports:
             asyncio.get_running_loop().remove_reader(listening)
             return
         with contextlib.suppress(OSError):
-            listening.accept()[0].close()
+            connection, _ = listening.accept()
+            asyncio.get_running_loop().call_later(_REJECT_S, connection.close)
 
     def close(self) -> None:
         for listening in self._unused:

@@ -19,6 +19,7 @@ from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
 from klamm.runtime.tasks import spawn
 from klamm.testcontainers.errors import ApiError
+from klamm.testcontainers.json_api import plain_path
 
 NONE: Final = "none"
 _SOCKETS: Final = (
@@ -27,6 +28,8 @@ _SOCKETS: Final = (
 )  # fmt: skip
 _PING_TIMEOUT_MS: Final = 5000
 _TIMEOUT_MS: Final = 300_000
+_CLEANUP_TIMEOUT_MS: Final = 60_000
+_LINE_BYTES_MAX: Final = 16 << 20
 
 
 def find_address(environ: Mapping[str, str]) -> str:
@@ -47,6 +50,8 @@ class RealEngine(TcpNetwork):
     def __init__(self, address: str) -> None:
         self._url = urlsplit(address)
         self._splicing: set[asyncio.Task[None]] = set()
+        self._created: dict[str, Mapping[str, str]] = {}
+        """The labels of what has been created through klamm, by its path in the API."""
 
     async def problem(self, environ: Mapping[str, str]) -> str:
         """Return why the engine cannot be used, or "" if it can."""
@@ -73,9 +78,47 @@ class RealEngine(TcpNetwork):
         client = HttpClient(self, SystemClock(asyncio.get_running_loop()), timeout_ms)
         headers = {name: value for name, value in request.headers.items() if name != "connection"}
         try:
-            return await client.send("localhost", 80, request._replace(headers=headers))
+            response = await client.send("localhost", 80, request._replace(headers=headers))
         except OSError as error:
             raise ApiError(500, self._failure(error)) from None
+        is_gone = response.status < 300 or response.status == 404
+        if request.method == "DELETE" and is_gone:
+            self._created.pop(plain_path(request), None)
+        return response
+
+    async def has(self, path: str) -> bool:
+        return (await self.send(Request("GET", path))).status != 404
+
+    async def create(self, request: Request, group: str, labels: Mapping[str, str]) -> Response:
+        """Create a container, a network or a volume, and remember it for the cleanup."""
+        response = await self.send(request)
+        if response.status < 300:
+            key = json.loads(response.body)["Name" if group == "volumes" else "Id"]
+            self._created[f"/{group}/{key}"] = labels
+        return response
+
+    async def remove_created(self, covers: Callable[[Mapping[str, str]], bool]) -> None:
+        """Remove what has been created through klamm with certain labels, containers first. Raises ApiError."""
+        for path in sorted(path for path, labels in self._created.items() if covers(labels)):
+            await self.send(Request("DELETE", path, "force=1&v=1"), _CLEANUP_TIMEOUT_MS)
+
+    async def copy_lines(self, request: Request, write: Callable[[bytes], None]) -> bool:
+        """Pass on each line of a streamed response, and return whether the request has succeeded."""
+        reader = asyncio.StreamReader(_LINE_BYTES_MAX)
+        with contextlib.ExitStack() as resources, contextlib.suppress(OSError, EOFError):
+
+            def send(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+                resources.callback(writer.close)
+                # With HTTP/1.0, the body is not chunked.
+                writer.write(f"GET {request.path}?{request.query} HTTP/1.0\r\nHost: docker\r\n\r\n".encode("latin-1"))
+
+            await self.connect(lambda: asyncio.StreamReaderProtocol(reader, send), "", 0)
+            head = await reader.readuntil(b"\r\n\r\n")
+            if head.split()[1:2] == [b"200"]:
+                async for line in reader:
+                    write(line)
+                return True
+        return False
 
     def _failure(self, error: OSError) -> str:
         reason = str(error).removeprefix("localhost:80").lstrip(": ")
@@ -100,7 +143,7 @@ class RealEngine(TcpNetwork):
         return Response(200, take_over=take_over)
 
     async def _splice(self, client: asyncio.Transport, request: bytes) -> None:
-        to_engine = _Pipe(client)
+        to_engine = _Pipe(client, is_client=False)
         client.set_protocol(asyncio.Protocol())
         try:
             await self.connect(lambda: to_engine, "", 0)
@@ -112,7 +155,7 @@ class RealEngine(TcpNetwork):
         if client.is_closing():
             to_engine.own.close()
             return
-        client.set_protocol(_Pipe(to_engine.own))
+        client.set_protocol(_Pipe(to_engine.own, is_client=True))
         to_engine.own.write(request)
         client.resume_reading()
 
@@ -122,7 +165,8 @@ class _Pipe(asyncio.Protocol):
 
     own: asyncio.Transport
 
-    def __init__(self, other: asyncio.Transport) -> None:
+    def __init__(self, other: asyncio.Transport, *, is_client: bool) -> None:
+        self._is_client = is_client
         self._other = other
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -134,10 +178,9 @@ class _Pipe(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """Pass on the end of a client's input, after which `exec` still sends output. The engine's end closes both."""
-        is_client = not hasattr(self, "own")
-        if is_client and not self._other.is_closing():
+        if self._is_client and not self._other.is_closing():
             self._other.write_eof()
-        return is_client
+        return self._is_client
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._other.close()

@@ -40,7 +40,7 @@ def test_the_status_is_the_commands_and_an_unused_endpoint_is_named(script, stat
         (["--", "no-such-program"], {}, 127, "cannot run no-such-program"),
         (["--image", "ours:1=kafka", "--", "true"], {}, 2, "without a tag"),
         (["--docker-host", "ssh://far", "--", "true"], {}, 2, "expected unix://"),
-        (["--", "true"], {"TESTCONTAINERS_HOST_OVERRIDE": "far"}, 2, "sends the tests to far"),
+        (["--socket", "tcp://localhost:1"], {}, 2, "expected the path"),
     ],
 )
 def test_bad_input(words, variables, status, message):

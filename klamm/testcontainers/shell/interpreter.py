@@ -44,7 +44,7 @@ class Shell:
         """The other variables. As in bash, a plain variable is an array with one element."""
         self.functions: dict[str, Script] = {}
         self.arguments = ["sh"]
-        self.directory: str = container.config.get("WorkingDir") or "/"
+        self.directory = container.spec.directory
         self.status = 0
         self.modes = frozenset[str]()
         """The active options of `set`, such as "errexit"."""
