@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import json
 import re
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -20,17 +20,23 @@ from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.nodes import Node
+from klamm.testcontainers.shell.arguments import only
 from klamm.testcontainers.shell.interpreter import Shell, Streams
 from klamm.testcontainers.shell.utilities import forever
 
 _REGISTRY: Final = "SCHEMA_REGISTRY_"
 _LEVELS: Final = ("SCHEMA_COMPATIBILITY_LEVEL", "AVRO_COMPATIBILITY_LEVEL")
 _HONOURED: Final = ("LISTENERS", "PORT", "HOST_NAME", "KAFKASTORE_BOOTSTRAP_SERVERS", "KAFKASTORE_TOPIC", *_LEVELS)
-_HARMLESS: Final = re.compile(r"KAFKASTORE_.*|LOG4J_.*|.*_OPTS|JMX_.*|DEBUG|CUB_.*|ACCESS_CONTROL_.*")
+_HARMLESS: Final = re.compile(
+    r"KAFKASTORE_.*|LOG4J_.*|.*_OPTS|JMX_.*|DEBUG|CUB_.*|ACCESS_CONTROL_.*|URL|"
+    r"(SCHEMA_REGISTRY_)?(GROUP_ID|INTER_INSTANCE_PROTOCOL)|(LEADER|MASTER)_ELIGIBILITY"
+)
 """The registry's variables that can be ignored with a warning. Others may be about security or validation."""
 _KAFKA_TIMEOUT_S: Final = 40
 """How long a registry waits for its Kafka container. Confluent's image has the same limit."""
 _POLL_S: Final = 0.02
+_ZOOKEEPER_STATUS: Final = b"Zookeeper version: klamm\nMode: standalone\n"
+_ZOOKEEPER_RESPONSES: Final = {b"ruok": b"imok", b"srvr": _ZOOKEEPER_STATUS, b"stat": _ZOOKEEPER_STATUS}
 
 
 async def _listen(
@@ -51,13 +57,33 @@ async def _listen(
     container.open_ports.add(port)
 
 
+async def add_listeners(container: Container, ports: Sequence[int]) -> None:
+    """Make the HTTP service on the first of `ports` available on the others too."""
+
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.suppress(OSError):
+            while data := await reader.read(65536):
+                writer.write(data)
+                await writer.drain()
+        with contextlib.suppress(OSError):
+            writer.write_eof()
+
+    async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        from_service, to_service = await asyncio.open_connection(*container.ports.address("localhost", ports[0]))
+        with contextlib.closing(to_service):
+            await asyncio.gather(copy(reader, to_service), copy(from_service, writer))
+
+    for port in set(ports) - {ports[0]}:
+        await _listen(container, port, forward)
+
+
 async def zookeeper(shell: Shell, words: list[str], streams: Streams) -> int:
     """Open ZooKeeper's port, and answer health checks. klamm's brokers do not use it."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         command = await reader.read(4)
-        if command in (b"ruok", b"srvr", b"stat"):
-            writer.write(b"imok" if command == b"ruok" else b"Mode: standalone\n")
+        if command in _ZOOKEEPER_RESPONSES:
+            writer.write(_ZOOKEEPER_RESPONSES[command])
         elif command:
             shell.container.warn("a client has connected to ZooKeeper, but klamm's only answers health checks")
 
@@ -74,6 +100,29 @@ async def zookeeper(shell: Shell, words: list[str], streams: Streams) -> int:
     if words[0] != "zookeeper-server-start":  # otherwise a broker follows
         shell.container.set_ready()
     return await forever()
+
+
+async def zookeeper_status(shell: Shell, words: list[str], streams: Streams) -> int:
+    if words[1:] != ["status"]:
+        raise only(words, "zkServer.sh status")
+    if not shell.container.open_ports:
+        streams.out(b"Error contacting service. It is probably not running.\n")
+        return 1
+    streams.out(b"Mode: standalone\n")
+    return 0
+
+
+async def zookeeper_shell(shell: Shell, words: list[str], streams: Streams) -> int:
+    """List the root of an empty ZooKeeper, if one responds at the address."""
+    if words[2:] != ["ls", "/"]:
+        raise only(words, "zookeeper-shell HOST:PORT ls /")
+    host, _, port = words[1].partition(":")
+    response = bytearray()
+    await shell.run(["nc", host, port or "2181"], Streams(b"ruok", response.extend, streams.err))
+    if response != b"imok":
+        return 1
+    streams.out(b"[zookeeper]\n")
+    return 0
 
 
 def _port(name: str, text: str) -> int:
@@ -101,17 +150,22 @@ async def schema_registry(shell: Shell, words: list[str], streams: Streams) -> i
             raise Refused(f"klamm's Schema Registry does not support {_REGISTRY}{name}")
         container.warn(f"{_REGISTRY}{name} has no effect")
     listeners = given.get("LISTENERS", f"http://:{given.get('PORT', '8081')}")
-    if (match := re.fullmatch(r"http://[^,]*:([^,/]*)/?", listeners.strip())) is None:
-        raise Refused(f"klamm's Schema Registry supports only one http listener in {_REGISTRY}LISTENERS")
-    port = _port(f"the port in {_REGISTRY}LISTENERS", match[1])
+    ports = [_listener_port(listener) for listener in listeners.split(",")]
     kafka = await _kafka_of(container, given)
     store = kafka.files.root.with_name(f"{kafka.id}-{given.get('KAFKASTORE_TOPIC', '_schemas').encode().hex()[:99]}")
-    await start_registry(container, port, store)
+    await start_registry(container, ports[0], store)
     level = next(filter(None, map(given.get, _LEVELS)), DEFAULT_LEVEL)
-    await _set_default_level(container.ports.address("localhost", port), level, store.with_suffix(".level"))
+    await _set_default_level(container.ports.address("localhost", ports[0]), level, store.with_suffix(".level"))
+    await add_listeners(container, ports)
     streams.out(b"Server started, listening for requests...\n")
     container.set_ready()
     return await forever()
+
+
+def _listener_port(listener: str) -> int:
+    if (match := re.fullmatch(r"http://.*:([^/]*)/?", listener.strip())) is None:
+        raise Refused(f"{_REGISTRY}LISTENERS can have only one http listener or a list of them, and no https")
+    return _port(f"the port in {_REGISTRY}LISTENERS", match[1])
 
 
 async def _kafka_of(container: Container, given: Mapping[str, str]) -> Container:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from klamm.testcontainers import companions, kafka, redpanda
+from klamm.testcontainers import companions, kafka, redpanda, tools
 from klamm.testcontainers.shell.interpreter import Program, Shell, Streams
 from klamm.testcontainers.shell.utilities import UTILITIES, returning
 from klamm.tuples import NamedTuple
@@ -40,7 +40,14 @@ async def _run(shell: Shell, words: list[str], streams: Streams) -> int:
 
 def _programs(launch: Program) -> dict[str, Program]:
     steps = {f"{_CONFLUENT}/{name}": returning(0) for name in _STEPS}
-    return {**UTILITIES, **steps, _RUN: _run, f"{_CONFLUENT}/launch": launch}
+    return {
+        **UTILITIES,
+        **steps,
+        "cub": tools.run_tool,
+        "ub": tools.run_tool,
+        _RUN: _run,
+        f"{_CONFLUENT}/launch": launch,
+    }
 
 
 _KAFKA_PROGRAMS: Final = {
@@ -48,7 +55,13 @@ _KAFKA_PROGRAMS: Final = {
     **kafka.TOOL_PROGRAMS,
     **dict.fromkeys(_OTHER_STARTS, kafka.launch),
     **dict.fromkeys(_ENTRY_POINTS, UTILITIES["exec"]),
+    "kafka-metadata-shell": tools.metadata_shell,
     "zookeeper-server-start": companions.zookeeper,
+}
+_ZOOKEEPER_PROGRAMS: Final = {
+    **_programs(companions.zookeeper),
+    "zkServer": companions.zookeeper_status,
+    "zookeeper-shell": companions.zookeeper_shell,
 }
 IMAGES: Final = {
     "kafka": Image(
@@ -58,12 +71,12 @@ IMAGES: Final = {
     ),
     "redpanda": Image(
         r"(redpandadata|vectorized)/redpanda",
-        {**UTILITIES, **dict.fromkeys(("rpk", "redpanda", "/entrypoint.sh"), redpanda.rpk)},
+        {**UTILITIES, **dict.fromkeys(("rpk", "redpanda", "/entrypoint.sh"), redpanda.run_rpk)},
         [8081, 8082, 9092, 9644],
         ["redpanda", "start"],
         ["/entrypoint.sh"],
     ),
-    "zookeeper": Image(r"confluentinc/cp-zookeeper", _programs(companions.zookeeper), [2181]),
+    "zookeeper": Image(r"confluentinc/cp-zookeeper", _ZOOKEEPER_PROGRAMS, [2181]),
     "registry": Image(r"confluentinc/cp-schema-registry", _programs(companions.schema_registry), [8081]),
     "ryuk": Image(r"testcontainers/ryuk", _programs(companions.ryuk), [8080]),
 }

@@ -13,6 +13,7 @@ from typing import Any, Final
 from ruamel.yaml import YAML
 from ruamel.yaml.error import YAMLError
 
+from klamm.client.cluster import describe_cluster
 from klamm.client.users import set_password
 from klamm.control.node_context import NodeContext
 from klamm.http.message import Request, Response
@@ -28,13 +29,15 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.listener_settings import jaas_config
 from klamm.server.http_services import http_listener
 from klamm.system import real_time
-from klamm.testcontainers.companions import start_registry
+from klamm.testcontainers import rpk
+from klamm.testcontainers.companions import add_listeners, start_registry
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.json_api import in_background, json_response
 from klamm.testcontainers.kafka import TIMESTAMPS_BEFORE_KAFKA_4
 from klamm.testcontainers.nodes import Node
 from klamm.testcontainers.shell.interpreter import Shell, Streams
 from klamm.testcontainers.shell.utilities import forever
+from klamm.testcontainers.tools import run_tool
 
 _NODE_FILE: Final = "/etc/redpanda/redpanda.yaml"
 _CLUSTER_FILE: Final = "/etc/redpanda/.bootstrap.yaml"
@@ -94,9 +97,11 @@ class _Properties:
         """Add the flags, which may be written as `--smp=1`, as `--smp 1` in one word, or as two words."""
         if leftover := _FLAG.sub("", " ".join(words)).split():
             raise Refused(f"klamm does not support `{leftover[0][:30]}` in Redpanda's command")
+        listeners: dict[str, list[dict[str, Any]]] = {}
         for name, value in _FLAG.findall(" ".join(words)):
             if name in _ADDRESS_FLAGS:
-                self.unread[_ADDRESS_FLAGS[name]] = [_listener(name, each) for each in value.split(",")]
+                listeners.setdefault(name, []).extend(_listener(name, each) for each in value.split(","))
+                self.unread[_ADDRESS_FLAGS[name]] = listeners[name]
             elif name == "set":
                 for key, parsed in _yaml("--set", value.replace("=", ": ", 1).encode()).items():
                     self._add(str(key), parsed, may_be_section="." not in str(key))
@@ -172,6 +177,9 @@ def _kafka_settings(properties: _Properties) -> dict[str, str]:
     for name, setting in _SETTINGS.items():
         if (value := properties.take(f"redpanda.{name}")) is not None:
             settings[setting] = value
+    for name in ("redpanda.enable_idempotence", "redpanda.enable_transactions"):  # Kafka always has both
+        if properties.unread.get(name) is True:
+            properties.take(name)
     superusers = properties.take("redpanda.superusers", ())
     if properties.take("redpanda.kafka_enable_authorization", has_sasl):
         settings["authorizer.class.name"] = STANDARD_AUTHORIZER
@@ -198,17 +206,18 @@ def _kafka_settings(properties: _Properties) -> dict[str, str]:
     return setting_texts(settings | {name: ",".join(values) for name, values in lists.items()})
 
 
-def _http_port(properties: _Properties, name: str, default: int) -> tuple[int, dict[str, str]]:
-    """Return the port and the TLS settings of one of Redpanda's HTTP services."""
-    first, *others = properties.listeners(name, default)
+def _http_ports(properties: _Properties, name: str, default: int) -> tuple[list[int], dict[str, str]]:
+    """Return the ports and the TLS settings of one of Redpanda's HTTP services."""
+    listeners = properties.listeners(name, default)
     tls_name = f"{name.removesuffix('_api')}_api_tls"
-    if (method := first.get("authentication_method") or "none") != "none":
-        raise Refused(f"klamm does not support the authentication_method {method} in Redpanda's {name}")
-    if others:
-        raise Refused(f"klamm supports only one listener in Redpanda's {name}")
-    tls = properties.tls(tls_name, first)
+    for listener in listeners:
+        if (method := listener.get("authentication_method") or "none") != "none":
+            raise Refused(f"klamm does not support the authentication_method {method} in Redpanda's {name}")
+    tls, *others = (properties.tls(tls_name, listener) for listener in listeners)
+    if any(other != tls for other in others):
+        raise Refused(f"klamm needs the same TLS settings for all listeners in Redpanda's {name}")
     properties.finish_tls(tls_name)
-    return int(first["port"]), tls
+    return [int(listener["port"]) for listener in listeners], tls
 
 
 def _check_proxy(settings: Mapping[str, str], tls: Mapping[str, str]) -> None:
@@ -226,29 +235,55 @@ def _awaits_node_file(shell: Shell) -> bool:
     )
 
 
-async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
+async def run_rpk(shell: Shell, words: list[str], streams: Streams) -> int:
+    arguments = words if words[0] == "redpanda" else words[1:]
+    if words[0] == "entrypoint" and arguments:  # Compose files give it `redpanda start` as one word
+        arguments = [*arguments[0].split(), *arguments[1:]]
+        if arguments[:1] == ["rpk"]:
+            del arguments[0]
+    for start in (["redpanda", "start"], ["start"]):
+        if arguments[: len(start)] == start:
+            return await _start(shell, arguments[len(start) :], streams)
+    call = rpk.parse(arguments, shell.environ, _own_broker(shell))
+    return await run_tool(shell, ["rpk"], streams, {rpk.CALL_VARIABLE: json.dumps(call)})
+
+
+def _own_broker(shell: Shell) -> str:
+    """Return the address of the container's first Kafka listener, which is rpk's default."""
+    for node in shell.container.nodes:
+        if first := re.match("LISTENER0://:([0-9]+)", str(node.spec.settings.get("listeners"))):
+            return f"localhost:{first[1]}"
+    return "localhost:9092"
+
+
+def _check_variables(shell: Shell) -> None:
+    for name in sorted(shell.environ.keys() - rpk.VARIABLES.keys()):
+        if name.startswith(("REDPANDA_", "RPK_")):
+            if "_ADDR" in name or _SENSITIVE.search(name.lower()):
+                raise Refused(f"klamm does not support Redpanda's variable {name}")
+            shell.container.warn(f"{name} has no effect")
+
+
+async def _start(shell: Shell, flags: list[str], streams: Streams) -> int:
     """Run `rpk redpanda start`."""
-    container, arguments = shell.container, words[1:] if words[0] != "redpanda" else words
-    if arguments[:2] != ["redpanda", "start"]:
-        raise Refused(f"klamm's containers cannot run `rpk {' '.join(arguments[:2])}`: use a Kafka client instead")
+    container = shell.container
     # Node's module copies the file just after its start script. That works because Redpanda starts slowly.
     deadline_s = real_time.monotonic() + _FILE_TIMEOUT_S
     while _awaits_node_file(shell):
         if real_time.monotonic() > deadline_s:
             raise Refused(f"Testcontainers has copied {_CLUSTER_FILE} into the container, but not {_NODE_FILE}")
         await container.sleep(_FILE_POLL_S)
-    for name in sorted(name for name in shell.environ if name.startswith(("REDPANDA_", "RPK_"))):
-        raise Refused(f"klamm does not support Redpanda's variable {name}")
+    _check_variables(shell)
     user = re.fullmatch("(?:([^:]+):([^:]*)(?::(SCRAM-SHA-(?:256|512)))?)?", shell.environ.get("RP_BOOTSTRAP_USER", ""))
     if user is None:
         raise Refused("RP_BOOTSTRAP_USER must have the form NAME:PASSWORD or NAME:PASSWORD:MECHANISM")
     try:
-        properties = _Properties(shell, arguments[2:])
+        properties = _Properties(shell, flags)
         settings = _kafka_settings(properties)
-        registry = _http_port(properties, "schema_registry.schema_registry_api", 8081)
-        rest_port, rest_tls = _http_port(properties, "pandaproxy.pandaproxy_api", 8082)
+        registry_ports, registry_tls = _http_ports(properties, "schema_registry.schema_registry_api", 8081)
+        rest_ports, rest_tls = _http_ports(properties, "pandaproxy.pandaproxy_api", 8082)
         _check_proxy(settings, rest_tls)
-        admin_port, admin_tls = _http_port(properties, "redpanda.admin", 9644)
+        admin_ports, admin_tls = _http_ports(properties, "redpanda.admin", 9644)
     except OSError as error:
         raise Refused(f"a file that Redpanda's configuration names cannot be read: {error.strerror}") from None
     except KeyError as error:
@@ -260,13 +295,15 @@ async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
             raise Refused(f"klamm does not support Redpanda's {name.removeprefix('redpanda.')}")
         container.warn(f"Redpanda's {name.removeprefix('redpanda.')} has no effect")
     data = container.files.writable("/var/lib/redpanda/data")
-    node = container.broker(ClusterSpec(data_dir=str(data / "kafka"), settings=settings, rest=rest_port), {})
+    node = container.broker(ClusterSpec(data_dir=str(data / "kafka"), settings=settings, rest=rest_ports[0]), {})
     await asyncio.gather(
-        container.start_node(node), start_registry(container, registry[0], data / "schemas", registry[1])
+        container.start_node(node), start_registry(container, registry_ports[0], data / "schemas", registry_tls)
     )
     if user[1]:
         await _create_user(node, user[1], user[2], user[3] or "SCRAM-SHA-256")
-    await _serve_admin_api(shell, node, admin_port, admin_tls)
+    await _serve_admin_api(shell, node, admin_ports[0], admin_tls)
+    for ports in (registry_ports, rest_ports, admin_ports):
+        await add_listeners(container, ports)
     (status,) = node.cluster.nodes().values()
     streams.err(_STARTED_LINES.format(status.serving.cluster_id).encode())
     container.set_ready()
@@ -274,7 +311,7 @@ async def rpk(shell: Shell, words: list[str], streams: Streams) -> int:
 
 
 async def _serve_admin_api(shell: Shell, node: Node, port: int, tls: Mapping[str, str]) -> None:
-    """Serve the few requests of Redpanda's Admin API that the modules send."""
+    """Serve the few requests of Redpanda's Admin API that the modules and health checks send."""
     container, context = shell.container, None
     if "ssl.client.auth" in tls:
         raise Refused("klamm does not support client certificates for Redpanda's Admin API")
@@ -294,6 +331,8 @@ async def _serve_admin_api(shell: Shell, node: Node, port: int, tls: Mapping[str
             return json_response({})
         if request.path == "/v1/status/ready":
             return json_response({"status": "ready"})
+        if request.path == rpk.HEALTH_PATH:
+            return json_response(await asyncio.to_thread(node.cluster.run_in_node, _health))
         if request.path != "/":
             container.warn(f"klamm does not have {request.method} {request.path} of Redpanda's Admin API")
         return json_response({"message": "klamm does not have this part of Redpanda's Admin API"}, 404)
@@ -305,6 +344,17 @@ async def _serve_admin_api(shell: Shell, node: Node, port: int, tls: Mapping[str
     server = HttpServer(network, clock, partial(in_background, respond), tls=get_tls)
     container.resources.push_async_callback(server.close)
     await server.start("", port)
+
+
+def _health(context: NodeContext) -> Work[dict[str, object]]:
+    cluster = yield from context.run(describe_cluster())
+    return {
+        "is_healthy": cluster.is_healthy,
+        "unhealthy_reasons": cluster.problems,
+        "controller_id": cluster.quorum.leader_id,
+        "all_nodes": [node.node_id for node in cluster.nodes],
+        "nodes_down": [node.node_id for node in cluster.unavailable],
+    }
 
 
 async def _create_user(node: Node, name: str, password: str, mechanism: str) -> None:

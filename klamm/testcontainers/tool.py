@@ -1,4 +1,4 @@
-"""`python -m klamm.testcontainers.tool ADDRESSES TOOL ...`: runs one of Kafka's tools as if inside a container.
+"""`python -m klamm.testcontainers.tool ADDRESSES TOOL ...`: runs one of Kafka's tools, or `rpk`, as if in a container.
 
 ADDRESSES is a JSON file with the result of `Ports.addresses`. The endpoint keeps it up to date.
 """
@@ -6,6 +6,7 @@ ADDRESSES is a JSON file with the result of `Ports.addresses`. The endpoint keep
 from __future__ import annotations
 
 import json
+import os
 import socket
 import sys
 from pathlib import Path
@@ -28,4 +29,8 @@ class _PortsInFile:
 
 if __name__ == "__main__":
     CURRENT.port_map = _PortsInFile(Path(sys.argv[1]))
+    if sys.argv[2] == "rpk":
+        from klamm.testcontainers import rpk
+
+        sys.exit(rpk.run(rpk.Call(*json.loads(os.environ[rpk.CALL_VARIABLE]))))
     sys.exit(run_tool(sys.argv[2], sys.argv[3:]))

@@ -1,4 +1,4 @@
-"""Runs klamm's versions of Kafka's command-line tools for a container, each in a child process."""
+"""Runs klamm's versions of Kafka's command-line tools for a container. Those that connect get a child process."""
 
 from __future__ import annotations
 
@@ -13,14 +13,16 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from klamm.control.node_context import NodeContext
 from klamm.runtime.tasks import spawn
 from klamm.server.config.sources.properties import escape_value
 from klamm.testcontainers.errors import Refused
+from klamm.testcontainers.shell.arguments import only, options
 from klamm.testcontainers.shell.interpreter import Shell
 from klamm.testcontainers.shell.streams import Exit, Streams, Write
 
 _FILE_OPTION: Final = re.compile(r"--(.+[-.]config|.+-file)")
-_CONFIG_IS_A_FILE: Final = ("cub", "ub", "kafka-storage")
+_CONFIG_IS_A_FILE: Final = ("cub", "ub", "kafka-storage", "kafka-cluster")
 _OWN_VARIABLES: Final = re.compile("KAFKA_.*|CLUSTER_ID")
 _REFRESH_S: Final = 0.1
 
@@ -58,6 +60,26 @@ async def run_tool(shell: Shell, words: list[str], streams: Streams, variables: 
                 process.kill()
             feeding.cancel()
             await asyncio.gather(feeding, copying, process.wait(), return_exceptions=True)
+
+
+async def metadata_shell(shell: Shell, words: list[str], streams: Streams) -> int:
+    """List the registered brokers. The container's node has already read its metadata log, so ask the node."""
+    given, command = options(words, "", "snapshot=")
+    log = shell.container.files.real(shell.path(given.get("--snapshot", "")))
+    if command != ["ls", "/brokers"] or not log.match("__cluster_metadata-0/*.log"):
+        raise only(words, "kafka-metadata-shell --snapshot DIRECTORY/__cluster_metadata-0/SEGMENT.log ls /brokers")
+    if not shell.container.nodes:
+        raise Refused("klamm's containers can run `kafka-metadata-shell` only beside a running broker")
+    node = shell.container.nodes[0]
+    await node.await_ready()
+    log.stat()  # fail if the log is elsewhere
+    for broker_id in await asyncio.to_thread(node.cluster.run_in_node, _registered_brokers):
+        streams.out(b"%d\n" % broker_id)
+    return 0
+
+
+def _registered_brokers(context: NodeContext) -> list[int]:
+    return sorted(context.broker.metadata.image.cluster.brokers)
 
 
 def _reads_input(words: list[str]) -> bool:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
+import http.client
 import os
 import socket
 import sys
@@ -30,6 +32,10 @@ def _parser(name: str) -> argparse.ArgumentParser:
     zookeeper = commands.add_parser("zk-ready", help="wait until a port is open")
     zookeeper.add_argument("connect_string", help="host:port, or several, separated by commas")
     zookeeper.add_argument("timeout", type=float, help="seconds to wait")
+    registry = commands.add_parser("sr-ready", help="wait until a Schema Registry responds")
+    registry.add_argument("host")
+    registry.add_argument("port", type=int)
+    registry.add_argument("timeout", type=float, help="seconds to wait")
     for command in ("ensure", "ensure-atleast-one"):
         ensure = commands.add_parser(command, help="check that an environment variable is set")
         ensure.add_argument("variables", nargs="+" if command != "ensure" else 1)
@@ -43,6 +49,8 @@ def run(name: str, arguments: Sequence[str]) -> int:
             _await_kafka(args)
         elif args.command == "zk-ready":
             _await_port(args.connect_string, args.timeout)
+        elif args.command == "sr-ready":
+            _await_registry(args.host, args.port, args.timeout)
         elif not any(os.environ.get(variable) for variable in args.variables):
             raise ToolError(f"{' or '.join(args.variables)} is required: set the environment variable")
         return 0
@@ -60,6 +68,23 @@ def _await_kafka(args: argparse.Namespace) -> None:
         raise ToolError(f"--security-protocol {args.security_protocol} needs --config, with the client's settings")
     servers = parse_bootstrap(args.bootstrap_broker_list or _DEFAULT_BROKER)
     await_brokers(servers, args.expected_brokers, args.timeout, client_access(args.config))
+
+
+def _await_registry(host: str, port: int, timeout_s: float) -> None:
+    deadline = time.monotonic() + timeout_s
+    while True:
+        try:
+            with contextlib.closing(http.client.HTTPConnection(*real_address(host, port), timeout=5)) as connection:
+                connection.request("GET", "/config")
+                response = connection.getresponse()
+                if response.status == 200 and b"compatibilityLevel" in response.read():
+                    return
+                reason = f"the response with status {response.status} has no compatibility level"
+        except (OSError, http.client.HTTPException) as error:
+            reason = str(error)
+        if time.monotonic() >= deadline:
+            raise ToolError(f"no Schema Registry at {host}:{port} after {timeout_s:g} s: {reason}")
+        time.sleep(PAUSE_S)
 
 
 def _await_port(servers: str, timeout_s: float) -> None:
