@@ -1,0 +1,129 @@
+"""Health checks, restart policies, networks, events and terminals behave as Docker's do."""
+
+import asyncio
+import socket
+import subprocess
+import time
+
+import pytest
+from docker import errors
+
+from compat.harness.waiting import wait_until
+from klamm.testcontainers.docker_requests import Fields, HealthCheck, container_spec
+from klamm.testcontainers.engine_search import find_engine
+from klamm.testcontainers.errors import ApiError
+from klamm.testcontainers.health import Health, Probe
+from klamm.testcontainers.options import Options
+from tests.testcontainers.conftest import command, running
+from tests.testcontainers.test_real_engine import engine  # noqa: F401
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix("the endpoint is a Unix socket")]
+
+IDLE = "sleep infinity"
+
+
+@pytest.mark.parametrize(
+    ("start_period_s", "exit_codes", "status"),
+    [
+        (0, {1: 1, 2: 1, 3: 1, 10: 1}, "starting"),
+        (0, {1: 0}, "healthy"),
+        (0, {10: 1, 20: 1}, "unhealthy"),
+        (0, {10: 1, 20: 0, 30: 1}, "healthy"),
+        (25, {10: 1, 20: 1, 30: 1}, "starting"),
+        (99, {10: 0, 20: 1, 30: 1}, "unhealthy"),
+    ],
+)
+def test_which_failed_probes_count(start_period_s, exit_codes, status):
+    health = Health(HealthCheck(["check"], interval_s=10, timeout_s=1, start_period_s=start_period_s, retries=2), 0)
+    for time_s, exit_code in exit_codes.items():
+        health.add(Probe(time_s, time_s, exit_code, ""))
+    assert health.status == status
+
+
+@pytest.mark.parametrize(("check", "status"), [("true", "healthy"), ("keytool", "unhealthy")])
+def test_a_health_check_needs_no_port_and_never_stops_its_container(endpoint, check, status):
+    container = endpoint.run(command=IDLE, healthcheck={"test": check, "interval": 10**7})
+    wait_until(lambda: endpoint.docker.containers.list(filters={"health": status}) == [container], status)
+
+
+@pytest.mark.parametrize("fields", [{"Env": 5}, {"HostConfig": "x"}, {"Healthcheck": [1]}, {"Labels": ["a"]}])
+def test_a_field_of_the_wrong_type_is_named(fields):
+    with pytest.raises(ApiError, match=f"{min(fields)} must be"):
+        container_spec(Fields({"Image": "apache/kafka", **fields}))
+
+
+def test_a_restart_policy_and_its_events(endpoint):
+    container = endpoint.run(command="false", restart_policy={"Name": "on-failure", "MaximumRetryCount": 2})
+    wait_until(lambda: endpoint.docker.containers.get(container.id[:6]).status == "exited", "the last exit")
+    container.remove()
+    events = endpoint.docker.events(1, int(time.time()) + 1, {"container": container.id}, decode=True)
+    assert [each["Action"] for each in events] == ["create", *["start", "die"] * 3, "destroy"]
+
+
+def test_a_stop_ends_the_restarts(endpoint):
+    container = endpoint.run(command="true", restart_policy={"Name": "always"})
+    container.stop()
+    container.reload()
+    assert container.status == "exited"
+
+
+def test_networks_and_links(endpoint):
+    with pytest.raises(errors.NotFound, match="network once not found"):
+        endpoint.run(network="once")
+    endpoint.docker.networks.create("once")
+    with pytest.raises(errors.APIError, match="already exists"):
+        endpoint.docker.networks.create("once")
+    endpoint.run("confluentinc/cp-zookeeper", name="keeper")
+    linked = endpoint.run(command=IDLE, links={"keeper": "zk"})
+    assert [linked.exec_run(f"nc -z {name} 2181").exit_code for name in ("zk", "other")] == [0, 1]
+
+
+@pytest.mark.parametrize(("keys", "exit_code"), [(b"tex\x7fa\r\x04", 0), (b"tex\r\x04", 1), (b"\x03", 130)])
+def test_a_terminal_edits_lines_and_interrupts(endpoint, keys, exit_code):
+    api = endpoint.docker.api
+    created = api.exec_create(endpoint.run(command=IDLE).id, "grep -q ^tea$", stdin=True, tty=True)
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(endpoint.address.removeprefix("unix://"))
+        connection.sendall(f"POST /exec/{created['Id']}/start HTTP/1.1\r\nHost: d\r\n\r\n".encode())
+        assert connection.recv(1000).startswith(b"HTTP/1.1 200")
+        connection.sendall(keys)
+        while connection.recv(1000):
+            pass
+    assert api.exec_inspect(created)["ExitCode"] == exit_code
+
+
+def test_errors_name_the_way_out(endpoint):
+    with pytest.raises(errors.APIError, match="--image someone/cp-kafka=kafka"):
+        endpoint.run("someone/cp-kafka:7")
+    with pytest.raises(errors.APIError, match="no interactive shell"):
+        endpoint.run(command=IDLE).exec_run("bash", stdin=True, tty=True)
+
+
+def test_a_command_that_leaves_services_running_is_told_of_the_socket():
+    with running() as own:
+        own.run(command=IDLE, labels={"com.docker.compose.service": "kafka"})
+        assert "--socket PATH" in own.end()
+
+
+def test_the_host_of_a_virtual_machine_is_replaced(monkeypatch):
+    monkeypatch.setenv("TESTCONTAINERS_HOST_OVERRIDE", "vm.invalid")
+    assert subprocess.check_output(command("--", "sh", "-c", "echo $TESTCONTAINERS_HOST_OVERRIDE")) == b"localhost\n"
+
+
+def test_the_engine_in_the_properties_is_used_only_if_its_ports_are_local(engine, tmp_path, monkeypatch):  # noqa: F811
+    monkeypatch.setattr("klamm.testcontainers.real_engine._SOCKETS", ())  # never this machine's engine
+    options = Options({}, None, None, {}, None, has_command=True, has_console=False, has_control=False)
+    (tmp_path / ".testcontainers.properties").write_text("docker.host=" + engine.url.replace(":", "\\:"))
+    assert asyncio.run(find_engine(options, {"HOME": str(tmp_path)}))[1] == ""
+    assert engine.requests == ["GET /_ping"]
+    far = {"DOCKER_HOST": engine.url, "TC_HOST": "vm.invalid"}
+    assert "its ports are on vm.invalid" in asyncio.run(find_engine(options, far))[1]
+
+
+def test_the_engines_events_and_volumes_are_included(engine):  # noqa: F811
+    with running(docker_host=engine.url) as own:
+        own.run(command=IDLE, volumes=["data:/data"]).remove(force=True)
+        events = own.docker.events(1, filters={"event": "destroy"}, decode=True)
+        assert [each.get("Action") or each["Id"] for each in events] == ["destroy", "any"]
+        own.docker.volumes.get("data").remove()
+        assert (own.docker.volumes.list(), "DELETE /volumes/data" in engine.requests) == ([], True)
