@@ -152,7 +152,7 @@ async def schema_registry(shell: Shell, words: list[str], streams: Streams) -> i
     listeners = given.get("LISTENERS", f"http://:{given.get('PORT', '8081')}")
     ports = [_listener_port(listener) for listener in listeners.split(",")]
     kafka = await _kafka_of(container, given)
-    store = kafka.files.root.with_name(f"{kafka.id}-{given.get('KAFKASTORE_TOPIC', '_schemas').encode().hex()[:99]}")
+    store = kafka.side_store() / given.get("KAFKASTORE_TOPIC", "_schemas").encode().hex()[:99]
     await start_registry(container, ports[0], store)
     level = next(filter(None, map(given.get, _LEVELS)), DEFAULT_LEVEL)
     await _set_default_level(container.ports.address("localhost", ports[0]), level, store.with_suffix(".level"))
@@ -175,11 +175,24 @@ async def _kafka_of(container: Container, given: Mapping[str, str]) -> Container
     if not addresses:
         raise Refused(f"{_REGISTRY}KAFKASTORE_BOOTSTRAP_SERVERS must name a Kafka container")
     for _ in range(int(_KAFKA_TIMEOUT_S / _POLL_S)):
-        for host, port in addresses:
-            if (peer := container.find(host)) is not None and int(port) in peer.open_ports:
-                return peer
+        # Take the first broker that runs, not the first that is ready, so that the next registry finds the same store.
+        running = [(peer, int(port)) for host, port in addresses if (peer := container.find(host)) is not None]
+        usable = [peer for peer, port in running if port in peer.open_ports or not peer.open_ports]
+        if usable and usable[0].open_ports and (broker := _broker_behind(usable[0])) is not None:
+            return broker
         await asyncio.sleep(_POLL_S)
-    raise Refused(f"the Schema Registry cannot reach {servers}: no container in its networks listens there")
+    raise Refused(f"the Schema Registry cannot reach {servers}: no broker in its networks is ready there")
+
+
+def _broker_behind(server: Container) -> Container | None:
+    """Return `server` if it is a broker, or the broker that uses it as its ZooKeeper. The broker must be ready."""
+    if server.nodes:
+        return server
+    for peer, _ in server.host.peers(server):
+        hosts = re.findall(r"(?:^|,)\s*([^:,/]+)", peer.zookeeper)
+        if peer.open_ports and server in map(peer.find, hosts):
+            return peer
+    return None
 
 
 async def _set_default_level(address: tuple[str, int], level: str, file: Path) -> None:

@@ -1,11 +1,13 @@
 """The health checks and setup commands of Compose files, and the start scripts of frameworks."""
 
 import json
+import socket
+import urllib.request
 
 import pytest
 
 from compat.harness.waiting import wait_until
-from tests.testcontainers.conftest import copy
+from tests.testcontainers.conftest import copy, port_of
 
 pytestmark = pytest.mark.slow
 
@@ -100,6 +102,46 @@ def test_the_checks_of_zookeeper_and_of_a_registry_with_two_listeners(endpoint):
     sh(zookeeper, "cub sr-ready localhost 2181 0", 1)
     sh(registry, "wget --no-verbose --tries=1 --spider http://localhost:8081/subjects/no/versions", 8)
     assert sh(registry, "curl -sf --max-time 30 -o /dev/null -w '%{http_code}' http://localhost:18081") == "200"
+
+
+@pytest.mark.parametrize(
+    ("volumes", "variable", "subjects"),
+    [
+        (["kept:/var/lib/kafka/data"], "BOOTSTRAP_SERVERS=absent:9092,kafka:9092", '["tea"]'),
+        (["older:/var/lib/kafka/data"], "CONNECTION_URL=zk:2181", '["tea"]'),
+        ([], "BOOTSTRAP_SERVERS=kafka:9092", "[]"),
+    ],
+)
+def test_schemas_last_as_long_as_the_brokers_data(endpoint, tmp_path, volumes, variable, subjects):
+    beside = {"network": endpoint.docker.networks.create(tmp_path.name).name}
+    variables = [f"SCHEMA_REGISTRY_KAFKASTORE_{variable}"]
+    for expected in ("[]", subjects):
+        zookeeper = endpoint.run("confluentinc/cp-zookeeper", name="zk", **beside)
+        broker = endpoint.run(name="kafka", environment=["KAFKA_ZOOKEEPER_CONNECT=zk:2181"], volumes=volumes, **beside)
+        registry = endpoint.run("confluentinc/cp-schema-registry", environment=variables, ports={8081: None}, **beside)
+        wait_for_log(registry, "Server started")
+        assert sh(registry, "curl localhost:8081/subjects") == expected
+        url = f"http://127.0.0.1:{port_of(registry, 8081)}/subjects/tea/versions"
+        body = json.dumps({"schema": '"int"'}).encode()
+        request = urllib.request.Request(url, body, {"Content-Type": "application/json"})
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30).close()
+        for container in (registry, broker, zookeeper):
+            container.remove(force=True)
+
+
+@pytest.mark.parametrize(
+    ("script", "is_closed"),
+    [("cub ensure KAFKA_A && head -1 | sh", False), ("cat > /f; sh /f", True), ("bash -s", True)],
+)
+def test_only_a_program_that_needs_all_input_waits_for_its_end(endpoint, script, is_closed):
+    container = endpoint.run(command="sleep infinity", environment=["KAFKA_A=1"])
+    stream = container.exec_run(["sh", "-c", script], stdin=True, socket=True).output
+    with stream, socket.fromfd(stream.fileno(), socket.AF_UNIX, socket.SOCK_STREAM) as connection:
+        connection.settimeout(60)
+        connection.sendall(b"echo $((6 * 7))\n")
+        if is_closed:
+            connection.shutdown(socket.SHUT_WR)
+        assert b"".join(iter(lambda: connection.recv(100), b"")).endswith(b"42\n")
 
 
 def test_redpandas_usual_command_line_checks_and_setup(endpoint):
