@@ -28,6 +28,7 @@ def _use_a_container(client: docker.DockerClient, number: int) -> None:
         port = free.getsockname()[1]
     network = client.networks.create(f"run-{number}")
     variables = {
+        "KAFKA_LISTENERS": "PLAINTEXT://:9092",
         "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://127.0.0.1:{port}",
         "KAFKA_CREATE_TOPICS": f"orders:{_PARTITIONS}:1",
     }
