@@ -37,7 +37,7 @@ async def take_control(
     """
     cluster = ControlledCluster(nodes, SystemClock(asyncio.get_running_loop()))
     cluster.on_rules, cluster.run_control = partial(_await_rules, nodes), _run_control
-    if has_controls:
+    if has_controls and cluster.brokers:  # a node that is only a controller has no clients to observe
         await start_observing(cluster)
         manage_request_log(cluster)
     if plan.spec.faults:

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable, Mapping, MutableMapping
+from collections.abc import Callable, Iterator, Mapping, MutableMapping
 from typing import Final
 
+from klamm.launch.listener_conflicts import lost_protection
 from klamm.launch.settings_sources import read_properties
 from klamm.log.dirs.meta_properties import FILE, InvalidMetaProperties, read
 from klamm.log.disk.disk import RealDisk
@@ -18,14 +19,17 @@ from klamm.server.config.sources import environment, profiles
 from klamm.server.config.sources.environment import container_path
 
 BITNAMI_CONFIG: Final = "/opt/bitnami/kafka/config"
+BITNAMI_MOUNTED: Final = "/bitnami/kafka/config"
 INIT_SCRIPTS: Final = "/docker-entrypoint-initdb.d"
 DATA_DIR: Final = "/var/lib/kafka/data"
 _SETTINGS_FILES: Final = (
     "/mnt/shared/config/server.properties",
-    "/bitnami/kafka/config/server.properties",
+    f"{BITNAMI_MOUNTED}/server.properties",
     f"{BITNAMI_CONFIG}/server.properties",
     "/etc/kafka/server.properties",
 )
+_OVERRIDDEN_FILES: Final = ("/mnt/shared/config/", "/opt/kafka/config/", "/etc/kafka/server.", "/etc/kafka/kraft/")
+"""The path prefixes of the settings files over which the start script of every real image prefers the variables."""
 _OTHER_DATA_DIRS: Final = {
     "/bitnami": "/bitnami/kafka/data",
     "/bitnami/kafka": "/bitnami/kafka/data",
@@ -37,18 +41,16 @@ _CLUSTER_ID: Final = "5L6g3nShT-eMCtK--X86sw"
 """The default id. As in apache/kafka, all containers have the same, so the nodes of a cluster need no CLUSTER_ID."""
 
 
-def link_mounted_files(environ: Mapping[str, str], is_excluded: Callable[[str], bool] = lambda path: False) -> None:
-    """Link the files in Bitnami's mounted directory into the one that settings refer to, as its image copies them.
-
-    `is_excluded` gets each link's path on this machine, and returns whether the link must not be created.
-    """
-    mounted = container_path(environ, environ.get("KAFKA_MOUNTED_CONF_DIR") or "/bitnami/kafka/config")
-    for folder, _, names in os.walk(mounted, followlinks=True):
-        target = os.path.join(container_path(environ, BITNAMI_CONFIG), os.path.relpath(folder, mounted))
-        for name in (name for name in names if not is_excluded(f"{target}/{name}")):
-            with contextlib.suppress(OSError):  # the name exists, or the file system is read-only
-                os.makedirs(target, exist_ok=True)
-                os.symlink(os.path.abspath(f"{folder}/{name}"), f"{target}/{name}")
+def bitnami_copies(environ: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Yield the source and the target of each mounted file that Bitnami's image copies to its settings directory."""
+    mounted = environ.get("KAFKA_MOUNTED_CONF_DIR") or BITNAMI_MOUNTED
+    real = container_path(environ, mounted)
+    for folder, _, names in os.walk(real, followlinks=True):
+        for name in names:
+            path = os.path.join(folder, name)
+            if os.path.isfile(path) and os.access(path, os.R_OK):
+                relative = os.path.relpath(path, real)
+                yield f"{mounted}/{relative}", f"{BITNAMI_CONFIG}/{relative}"
 
 
 def mounted_settings_file(environ: Mapping[str, str]) -> str | None:
@@ -63,17 +65,37 @@ def read_settings(file: str | None, environ: Mapping[str, str]) -> dict[str, str
     return {entry.name: entry.value for entry in entries} | {each.name: each.value for each in variables}
 
 
+def check_protection(
+    file: str | None, given: Mapping[str, str], used: Mapping[str, str], overrides: Mapping[str, str], *, is_named: bool
+) -> list[str]:
+    """Raise ValueError if a conflict between the file and the variables would make a secured listener plain.
+
+    `given` has all variables, and `used` those that the node gets. `is_named` says that the command names the file.
+    If the real images let variables override that file, this is what the user has asked for, so return a warning.
+    """
+    if file is None:
+        return []
+    sources = {file: read_settings(container_path(given, file), {}), "the variables": read_settings(None, given)}
+    conflict = lost_protection(sources, read_settings(file, used), overrides)
+    if conflict is None:
+        return []
+    if is_named or not file.startswith(_OVERRIDDEN_FILES):
+        raise ValueError(conflict)
+    return [conflict]
+
+
 def add_defaults(
     environ: MutableMapping[str, str],
     settings: Mapping[str, str],
     is_volume: Callable[[str], bool],
+    data_dir: str = DATA_DIR,
 ) -> list[str]:
     """Set the variables for a listener and a log directory if `settings` has none. Return the log directories."""
     if not settings.keys() & {"listeners", "advertised.listeners", "process.roles"}:
         environ["KAFKA_LISTENERS"] = "PLAINTEXT://:9092"
     directories = settings.get("log.dirs") or settings.get("log.dir")
     if not directories:
-        directories = next((path for volume, path in _OTHER_DATA_DIRS.items() if is_volume(volume)), DATA_DIR)
+        directories = next((path for volume, path in _OTHER_DATA_DIRS.items() if is_volume(volume)), data_dir)
         environ["KAFKA_LOG_DIRS"] = directories
     return [each.strip() for each in directories.split(",")]
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
+import errno
 import io
 import os
 import posixpath
 import re
+import shutil
 import tarfile
 from collections.abc import Callable
 from pathlib import Path
@@ -21,6 +24,14 @@ _PATHS: Final = re.compile(
     re.MULTILINE,
 )
 """The settings whose values are paths. Each alternative has a group for the text before the path, and one for it."""
+_IMAGE_FOLDERS: Final = (
+    "/tmp", "/home/appuser", "/root", "/usr/bin", "/usr/local/bin", "/etc/kafka/secrets", "/etc/kafka/docker",
+    "/etc/confluent/docker", "/etc/redpanda", "/opt/kafka/config", "/opt/bitnami/kafka/config", "/mnt/shared/config",
+    "/var/lib/kafka", "/var/log",
+)  # fmt: skip
+"""The folders of the images into which people copy files."""
+_ARCHIVE_BYTES_MAX: Final = 2 << 30
+_ARCHIVE_ENTRIES_MAX: Final = 100_000
 
 
 class Files:
@@ -33,18 +44,34 @@ class Files:
         """What a node's variables need in addition, so that it looks for the container's files in `root`."""
         self._mounts: dict[str, bool] = {}
         """Whether each mount is read-only, by its path."""
+        self.copies: dict[str, str] = {}
+        """The source of each file that the image's start script has copied, by the path of the copy."""
+        for folder in _IMAGE_FOLDERS:
+            self.real(folder).mkdir(parents=True, exist_ok=True)
 
     def real(self, path: str) -> Path:
         """Return where a file is on this machine."""
         return Path(container_path(self.variables, path))
 
     def mount(self, source: Path, target: str, *, is_read_only: bool) -> None:
+        """Make `source` appear at `target`. As with Docker, a missing source is created as a folder."""
         target = posixpath.normpath(target)
+        if target.endswith("/docker.sock"):  # none of the container's programs can use it
+            return
+        link = self.real(target)
+        if link == self.root:
+            raise Refused("nothing can be mounted at /")
         # A link inside another mount would be created in the user's own directory.
-        if self._mount_of(target) is not None or self.real(target).exists():
+        covers_mount = any(self.real(other).is_relative_to(link) for other in self._mounts)
+        if covers_mount or self.is_in_mount(target):
             raise Refused(f"the mount at {target} overlaps another mount, which klamm does not support")
-        self.real(target).parent.mkdir(parents=True, exist_ok=True)
-        self.real(target).symlink_to(source)
+        if source.name != "docker.sock":
+            with contextlib.suppress(OSError):  # it exists, or needs root. Then only a program that uses it fails
+                source.mkdir(parents=True)
+        if link.is_dir():
+            shutil.rmtree(link)
+        link.parent.mkdir(parents=True, exist_ok=True)
+        link.symlink_to(source)
         self._mounts[target] = is_read_only
 
     def with_real_paths(self, text: str, escape: Callable[[str], str] = str) -> str:
@@ -58,9 +85,8 @@ class Files:
 
         return _PATHS.sub(real, text)
 
-    def is_real_in_mount(self, real: str) -> bool:
-        """Return whether a path on this machine leads into one of the mounts."""
-        return self._mount_of(real.removeprefix(str(self.root))) is not None
+    def is_in_mount(self, path: str) -> bool:
+        return self._mount_of(path) is not None
 
     def is_mount(self, path: str) -> bool:
         return path in self._mounts
@@ -69,23 +95,51 @@ class Files:
         return next((mount for mount in self._mounts if self.real(path).is_relative_to(self.real(mount))), None)
 
     def writable(self, path: str) -> Path:
-        """Return where a file is on this machine, and create its folder. Raises OSError in a read-only mount."""
-        if self._mounts.get(self._mount_of(path) or ""):
-            raise PermissionError(0, "Read-only file system")
-        self.real(path).parent.mkdir(parents=True, exist_ok=True)
-        return self.real(path)
+        """Return where a file is on this machine, and create its folder. Raises OSError if it must not be written.
+
+        Every write goes through this method. With its links resolved, the path must stay inside the writable mount in
+        which it begins, or else inside the container's own folder.
+        """
+        mount = self._mount_of(path)
+        if mount is not None and self._mounts[mount]:
+            raise PermissionError(errno.EROFS, "Read-only file system")
+        real = self.real(path)
+        resolved = Path(os.path.realpath(real))
+        if not resolved.is_relative_to(os.path.realpath(self.real(mount or "/"))):
+            raise PermissionError(errno.EACCES, f"a link leads {path} out of {mount or 'the container'}")
+        if resolved.exists() and not (resolved.is_file() or resolved.is_dir()):
+            raise PermissionError(errno.EACCES, f"{path} is not a file or a directory")
+        real.parent.mkdir(parents=True, exist_ok=True)
+        return real
+
+    def writable_tree(self, folder: str) -> Path:
+        """Return `writable(folder)` for a program that may write anywhere below it, such as a broker."""
+        real = self.writable(folder)
+        visited = set()
+        for parent, folders, names in os.walk(real, followlinks=True):
+            resolved = os.path.realpath(parent)
+            if resolved in visited:
+                folders.clear()
+                continue
+            visited.add(resolved)
+            for name in [*folders, *names]:
+                entry = Path(parent, name)
+                if entry.is_symlink():
+                    self.writable(f"/{entry.relative_to(self.root)}")
+        return real
 
     def extract(self, folder: str, archive: bytes) -> None:
         """Unpack a tar archive. Modes and owners are dropped, because only klamm reads the files."""
         try:
             with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
-                for member in tar:
+                for member in _limited_members(tar):
                     path = f"{folder}/{member.name}"
                     if member.isdir():
                         if not self.real(path).is_dir():
                             self.writable(path).mkdir()
                     elif member.isfile() and (content := tar.extractfile(member)) is not None:
-                        self.writable(path).write_bytes(content.read())
+                        with self.writable(path).open("wb") as file:
+                            shutil.copyfileobj(content, file)
                     else:
                         raise Refused(f"{member.name} is not a file or a directory, so it cannot be copied")
         except (tarfile.TarError, EOFError) as error:
@@ -101,3 +155,16 @@ class Files:
         with tarfile.open(fileobj=packed, mode="w") as tar:
             tar.add(os.path.realpath(self.real(path)), self.real(path).name)
         return packed.getvalue()
+
+
+def _limited_members(tar: tarfile.TarFile) -> list[tarfile.TarInfo]:
+    """Return an archive's entries. Raises Refused if they are too much, as a small compressed archive can be."""
+    members = []
+    size = 0
+    for member in tar:
+        members.append(member)
+        size += max(member.size, 0)
+        if size > _ARCHIVE_BYTES_MAX or len(members) > _ARCHIVE_ENTRIES_MAX:
+            limits = f"{_ARCHIVE_BYTES_MAX >> 30} GiB or {_ARCHIVE_ENTRIES_MAX:,} entries"
+            raise Refused(f"the unpacked archive has more than {limits}: mount the files instead")
+    return members

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Mapping
 from itertools import pairwise
-from pathlib import Path
 from typing import Final
 
 from klamm.cli.kafka_tools import TOOLS
@@ -15,15 +13,13 @@ from klamm.kproto.uuids import uuid_text
 from klamm.launch import image
 from klamm.launch.plan import plan_cluster
 from klamm.launch.runner import START_ERRORS, error_text
-from klamm.launch.spec import ClusterSpec
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.broker_config import BrokerConfig, parse_overrides
 from klamm.server.config.listeners import ADVERTISED, PLAINTEXT
-from klamm.server.config.sources.environment import JAAS_FILE, setting_name, with_file_contents
-from klamm.server.config.values import Paths
 from klamm.testcontainers.container import KILLED, LOCAL_NAMES, Container
 from klamm.testcontainers.errors import Refused
-from klamm.testcontainers.files import Files
+from klamm.testcontainers.kafka_settings import GENERATED_FILE, plan_node
+from klamm.testcontainers.kafka_settings import TIMESTAMPS_BEFORE_KAFKA_4 as TIMESTAMPS_BEFORE_KAFKA_4
 from klamm.testcontainers.nodes import Node
 from klamm.testcontainers.shell.interpreter import Program, Shell, Streams
 from klamm.testcontainers.shell.utilities import forever
@@ -35,87 +31,12 @@ _OTHER_FORMAT_OPTIONS: Final = (
     "-S", "--add-scram", "-f", "--feature", "-r", "--release-version", "-I", "--initial-controllers", "-N",
     "--no-initial-controllers",
 )  # fmt: skip
-_STOCK_FILES: Final = tuple(
-    f"{folder}/{name}.properties"
-    for folder in ("/etc/kafka", "/opt/kafka/config", image.BITNAMI_CONFIG)
-    for name in ("kafka", "server", "kraft/server")
-)
-"""The settings files that come with the images. Here they are empty, unless a test has written them."""
-_GENERATED_FILE: Final = "/etc/kafka/kafka.properties"
-"""The file into which Confluent's images write their variables."""
-_REFUSED_VARIABLES: Final = re.compile("KLAMM_.*|(HOSTNAME|PORT|BROKER_ID|RACK)_COMMAND")
 _SET_BY_MODULES: Final = re.compile(r"zookeeper\.|rest\.bootstrap\.servers|confluent\.support\.metrics\.enable")
 """Settings without effect that are not worth a warning, because the modules of Testcontainers always set them."""
-_CONFLUENT_LOCAL: Final = {
-    "KAFKA_NODE_ID": "1",
-    "KAFKA_PROCESS_ROLES": "broker,controller",
-    "KAFKA_LISTENERS": "PLAINTEXT://localhost:29092,CONTROLLER://localhost:29093,PLAINTEXT_HOST://0.0.0.0:9092",
-    "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:29092,PLAINTEXT_HOST://localhost:9092",
-    "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT",
-    "KAFKA_INTER_BROKER_LISTENER_NAME": "PLAINTEXT",
-    "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
-    "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:29093",
-}
-"""The default variables of the image confluent-local."""
-_BEFORE_KAFKA_4: Final = re.compile(r"confluentinc/[\w-]+:[3-7]\.|/kafka(-native)?:[0-3]\b|wurstmeister/")
-TIMESTAMPS_BEFORE_KAFKA_4: Final = {"log.message.timestamp.after.max.ms": str(2**63 - 1)}
-"""Kafka 4 refuses a timestamp that is more than an hour ahead. Earlier releases and Redpanda accept it."""
 _MORE_LINES: Final = "[Controller id={0}] Ready to serve as the new controller with epoch 1\nKafka startTimeMs: {1}\n"
 """More lines of Kafka's log that tests wait for."""
 _BALANCING_LINE: Final = "Checking need to trigger auto leader balancing"
 """The line of Kafka's log that Rust's module waits for after it has changed the advertised listeners."""
-
-
-def _plan(shell: Shell, file: str | None, overrides: Mapping[str, str]) -> Node:
-    """Return a container's node, with this machine's paths in its settings. Raises one of `START_ERRORS`."""
-    container, files = shell.container, shell.container.files
-    for name in sorted(filter(_REFUSED_VARIABLES.fullmatch, shell.environ)):
-        raise Refused(f"klamm's containers do not support the variable {name}")
-    environ = with_file_contents(shell.environ | files.variables)
-    image.link_mounted_files(environ, files.is_real_in_mount)
-    is_generated = file in (None, _GENERATED_FILE)
-    if file is None or (file in _STOCK_FILES and not files.real(file).exists()):
-        file = _settings_file(files, environ)
-    if "/confluent-local" in container.spec.image:
-        # A default variable would override the file, and could replace a secured listener. The real image writes its
-        # defaults into one file, so overrides of that file only add to them.
-        given = {*image.read_settings(file, files.variables), *(() if is_generated else overrides)}
-        if given.isdisjoint([*map(setting_name, _CONFLUENT_LOCAL), "broker.id", "security.inter.broker.protocol"]):
-            environ = _CONFLUENT_LOCAL | environ
-    settings = image.read_settings(file, environ) | dict(overrides)
-    if settings.get("config.providers", "").strip():
-        raise Refused("config.providers is not supported, because it would read the files of this machine")
-    directories = image.add_defaults(environ, settings, files.is_mount)
-    if container.formatted_id:
-        environ["CLUSTER_ID"] = container.formatted_id
-    if warning := image.choose_cluster_id(environ, directories):
-        container.log(warning)
-    paths: dict[str, str] = {"log.dirs": Paths.of(*(str(files.writable(shell.path(each))) for each in directories))}
-    if directory := settings.get("metadata.log.dir", "").strip():
-        paths["metadata.log.dir"] = str(files.writable(shell.path(directory)))
-    for name, value in settings.items():
-        if (real := files.with_real_paths(f"{name}={value}").partition("=")[2]) != value:
-            paths[name] = real
-    if JAAS_FILE in paths and os.path.isfile(paths[JAAS_FILE]):
-        files.with_real_paths(Path(paths[JAAS_FILE]).read_text("latin-1"))  # refuses a keytab
-    environ["KAFKA_OPTS"] = files.with_real_paths(environ.get("KAFKA_OPTS", ""))
-    if "process.roles" not in settings:
-        _claim_zookeeper(container, settings.get("zookeeper.connect", ""))
-    config_file = None if file is None else str(files.real(file))
-    profile = image.default_profile(settings)
-    older = TIMESTAMPS_BEFORE_KAFKA_4 if _BEFORE_KAFKA_4.search(container.spec.image) else {}
-    added = {name: value for name, value in older.items() if name not in settings} | dict(overrides) | paths
-    return container.broker(ClusterSpec(profile=profile, config_file=config_file, settings=added), environ)
-
-
-def _settings_file(files: Files, environ: Mapping[str, str]) -> str | None:
-    """Return the one settings file that the test has put into the container, or None."""
-    written = [path for path in _STOCK_FILES if files.real(path).is_file() and files.real(path).stat().st_size]
-    paths = filter(None, [image.mounted_settings_file(environ), *written])
-    found = list({files.real(path).resolve(): path for path in paths}.values())
-    if len(found) > 1:
-        raise Refused(f"the broker can read only one settings file, not {' and '.join(found)}")
-    return found[0] if found else None
 
 
 def _claim_zookeeper(container: Container, address: str) -> None:
@@ -142,9 +63,14 @@ async def _serve(shell: Shell, file: str | None, overrides: Mapping[str, str], s
     if container.nodes:
         raise Refused("a container can start only one broker")
     try:
-        node = _plan(shell, file, overrides)
+        plan = plan_node(shell, file, overrides)
     except START_ERRORS as error:
         raise Refused(f"the broker did not start: {error_text(error)}") from None
+    for warning in plan.warnings:
+        container.warn(warning)
+    if "process.roles" not in plan.settings:
+        _claim_zookeeper(container, plan.settings.get("zookeeper.connect", ""))
+    node = container.broker(plan.spec, plan.environ)
     await container.start_node(node)
     config = config_of(node)
     for warning in config.warnings:
@@ -208,21 +134,36 @@ async def _storage(shell: Shell, words: list[str], streams: Streams) -> int:
     given = {word for word in words if word.startswith("-") and word != cluster_id}
     for option in sorted(given - {*_FORMAT_OPTIONS, *_OTHER_FORMAT_OPTIONS}):
         raise Refused(f"klamm's containers cannot run `kafka-storage` with {option[:30]}")
+    file = shell.path(values.get("-c") or values.get("--config") or GENERATED_FILE)
     if words[1:2] == ["format"] and cluster_id:
         container.formatted_id = container.formatted_id or cluster_id
-        if given.issubset(_FORMAT_OPTIONS):
+        is_standalone = not given.isdisjoint(("-s", "--standalone"))
+        founds_quorum = is_standalone and _expects_other_controllers(shell, file)
+        if given.issubset(_FORMAT_OPTIONS) and not founds_quorum:
             return 0
-    file = shell.path(values.get("-c") or values.get("--config") or _GENERATED_FILE)
     try:
-        node = _plan(shell, file, {})
+        plan = plan_node(shell, file, {})
     except START_ERRORS as error:
         raise Refused(f"kafka-storage: {error_text(error)}") from None
     if not container.files.real(file).exists():
         container.files.writable(file).touch()
-    paths = {f"KAFKA_{name.upper().replace('.', '_')}": str(value) for name, value in node.spec.settings.items()}
-    if status := await run_tool(shell, words, streams, {**container.files.variables, **paths}):
+    settings = {**plan.spec.settings, **container.host.options.overrides}
+    paths = {f"KAFKA_{name.upper().replace('.', '_')}": str(value) for name, value in settings.items()}
+    tool_shell = shell.child()
+    tool_shell.environ = plan.environ | {"KAFKA_OPTS": shell.environ.get("KAFKA_OPTS", "")}  # `run_tool` maps its paths
+    if status := await run_tool(tool_shell, words, streams, {**container.files.variables, **paths}):
         raise Refused(f"kafka-storage has failed with status {status}: see the container's log")
     return 0
+
+
+def _expects_other_controllers(shell: Shell, file: str) -> bool:
+    """Return whether the node has several bootstrap servers. Unless it is formatted, it then waits for their quorum."""
+    files = shell.container.files
+    try:
+        settings = image.read_settings(file if files.real(file).exists() else None, shell.environ | files.variables)
+    except START_ERRORS:
+        return False  # the node reports it when it starts
+    return "," in settings.get("controller.quorum.bootstrap.servers", "")
 
 
 async def _tool(shell: Shell, words: list[str], streams: Streams) -> int:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import logging
 import threading
 from collections.abc import Callable, Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
 from klamm.control.errors import ClusterError
+from klamm.kproto.errors import KafkaError
 from klamm.launch.plan import ClusterPlan, plan_cluster
 from klamm.launch.runner import NO_LIMIT_S
 from klamm.launch.spec import ClusterSpec
@@ -20,6 +22,14 @@ from klamm.system.port_map import PortMap
 from klamm.testcontainers.errors import Refused
 from klamm.testing.cluster_thread import ClusterThread
 
+if TYPE_CHECKING:
+    from klamm.control.node_context import NodeContext
+    from klamm.metadata.raft.voters import Voter
+
+INITIAL_CONTROLLERS: Final = "klamm initial controllers"
+"""The key in a node's variables for the voters of a new dynamic quorum."""
+_QUORUM_CHECK_S: Final = 0.1
+_COLLECTION_DELAY_S: Final = 1.0
 _FINDINGS: Final = ("causes", "observations", "errors", "other_errors", "warnings")
 """The parts of a report that make it worth printing."""
 _REPORT_TIMEOUT_S: Final = 2
@@ -35,6 +45,26 @@ class ContainerLogs(logging.Handler):
             write(f"{self.format(record)}\n".encode(errors="replace"))
         elif record.levelno >= logging.ERROR and logging.lastResort is not None:
             logging.lastResort.handle(record)
+
+
+class _Collector:
+    """Frees stopped nodes. They are reference cycles with large buffers, which Python would collect much later."""
+
+    def __init__(self) -> None:
+        self._is_scheduled = False
+
+    def schedule(self) -> None:
+        """Collect soon, when the container has dropped its node. Nodes that stop together share a collection."""
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            asyncio.get_running_loop().call_later(_COLLECTION_DELAY_S, self._collect)
+
+    def _collect(self) -> None:
+        self._is_scheduled = False
+        gc.collect()
+
+
+_COLLECTOR: Final = _Collector()
 
 
 class Node:
@@ -60,7 +90,12 @@ class Node:
 
         def plan() -> ClusterPlan:
             CURRENT.port_map, _WRITERS[threading.current_thread()] = ports, write_from_thread
-            return plan_cluster(self.spec, self.environ)
+            planned = plan_cluster(self.spec, self.environ)
+            (node,) = planned.nodes
+            voters = self.environ.get(INITIAL_CONTROLLERS)
+            if voters and not node.config().quorum_voters:
+                return planned._replace(nodes=[node._replace(initial_voters=voters)])
+            return planned
 
         def on_begin(cluster: ClusterThread) -> None:
             self.cluster = cluster
@@ -102,6 +137,9 @@ class Node:
         await asyncio.to_thread(self._has_thread.wait)
         if self.is_ready and self._resumed is None:
             await self._take_report()
+            if is_clean:
+                with contextlib.suppress(KafkaError):  # the node has failed
+                    await asyncio.to_thread(self.cluster.run_in_node, _leave_lost_quorum)
         self.is_ready = False
         if not is_clean:
             self.cluster.begin_kill()
@@ -109,13 +147,47 @@ class Node:
         with contextlib.suppress(Exception):  # `start` has already reported a failed startup
             await asyncio.to_thread(self.cluster.stop)
         await asyncio.gather(self._starting, return_exceptions=True)
+        _COLLECTOR.schedule()
 
     async def _take_report(self) -> None:
+        (status,) = self.cluster.nodes().values()
+        if not status.serving.is_broker:
+            return
+        try:
+            self.has_served = await asyncio.to_thread(self.cluster.run_in_node, _has_served)
+        except KafkaError:
+            self.has_served = True  # the node has failed, so it is unknown. Do not claim the opposite
         try:
             report = await asyncio.to_thread(self.cluster.control, "report", {"timeout": _REPORT_TIMEOUT_S})
         except ClusterError as error:
-            self.has_served = True  # it is unknown, so do not claim the opposite
             self.report = f"klamm could not build the report: {error}"
         else:
-            self.has_served = bool(report["text"])
             self.report = report["text"] if any(map(report.get, _FINDINGS)) else ""
+
+
+# -- on the node's thread --
+
+
+def _has_served(context: NodeContext) -> bool:
+    recorder = context.broker.listeners.recorder
+    return recorder is not None and recorder.connection_count > 0
+
+
+def _leave_lost_quorum(context: NodeContext) -> None:
+    """Keep a stopping broker from waiting for approval once a majority of the voters' containers has stopped."""
+    broker = context.broker
+    voters = broker.metadata.log.raft.history.voters.voters
+    running = [voter for voter in voters if voter.node_id == broker.config.node_id or _is_listening(voter)]
+    if voters and 2 * len(running) <= len(voters):
+        broker.controller.close()
+    else:
+        asyncio.get_running_loop().call_later(_QUORUM_CHECK_S, _leave_lost_quorum, context)
+
+
+def _is_listening(voter: Voter) -> bool:
+    assert CURRENT.port_map is not None
+    for endpoint in voter.endpoints:
+        with contextlib.suppress(OSError):
+            CURRENT.port_map.address(endpoint.host, endpoint.port)
+            return True
+    return False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Sequence
 
@@ -12,6 +13,9 @@ _USAGE = "USAGE: {} server.properties [--override property=value]*"
 
 def run(name: str, arguments: Sequence[str]) -> int:
     from klamm.cli.main import main
+    from klamm.launch.image import check_protection
+    from klamm.launch.runner import error_text
+    from klamm.server.config.broker_config import parse_overrides
 
     if arguments and arguments[0] == "-daemon":
         print(f"{name}: -daemon is not supported: start it in the background with &", file=sys.stderr)
@@ -22,6 +26,11 @@ def run(name: str, arguments: Sequence[str]) -> int:
     settings, *rest = arguments
     if any(word != "--override" for word in rest[::2]) or len(rest) % 2:
         print(_USAGE.format(name), file=sys.stderr)
+        return 1
+    try:
+        check_protection(settings, os.environ, os.environ, parse_overrides(rest[1::2]), is_named=True)
+    except (ValueError, OSError) as error:
+        print(f"klamm: {error_text(error)}", file=sys.stderr)
         return 1
     return main(["start", "--config", settings, *rest, "--as-kafka-server-start"])
 

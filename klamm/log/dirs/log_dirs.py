@@ -30,8 +30,7 @@ from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, FileInUse, LogDir, LogD
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
-from klamm.runtime.io_thread import InlineIo
-from klamm.runtime.io_thread import IoThread, halt_threads
+from klamm.runtime.io_thread import InlineIo, IoThread, halt_threads
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Lane, in_parts, run_to_completion
 from klamm.tuples import NamedTuple
