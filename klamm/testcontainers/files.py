@@ -46,6 +46,8 @@ class Files:
         """Whether each mount is read-only, by its path."""
         self.copies: dict[str, str] = {}
         """The source of each file that the image's start script has copied, by the path of the copy."""
+        self.configured: bytes | None = None
+        """What `kafka.properties` had when Confluent's `configure` ran. The real script replaces that content."""
         for folder in _IMAGE_FOLDERS:
             self.real(folder).mkdir(parents=True, exist_ok=True)
 

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from klamm.testcontainers import companions, kafka, redpanda, tools
+from klamm.testcontainers.kafka_settings import configure
 from klamm.testcontainers.shell.interpreter import Program, Shell, Streams
 from klamm.testcontainers.shell.utilities import UTILITIES, returning
 from klamm.tuples import NamedTuple
@@ -34,6 +35,7 @@ class Image(NamedTuple):
 
 async def _run(shell: Shell, words: list[str], streams: Streams) -> int:
     """Run the start script of Confluent's images. The modules append commands to its first step."""
+    await configure(shell, words, streams)  # a test may have replaced that step by appending to it
     script = ". " + " && ".join(f"{_CONFLUENT}/{name}" for name in (*_STEPS, "launch"))
     return await shell.run_process(lambda child: child.run_text(script, streams))
 
@@ -43,6 +45,7 @@ def _programs(launch: Program) -> dict[str, Program]:
     return {
         **UTILITIES,
         **steps,
+        f"{_CONFLUENT}/configure": configure,
         "cub": tools.run_tool,
         "ub": tools.run_tool,
         _RUN: _run,

@@ -19,7 +19,6 @@ from klamm.server.config.listeners import ADVERTISED, PLAINTEXT
 from klamm.testcontainers.container import KILLED, LOCAL_NAMES, Container
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.kafka_settings import GENERATED_FILE, plan_node
-from klamm.testcontainers.kafka_settings import TIMESTAMPS_BEFORE_KAFKA_4 as TIMESTAMPS_BEFORE_KAFKA_4
 from klamm.testcontainers.nodes import Node
 from klamm.testcontainers.shell.interpreter import Program, Shell, Streams
 from klamm.testcontainers.shell.utilities import forever

@@ -21,7 +21,7 @@ from klamm.testcontainers.container import Container
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.files import Files
 from klamm.testcontainers.nodes import INITIAL_CONTROLLERS
-from klamm.testcontainers.shell.interpreter import Shell
+from klamm.testcontainers.shell.interpreter import Shell, Streams
 from klamm.tuples import NamedTuple
 
 _STOCK_FILES: Final = tuple(
@@ -108,6 +108,18 @@ def plan_node(shell: Shell, named_file: str | None, overrides: Mapping[str, str]
     return Plan(spec, environ, settings, warnings)
 
 
+async def configure(shell: Shell, words: list[str], streams: Streams) -> int:
+    """Run the step of Confluent's images that turns the variables into settings."""
+    files = shell.container.files
+    files.configured = _generated(files)
+    return 0
+
+
+def _generated(files: Files) -> bytes:
+    file = files.real(GENERATED_FILE)
+    return file.read_bytes() if file.is_file() else b""
+
+
 def _variables(shell: Shell) -> dict[str, str]:
     for name in sorted(shell.environ):
         if _REFUSED_VARIABLES.fullmatch(name):
@@ -147,8 +159,9 @@ def _precedence(
     """Decide between a file and the variables. `settings` are those of the file and the command line."""
     if file is None or _OWN_IMAGE.search(image_name):
         return _Precedence.VARIABLES_FIRST
-    if file == GENERATED_FILE:  # the real file begins with the variables, and later lines win
-        return _Precedence.FILE_FIRST
+    if file == GENERATED_FILE:  # `configure` writes the variables into the real file, and only later lines win
+        has_later_lines = is_named if files.configured is None else files.configured != _generated(files)
+        return _Precedence.FILE_FIRST if has_later_lines else _Precedence.VARIABLES_FIRST
     is_bitnamis = file in files.copies or file == f"{image.BITNAMI_MOUNTED}/server.properties"
     if not is_named and not is_bitnamis:  # the other start scripts write the variables last
         return _Precedence.VARIABLES_FIRST
@@ -249,6 +262,8 @@ def _advertised_host_name(container: Container, settings: Mapping[str, str]) -> 
         is_published = any(port in (inner, *outer) for inner, outer in container.ports.published.items())
         if _listener_name(entry) in between_nodes or not is_published:
             named[index] = f"{match[1]}://{container.hostname}:{port}"
+        else:
+            container.ports.advertises_machine = True
     return {} if named == entries else {ADVERTISED: ",".join(named)}
 
 

@@ -8,6 +8,7 @@ import socket
 import threading
 from collections.abc import Callable, Mapping, Sequence
 
+from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.system.port_map import look_up
 from klamm.system.tcp import BACKLOG, bind_loopback
@@ -43,6 +44,8 @@ class Ports:
         self._unused: list[socket.socket] = []
         self.published: dict[int, list[int]] = {}
         """The ports on this machine, by the container's port. A stopped container remembers them."""
+        self.advertises_machine = False
+        """Whether the broker advertises this machine for a published port, where Kafka would name its container."""
         self.used: set[int] = set()
         """The container's ports on which a node or a service listens."""
 
@@ -75,6 +78,9 @@ class Ports:
         for host, ports in self._reachable().items():
             with ports._lock:
                 table |= {f"{host}:{port}": ports._sockets[port][0].getsockname()[1] for port in ports.used}
+            if ports.advertises_machine:
+                for number in ports.served_on_host():
+                    table |= {f"{name}:{number}": number for name in (*_HOST_NAMES, advertised_host("").lower())}
         of_all = self._host_ports()
         # The broker may send its own tools to the address that it advertises to tests.
         local = of_all if self._is_on_host else self.served_on_host()

@@ -33,7 +33,7 @@ from klamm.testcontainers import rpk
 from klamm.testcontainers.companions import add_listeners, start_registry
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.json_api import in_background, json_response
-from klamm.testcontainers.kafka import TIMESTAMPS_BEFORE_KAFKA_4
+from klamm.testcontainers.kafka_settings import TIMESTAMPS_BEFORE_KAFKA_4
 from klamm.testcontainers.nodes import Node
 from klamm.testcontainers.shell.interpreter import Shell, Streams
 from klamm.testcontainers.shell.utilities import forever
@@ -294,7 +294,7 @@ async def _start(shell: Shell, flags: list[str], streams: Streams) -> int:
         if _is_sensitive(name, properties.unread[name]):
             raise Refused(f"klamm does not support Redpanda's {name.removeprefix('redpanda.')}")
         container.warn(f"Redpanda's {name.removeprefix('redpanda.')} has no effect")
-    data = container.files.writable("/var/lib/redpanda/data")
+    data = container.files.writable_tree("/var/lib/redpanda/data")
     node = container.broker(ClusterSpec(data_dir=str(data / "kafka"), settings=settings, rest=rest_ports[0]), {})
     await asyncio.gather(
         container.start_node(node), start_registry(container, registry_ports[0], data / "schemas", registry_tls)

@@ -125,7 +125,7 @@ def _with_files(shell: Shell, words: list[str], folder: Path) -> list[str]:
         try:
             text = real(path).read_bytes().decode("latin-1")
         except OSError:
-            return str(real(path))  # the tool reports the error
+            return str(folder / "missing" / shell.path(path).lstrip("/"))  # the tool reports the error
         changed = files.with_real_paths(text, escape_value)
         (copy := folder / f"{len(result)}-{real(path).name}").write_bytes(changed.encode("latin-1", "replace"))
         return str(copy)

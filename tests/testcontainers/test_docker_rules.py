@@ -8,6 +8,7 @@ import time
 import pytest
 from docker import errors
 
+from compat.harness.ports import free_port
 from compat.harness.waiting import wait_until
 from klamm.testcontainers.docker_requests import Fields, HealthCheck, container_spec
 from klamm.testcontainers.engine_search import find_engine
@@ -127,3 +128,19 @@ def test_the_engines_events_and_volumes_are_included(engine):  # noqa: F811
         assert [each.get("Action") or each["Id"] for each in events] == ["destroy", "any"]
         own.docker.volumes.get("data").remove()
         assert (own.docker.volumes.list(), "DELETE /volumes/data" in engine.requests) == ([], True)
+
+
+def test_a_setup_container_reaches_a_published_listener_without_a_host(endpoint):
+    network = endpoint.docker.networks.create("setup").name
+    port = free_port()
+    variables = dict.fromkeys(("KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS"), f"PLAINTEXT://:{port}")
+    endpoint.run(name="kafka", network=network, environment=variables, ports={port: port})
+    script = f"echo tea | kafka-console-producer --bootstrap-server kafka:{port} --topic orders"
+    assert endpoint.run(command=IDLE, network=network).exec_run(["sh", "-c", script]).exit_code == 0
+
+
+def test_variables_win_over_a_file_that_confluents_image_would_replace(endpoint):
+    files = {"/etc/kafka/kafka.properties": "num.partitions=3"}
+    container = endpoint.run("confluentinc/cp-kafka", files, environment={"KAFKA_NUM_PARTITIONS": "5"})
+    tool = "kafka-configs --bootstrap-server localhost:9092 --describe --all --entity-type brokers --entity-name 1"
+    assert b"num.partitions=5" in container.exec_run(tool).output.split()
