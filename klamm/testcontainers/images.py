@@ -40,6 +40,11 @@ async def _run(shell: Shell, words: list[str], streams: Streams) -> int:
     return await shell.run_process(lambda child: child.run_text(script, streams))
 
 
+async def _configure_and_launch(shell: Shell, words: list[str], streams: Streams) -> int:
+    await configure(shell, words, streams)
+    return await kafka.launch(shell, words, streams)
+
+
 def _programs(launch: Program) -> dict[str, Program]:
     steps = {f"{_CONFLUENT}/{name}": returning(0) for name in _STEPS}
     return {
@@ -56,7 +61,7 @@ def _programs(launch: Program) -> dict[str, Program]:
 _KAFKA_PROGRAMS: Final = {
     **_programs(kafka.launch),
     **kafka.TOOL_PROGRAMS,
-    **dict.fromkeys(_OTHER_STARTS, kafka.launch),
+    **dict.fromkeys(_OTHER_STARTS, _configure_and_launch),
     **dict.fromkeys(_ENTRY_POINTS, UTILITIES["exec"]),
     "kafka-metadata-shell": tools.metadata_shell,
     "zookeeper-server-start": companions.zookeeper,

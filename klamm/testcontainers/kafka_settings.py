@@ -160,7 +160,7 @@ def _precedence(
     if file is None or _OWN_IMAGE.search(image_name):
         return _Precedence.VARIABLES_FIRST
     if file == GENERATED_FILE:  # `configure` writes the variables into the real file, and only later lines win
-        has_later_lines = is_named if files.configured is None else files.configured != _generated(files)
+        has_later_lines = files.configured != _generated(files)
         return _Precedence.FILE_FIRST if has_later_lines else _Precedence.VARIABLES_FIRST
     is_bitnamis = file in files.copies or file == f"{image.BITNAMI_MOUNTED}/server.properties"
     if not is_named and not is_bitnamis:  # the other start scripts write the variables last

@@ -8,7 +8,6 @@ import socket
 import threading
 from collections.abc import Callable, Mapping, Sequence
 
-from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.system.port_map import look_up
 from klamm.system.tcp import BACKLOG, bind_loopback
@@ -80,7 +79,7 @@ class Ports:
                 table |= {f"{host}:{port}": ports._sockets[port][0].getsockname()[1] for port in ports.used}
             if ports.advertises_machine:
                 for number in ports.served_on_host():
-                    table |= {f"{name}:{number}": number for name in (*_HOST_NAMES, advertised_host("").lower())}
+                    table |= {f"{name}:{number}": number for name in _HOST_NAMES}
         of_all = self._host_ports()
         # The broker may send its own tools to the address that it advertises to tests.
         local = of_all if self._is_on_host else self.served_on_host()
