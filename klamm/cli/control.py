@@ -93,6 +93,8 @@ def run(args: argparse.Namespace) -> int:
         return 0
     if result.get("saw") is not None:
         print(json.dumps(result["saw"]))
+    if status == 401:
+        return report(f"{result['error']}: pass their login with --command-config")
     return report(result["error"], 2 if status == BAD_ARGUMENT else 1)
 
 

@@ -28,9 +28,10 @@ def lost_protection(
     """
     served = {**merged, **overrides}
     addresses = served.get(LISTENERS) or served.get(ADVERTISED) or "PLAINTEXT://:9092"
-    plain = [each for each in _listeners(served, addresses) if each.protocol == PLAINTEXT]
+    binds_advertised = not served.get(LISTENERS)
+    plain = [each for each in _listeners(served, addresses, binds_advertised=True) if each.protocol == PLAINTEXT]
     for source, settings in sources.items():
-        for wanted in _listeners({**settings, **overrides}, addresses):
+        for wanted in _listeners({**settings, **overrides}, addresses, binds_advertised=binds_advertised):
             if wanted.protocol in PROTECTED and any(each.replaces(wanted) for each in plain):
                 return (
                     f"the listener {wanted.name} has the protocol {wanted.protocol} in {source}, but other settings "
@@ -39,10 +40,13 @@ def lost_protection(
     return None
 
 
-def _listeners(settings: Mapping[str, str], default: str) -> list[_Listener]:
+def _listeners(settings: Mapping[str, str], default: str, *, binds_advertised: bool) -> list[_Listener]:
+    """List the listeners. The port is 0 for one that is only advertised, because it may be bound to any other."""
+    has_ports = binds_advertised or bool(settings.get(LISTENERS))
     protocols = split_protocol_map(settings.get(PROTOCOL_MAP, ""))
     listeners = []
     for entry in split_list(settings.get(LISTENERS) or settings.get(ADVERTISED) or default):
         name = entry.partition("://")[0].upper()
-        listeners.append(_Listener(name, entry.rpartition(":")[2], protocols.get(name, name)))
+        port = entry.rpartition(":")[2] if has_ports else "0"
+        listeners.append(_Listener(name, port, protocols.get(name, name)))
     return listeners

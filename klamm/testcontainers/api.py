@@ -18,7 +18,7 @@ from klamm.testcontainers.images import IMAGES
 from klamm.testcontainers.inventory import Inventory
 from klamm.testcontainers.json_api import is_set, json_response, plain_path
 from klamm.testcontainers.real_containers import RealContainers
-from klamm.testcontainers.real_engine import RealEngine
+from klamm.testcontainers.real_engine import IDENTITY, IDENTITY_QUERY, RealEngine
 
 _PING_HEADERS: Final = (("Api-Version", descriptions.API_VERSION), ("Ostype", "linux"))
 _BUILD_PATHS: Final = ("build", "session", "grpc")
@@ -52,6 +52,8 @@ class Api:
     async def _own(self, request: Request, path: str) -> Response | None:
         """Serve a request, or return None if it is for the real engine."""
         group, _, rest = path.partition("/")
+        if request.query == IDENTITY_QUERY:
+            return Response(200, IDENTITY, TEXT)
         match group:
             case "containers":
                 return await self._for_containers(request, rest)
@@ -89,7 +91,7 @@ class Api:
 
     def _engine_for(self, image: str) -> RealEngine:
         if match := _LIKE_A_BROKER.fullmatch(image):
-            advice = f" If it is a copy of a usual image, pass `--image {match[1]}={match[2]}` to klamm."
+            advice = f" If it is a mirror of an image that klamm knows, pass `--image {match[1]}={match[2]}` to klamm."
             return self._require_engine(image, advice)
         return self._require_engine(image, _OTHER_SERVICES)
 

@@ -20,6 +20,7 @@ from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.nodes import Node
+from klamm.testcontainers.schema_stores import directory_id
 from klamm.testcontainers.shell.arguments import only
 from klamm.testcontainers.shell.interpreter import Shell, Streams
 from klamm.testcontainers.shell.utilities import forever
@@ -28,12 +29,13 @@ _REGISTRY: Final = "SCHEMA_REGISTRY_"
 _LEVELS: Final = ("SCHEMA_COMPATIBILITY_LEVEL", "AVRO_COMPATIBILITY_LEVEL")
 _HONOURED: Final = ("LISTENERS", "PORT", "HOST_NAME", "KAFKASTORE_BOOTSTRAP_SERVERS", "KAFKASTORE_TOPIC", *_LEVELS)
 _HARMLESS: Final = re.compile(
-    r"KAFKASTORE_.*|LOG4J_.*|.*_OPTS|JMX_.*|DEBUG|CUB_.*|ACCESS_CONTROL_.*|URL|"
+    r"KAFKASTORE_.*|LOG4J_.*|.*_OPTS|JMX_.*|DEBUG|CUB_.*|ACCESS_CONTROL_.*|URL|CONFLUENT_SUPPORT_.*|"
     r"(SCHEMA_REGISTRY_)?(GROUP_ID|INTER_INSTANCE_PROTOCOL)|(LEADER|MASTER)_ELIGIBILITY"
 )
 """The registry's variables that can be ignored with a warning. Others may be about security or validation."""
 _KAFKA_TIMEOUT_S: Final = 40
 """How long a registry waits for its Kafka container. Confluent's image has the same limit."""
+_OWNER_POLL_S: Final = 0.5
 _POLL_S: Final = 0.02
 _ZOOKEEPER_STATUS: Final = b"Zookeeper version: klamm\nMode: standalone\n"
 _ZOOKEEPER_RESPONSES: Final = {b"ruok": b"imok", b"srvr": _ZOOKEEPER_STATUS, b"stat": _ZOOKEEPER_STATUS}
@@ -151,8 +153,8 @@ async def schema_registry(shell: Shell, words: list[str], streams: Streams) -> i
         container.warn(f"{_REGISTRY}{name} has no effect")
     listeners = given.get("LISTENERS", f"http://:{given.get('PORT', '8081')}")
     ports = [_listener_port(listener) for listener in listeners.split(",")]
-    kafka = await _kafka_of(container, given)
-    store = kafka.side_store() / given.get("KAFKASTORE_TOPIC", "_schemas").encode().hex()[:99]
+    servers = given.get("KAFKASTORE_BOOTSTRAP_SERVERS") or given.get("KAFKASTORE_CONNECTION_URL", "")
+    store = await _open_store(container, servers) / given.get("KAFKASTORE_TOPIC", "_schemas").encode().hex()[:99]
     await start_registry(container, ports[0], store)
     level = next(filter(None, map(given.get, _LEVELS)), DEFAULT_LEVEL)
     await _set_default_level(container.ports.address("localhost", ports[0]), level, store.with_suffix(".level"))
@@ -168,20 +170,44 @@ def _listener_port(listener: str) -> int:
     return _port(f"the port in {_REGISTRY}LISTENERS", match[1])
 
 
-async def _kafka_of(container: Container, given: Mapping[str, str]) -> Container:
-    """Wait for the container in which a registry is told to store its schemas."""
-    servers = given.get("KAFKASTORE_BOOTSTRAP_SERVERS") or given.get("KAFKASTORE_CONNECTION_URL", "")
-    addresses = re.findall(r"([^\s/:,]+):([0-9]+)", servers)
+async def _open_store(container: Container, servers: str) -> Path:
+    """Wait for a broker in which a registry is told to store its schemas, and return the folder for them."""
+    addresses = [(host, int(port)) for host, port in re.findall(r"([^\s/:,]+):([0-9]+)", servers)]
     if not addresses:
         raise Refused(f"{_REGISTRY}KAFKASTORE_BOOTSTRAP_SERVERS must name a Kafka container")
     for _ in range(int(_KAFKA_TIMEOUT_S / _POLL_S)):
-        # Take the first broker that runs, not the first that is ready, so that the next registry finds the same store.
-        running = [(peer, int(port)) for host, port in addresses if (peer := container.find(host)) is not None]
-        usable = [peer for peer, port in running if port in peer.open_ports or not peer.open_ports]
-        if usable and usable[0].open_ports and (broker := _broker_behind(usable[0])) is not None:
-            return broker
+        if log_dirs := _log_dirs(container, addresses):
+            break
         await asyncio.sleep(_POLL_S)
-    raise Refused(f"the Schema Registry cannot reach {servers}: no broker in its networks is ready there")
+    else:
+        raise Refused(f"the Schema Registry cannot reach {servers}: no broker in its networks is ready there")
+    stores = container.host.schema_stores
+    store = container.resources.enter_context(stores.using(log_dirs))
+    if container.host.options.socket is None and any(map(stores.is_users_folder, log_dirs.values())):
+        container.warn("the broker's records outlast this command, but the schemas do not. To keep them, pass --socket")
+
+    async def add_later_brokers() -> None:
+        while True:
+            await asyncio.sleep(_OWNER_POLL_S)
+            stores.add_owners(store, _log_dirs(container, addresses))
+
+    container.background(add_later_brokers())
+    return store
+
+
+def _log_dirs(container: Container, addresses: list[tuple[str, int]]) -> dict[str, Path]:
+    """Return the first log directory of each ready broker at the addresses, by its id."""
+    log_dirs = {}
+    for host, port in addresses:
+        server = container.find(host)
+        if server is None or port not in server.open_ports:
+            continue
+        broker = _broker_behind(server)
+        if broker is not None and broker.nodes and broker.nodes[0].is_ready:
+            log_dir = broker.nodes[0].log_dir
+            if found_id := directory_id(log_dir):
+                log_dirs[found_id] = log_dir
+    return log_dirs
 
 
 def _broker_behind(server: Container) -> Container | None:

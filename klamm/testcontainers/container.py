@@ -23,6 +23,7 @@ from klamm.testcontainers.nodes import Node
 from klamm.testcontainers.options import Options
 from klamm.testcontainers.output import STDERR, STDOUT, Output, now_s
 from klamm.testcontainers.ports import Ports
+from klamm.testcontainers.schema_stores import SchemaStores
 from klamm.testcontainers.volumes import Volume
 from klamm.tuples import NamedTuple
 
@@ -44,6 +45,7 @@ class Host(Protocol):
 
     options: Options
     events: Events
+    schema_stores: SchemaStores
 
     def host_ports(self) -> list[int]:
         """Return the ports on this machine that lead to a service in any of klamm's containers."""
@@ -157,16 +159,6 @@ class Container:
         return next((peer for peer, _ in [(self, ()), *self.host.peers(self)] if peer.ports is ports), None)
 
     # -- for the container's programs --
-
-    def side_store(self) -> Path:
-        """Return a folder outside the container's files. If its broker's data is in a volume, it lasts as long."""
-        owner = self.folder
-        for volume in self.volumes.values():
-            if any(volume.data.rglob("meta.properties")):
-                owner = volume.folder
-                break
-        (owner / "side").mkdir(exist_ok=True)
-        return owner / "side"
 
     def log(self, text: str) -> None:
         self.output.write(STDOUT, f"{text}\n".encode())

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
+from collections.abc import Callable
+from pathlib import Path, PurePosixPath
 from typing import Final
 
+from klamm.launch.image import DATA_DIR
 from klamm.testcontainers.broker_tools import tool_ports
 from klamm.testcontainers.container import Container
-from klamm.testcontainers.docker_requests import ContainerSpec
+from klamm.testcontainers.docker_requests import ContainerSpec, Mount
 from klamm.testcontainers.errors import ApiError, Refused
 from klamm.testcontainers.images import IMAGES, Image
 from klamm.testcontainers.options import Options
-from klamm.testcontainers.volumes import Volumes
+from klamm.testcontainers.volumes import Volume
 
 _REFUSED_OPTIONS: Final = ("VolumesFrom", "NetworkDisabled")
 _HONOURED_OPTIONS: Final = (
@@ -59,7 +61,20 @@ def _is_given(value: object) -> bool:
     return bool(value) and value not in ("no", -1)
 
 
-def mount(container: Container, volumes: Volumes) -> None:
+def image_volumes(name: str) -> list[str]:
+    """Return where an image has an anonymous volume for its records. Compose passes it on to a recreated container."""
+    return [DATA_DIR] if re.search(r"(cp-kafka|cp-server|confluent-local)(:|@|$)", name) else []
+
+
+def with_image_volumes(spec: ContainerSpec, volume_name: str) -> ContainerSpec:
+    targets = [PurePosixPath(each.target) for each in spec.mounts]
+    for path in map(PurePosixPath, image_volumes(spec.image)):
+        if not any(path.is_relative_to(each) or each.is_relative_to(path) for each in targets):
+            spec = spec._replace(mounts=[*spec.mounts, Mount(volume_name, str(path), is_read_only=False)])
+    return spec
+
+
+def mount(container: Container, volume_of: Callable[[str], Volume]) -> None:
     """Add the container's mounts, and create its missing volumes."""
     for each in sorted(container.spec.mounts, key=lambda each: each.target):
         if not each.target.strip("/") or not each.source or "\0" in each.source + each.target:
@@ -67,9 +82,11 @@ def mount(container: Container, volumes: Volumes) -> None:
         source = Path(each.source)
         try:
             if each.is_volume:
-                container.volumes[each.source] = volumes.create(each.source, {})
+                container.volumes[each.source] = volume_of(each.source)
                 source = container.volumes[each.source].data
-            container.files.mount(source, each.target, is_read_only=each.is_read_only)
+            container.files.mount(
+                source, each.target, is_read_only=each.is_read_only, creates_source=each.creates_source
+            )
         except OSError as error:
             raise Refused(f"cannot mount {each.source} at {each.target}: {error.strerror}") from None
 

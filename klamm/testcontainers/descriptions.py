@@ -11,7 +11,7 @@ from typing import Final
 from klamm import __version__
 from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.testcontainers.container import EXITED, PAUSED, RESTARTING, Container
-from klamm.testcontainers.creation import command_of
+from klamm.testcontainers.creation import command_of, image_volumes
 from klamm.testcontainers.health import Health, HealthStatus
 from klamm.testcontainers.images import Image
 from klamm.testcontainers.networks import Network
@@ -49,6 +49,7 @@ def image_details(name: str, image: Image) -> dict[str, object]:
         "Env": [],
         "Labels": {},
         "Cmd": image.command,
+        "Volumes": {path: {} for path in image_volumes(name)},
         "ExposedPorts": {f"{each}/tcp": {} for each in image.ports},
     }
     return {

@@ -64,6 +64,7 @@ class Mount(NamedTuple):
     """An absolute path on this machine, or the name of a volume."""
     target: str
     is_read_only: bool
+    creates_source: bool = True
 
     @property
     def is_volume(self) -> bool:
@@ -171,7 +172,8 @@ def _mounts(host: Fields) -> Iterator[Mount]:
             yield Mount(source, target, "ro" in flags.split(","))
     for each in host.children("Mounts"):
         if each.get("Source", str):
-            yield Mount(each.get("Source", str), each.get("Target", str), each.get("ReadOnly", bool))
+            creates_source = each.child("BindOptions").get("CreateMountpoint", bool)
+            yield Mount(each.get("Source", str), each.get("Target", str), each.get("ReadOnly", bool), creates_source)
 
 
 def _health_check(given: Fields) -> HealthCheck | None:

@@ -24,6 +24,8 @@ async def find_engine(options: Options, environ: Mapping[str, str]) -> tuple[Rea
         problem = await engine.problem(environ) or _port_problem(address, environ)
         if not problem:
             return engine, ""
+        if engine.is_klamm and address == environ.get("DOCKER_HOST"):  # the user's shell is set up for `--socket`
+            return await find_engine(options, {**environ, "DOCKER_HOST": ""})
     return None, problem
 
 

@@ -55,8 +55,8 @@ class Files:
         """Return where a file is on this machine."""
         return Path(container_path(self.variables, path))
 
-    def mount(self, source: Path, target: str, *, is_read_only: bool) -> None:
-        """Make `source` appear at `target`. As with Docker, a missing source is created as a folder."""
+    def mount(self, source: Path, target: str, *, is_read_only: bool, creates_source: bool = True) -> None:
+        """Make `source` appear at `target`. With `creates_source`, a missing source is created as a folder."""
         target = posixpath.normpath(target)
         if target.endswith("/docker.sock"):  # none of the container's programs can use it
             return
@@ -67,7 +67,7 @@ class Files:
         covers_mount = any(self.real(other).is_relative_to(link) for other in self._mounts)
         if covers_mount or self.is_in_mount(target):
             raise Refused(f"the mount at {target} overlaps another mount, which klamm does not support")
-        if source.name != "docker.sock":
+        if creates_source and source.name != "docker.sock":
             with contextlib.suppress(OSError):  # it exists, or needs root. Then only a program that uses it fails
                 source.mkdir(parents=True)
         if link.is_dir():

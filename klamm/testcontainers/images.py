@@ -63,6 +63,7 @@ _KAFKA_PROGRAMS: Final = {
     **kafka.TOOL_PROGRAMS,
     **dict.fromkeys(_OTHER_STARTS, _configure_and_launch),
     **dict.fromkeys(_ENTRY_POINTS, UTILITIES["exec"]),
+    "zookeeper-shell": companions.zookeeper_shell,
     "kafka-metadata-shell": tools.metadata_shell,
     "zookeeper-server-start": companions.zookeeper,
 }

@@ -23,7 +23,8 @@ from klamm.testcontainers.messages import COMPOSE_SERVICE, Messages
 from klamm.testcontainers.networks import DEFAULT_NETWORKS, Networks
 from klamm.testcontainers.options import Options
 from klamm.testcontainers.real_engine import RealEngine
-from klamm.testcontainers.volumes import Volume, Volumes
+from klamm.testcontainers.schema_stores import SchemaStores
+from klamm.testcontainers.volumes import ANONYMOUS, Volume, Volumes
 
 _ADDRESSES: Final = [f"192.0.2.{number}" for number in range(2, 255)]
 """The containers' addresses. They are reserved for documentation, so that they lead nowhere else."""
@@ -40,6 +41,7 @@ class Inventory:
         self.containers: dict[str, Container] = {}
         self.networks = Networks(engine)
         self.volumes = Volumes(volumes, scratch)
+        self.schema_stores = SchemaStores(volumes.parent)
         self.events = Events(engine)
         self.messages = Messages(has_command=options.has_command)
         self._cleaners: set[Cleaner] = set()
@@ -147,9 +149,11 @@ class Inventory:
         self.require_free_name(name)
         container_id = new_id()
         name = name or f"klamm-{container_id[:_SHORT_ID]}"
+        if COMPOSE_SERVICE in spec.labels:
+            spec = creation.with_image_volumes(spec, ANONYMOUS + container_id)
         container = Container(self, (container_id, name, self._free_address()), spec, self._scratch / container_id)
         try:
-            creation.mount(container, self.volumes)
+            creation.mount(container, self._volume)
         except ApiError:
             shutil.rmtree(container.folder, ignore_errors=True)
             raise
@@ -160,6 +164,11 @@ class Inventory:
         self.containers[container_id] = container
         container.announce("create")
         return container
+
+    def _volume(self, name: str) -> Volume:
+        """Return a volume to mount. A new one gets the labels of the real engine's, so that Ryuk removes both."""
+        labels = {} if self.engine is None else self.engine.created.get(f"/volumes/{name}", {})
+        return self.volumes.create(name, labels)
 
     def _free_address(self) -> str:
         """Prefer an unused address to that of an exited container, which may start again."""
@@ -181,7 +190,15 @@ class Inventory:
         container.is_removed = True
         container.output.end()
         shutil.rmtree(container.folder, ignore_errors=True)
+        for volume in container.volumes.values():
+            if volume.name.startswith(ANONYMOUS) and not self.users_of(volume):
+                self.volumes.remove(volume)
+        self.schema_stores.remove_orphans()
         container.announce("destroy")
+
+    def remove_volume(self, volume: Volume) -> None:
+        self.volumes.remove(volume)
+        self.schema_stores.remove_orphans()
 
     # -- cleaning up --
 
@@ -197,7 +214,7 @@ class Inventory:
                 await self.engine.remove_created(cleaner.covers)
             for volume in self.volumes.all():
                 if cleaner.covers(volume.labels) and not self.users_of(volume):
-                    self.volumes.remove(volume)
+                    self.remove_volume(volume)
         except ApiError as error:
             self.messages.say(f"cannot clean up after the tests: {error}")
 

@@ -30,7 +30,9 @@ _OTHER_FORMAT_OPTIONS: Final = (
     "-S", "--add-scram", "-f", "--feature", "-r", "--release-version", "-I", "--initial-controllers", "-N",
     "--no-initial-controllers",
 )  # fmt: skip
-_SET_BY_MODULES: Final = re.compile(r"zookeeper\.|rest\.bootstrap\.servers|confluent\.support\.metrics\.enable")
+_SET_BY_MODULES: Final = re.compile(
+    r"zookeeper\.|unstable\.api\.|rest\.bootstrap\.servers|confluent\.support\.metrics\.enable"
+)
 """Settings without effect that are not worth a warning, because the modules of Testcontainers always set them."""
 _MORE_LINES: Final = "[Controller id={0}] Ready to serve as the new controller with epoch 1\nKafka startTimeMs: {1}\n"
 """More lines of Kafka's log that tests wait for."""

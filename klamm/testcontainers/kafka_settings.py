@@ -79,6 +79,8 @@ def plan_node(shell: Shell, named_file: str | None, overrides: Mapping[str, str]
 
     is_named = file == named_file
     precedence = _precedence(files, image_name, file, {**in_file, **overrides}, is_named=is_named)
+    if _was_formatted_by_variables(container, given, in_file):
+        precedence = _Precedence.VARIABLES_FIRST
     unused = _unused_variables(files, given, in_file, precedence)
     environ = _without(given, unused)
     warnings = image.check_protection(file, given, environ, overrides, is_named=is_named)
@@ -111,7 +113,8 @@ def plan_node(shell: Shell, named_file: str | None, overrides: Mapping[str, str]
 async def configure(shell: Shell, words: list[str], streams: Streams) -> int:
     """Run the step of Confluent's images that turns the variables into settings."""
     files = shell.container.files
-    files.configured = _generated(files)
+    if files.configured is None:  # after a restart, the file still has the lines that the script adds next
+        files.configured = _generated(files)
     return 0
 
 
@@ -182,13 +185,32 @@ def _unused_variables(
     unused = []
     for each in environment.settings_from(environ):
         has_lost = precedence is _Precedence.ONLY_FILE or each.name in in_file
-        if has_lost and each.variable not in _NOT_SETTINGS and not _leads_to_data(files, each):
+        if has_lost and each.variable not in _NOT_SETTINGS and not _protects_data(files, each):
             unused.append(each)
     return unused
 
 
-def _leads_to_data(files: Files, variable: Variable) -> bool:
-    """Return whether a variable names a formatted directory. klamm 0.3 stored its data there, whatever a file said."""
+def _was_formatted_by_variables(container: Container, given: Mapping[str, str], in_file: Mapping[str, str]) -> bool:
+    """Return whether the data has the variables' node id and not the file's. In klamm 0.3, variables always won."""
+    files = container.files
+    in_variables = image.read_settings(None, given)
+    node_id = _node_id(in_variables)
+    if not node_id or node_id == (_node_id(in_file) or "1"):
+        return False
+    default = _data_directory(files, container.spec.image)
+    directories = image.add_defaults({}, {**in_file, **in_variables}, files.is_mount, default)
+    meta = f"{directories[0]}/{meta_properties.FILE}"
+    return files.real(meta).exists() and _node_id(image.read_settings(meta, files.variables)) == node_id
+
+
+def _node_id(settings: Mapping[str, str]) -> str:
+    return settings.get("node.id", settings.get("broker.id", "")).strip()
+
+
+def _protects_data(files: Files, variable: Variable) -> bool:
+    """Return whether records that klamm 0.3 has stored could be lost if a variable no longer applied."""
+    if variable.name.startswith(("log.retention.", "log.cleanup.", "log.cleaner.", "offsets.retention.")):
+        return True
     if variable.name not in ("log.dirs", "log.dir", "metadata.log.dir"):
         return False
     return any(files.real(f"{path}/{meta_properties.FILE}").exists() for path in split_list(variable.value))

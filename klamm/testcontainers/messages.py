@@ -65,7 +65,7 @@ class Messages:
             yield "the command has not started a Kafka or Redpanda container, so nothing has run on klamm"
         elif not self._has_served:
             yield "no client has sent a request to a broker."
-            if has_failed:
+            if has_failed and not self._failures:
                 yield "if a test waits for a line in a container's log, klamm may not print that line"
         if self.has_ended_services:
             yield (

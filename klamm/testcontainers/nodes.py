@@ -8,6 +8,7 @@ import gc
 import logging
 import threading
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
@@ -71,6 +72,7 @@ class Node:
     """A single node. It may form a cluster with the nodes of other containers."""
 
     cluster: ClusterThread
+    log_dir: Path
 
     def __init__(self, spec: ClusterSpec, environ: Mapping[str, str]) -> None:
         self.spec, self.environ = spec, environ
@@ -92,8 +94,10 @@ class Node:
             CURRENT.port_map, _WRITERS[threading.current_thread()] = ports, write_from_thread
             planned = plan_cluster(self.spec, self.environ)
             (node,) = planned.nodes
+            config = node.config()
+            self.log_dir = Path(config.log_dirs[0]).resolve()
             voters = self.environ.get(INITIAL_CONTROLLERS)
-            if voters and not node.config().quorum_voters:
+            if voters and not config.quorum_voters:
                 return planned._replace(nodes=[node._replace(initial_voters=voters)])
             return planned
 

@@ -22,6 +22,9 @@ from klamm.testcontainers.errors import ApiError
 from klamm.testcontainers.json_api import plain_path
 
 NONE: Final = "none"
+IDENTITY_QUERY: Final = "is-klamm=1"
+IDENTITY: Final = b"klamm"
+"""How an endpoint of klamm responds to a ping with that query. An engine ignores the query."""
 _SOCKETS: Final = (
     "/var/run/docker.sock", "$XDG_RUNTIME_DIR/docker.sock", "$HOME/.docker/run/docker.sock",
     "$HOME/.docker/desktop/docker.sock", "$XDG_RUNTIME_DIR/podman/podman.sock",
@@ -48,9 +51,10 @@ class RealEngine(TcpNetwork):
     """An engine on this machine. As a `Network`, it connects to the engine, whatever the address that it is given."""
 
     def __init__(self, address: str) -> None:
+        self.is_klamm = False
         self._url = urlsplit(address)
         self._splicing: set[asyncio.Task[None]] = set()
-        self._created: dict[str, Mapping[str, str]] = {}
+        self.created: dict[str, Mapping[str, str]] = {}
         """The labels of what has been created through klamm, by its path in the API."""
 
     async def problem(self, environ: Mapping[str, str]) -> str:
@@ -62,10 +66,11 @@ class RealEngine(TcpNetwork):
         if self._url.scheme != "unix" and not (is_local and not environ.get("DOCKER_TLS_VERIFY")):
             return f"klamm can use only a container engine on this machine and without TLS, not {address}"
         try:
-            await self.send(Request("GET", "/_ping"), _PING_TIMEOUT_MS)
+            response = await self.send(Request("GET", "/_ping", IDENTITY_QUERY), _PING_TIMEOUT_MS)
         except (ApiError, ValueError) as error:
             return str(error)
-        return ""
+        self.is_klamm = response.body == IDENTITY
+        return f"{address} is another klamm" if self.is_klamm else ""
 
     async def connect(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> None:
         if self._url.scheme == "unix":
@@ -83,7 +88,7 @@ class RealEngine(TcpNetwork):
             raise ApiError(500, self._failure(error)) from None
         is_gone = response.status < 300 or response.status == 404
         if request.method == "DELETE" and is_gone:
-            self._created.pop(plain_path(request), None)
+            self.created.pop(plain_path(request), None)
         return response
 
     async def has(self, path: str) -> bool:
@@ -94,12 +99,12 @@ class RealEngine(TcpNetwork):
         response = await self.send(request)
         if response.status < 300:
             key = json.loads(response.body)["Name" if group == "volumes" else "Id"]
-            self._created[f"/{group}/{key}"] = labels
+            self.created[f"/{group}/{key}"] = labels
         return response
 
     async def remove_created(self, covers: Callable[[Mapping[str, str]], bool]) -> None:
         """Remove what has been created through klamm with certain labels, containers first. Raises ApiError."""
-        for path in sorted(path for path, labels in self._created.items() if covers(labels)):
+        for path in sorted(path for path, labels in self.created.items() if covers(labels)):
             await self.send(Request("DELETE", path, "force=1&v=1"), _CLEANUP_TIMEOUT_MS)
 
     async def copy_lines(self, request: Request, write: Callable[[bytes], None]) -> bool:

@@ -291,6 +291,8 @@ async def _start(shell: Shell, flags: list[str], streams: Streams) -> int:
     except (AttributeError, TypeError, ValueError) as error:
         raise Refused(f"klamm cannot read Redpanda's configuration: {error!r}") from None
     for name in sorted(name for name in properties.unread if not _IRRELEVANT.fullmatch(name)):
+        if name == "seeds":
+            raise Refused("klamm does not support Redpanda's seeds: start only the first node, or use a KRaft cluster")
         if _is_sensitive(name, properties.unread[name]):
             raise Refused(f"klamm does not support Redpanda's {name.removeprefix('redpanda.')}")
         container.warn(f"Redpanda's {name.removeprefix('redpanda.')} has no effect")

@@ -47,11 +47,12 @@ async def _check_health(container: Container, image: Image, health: Health) -> N
         try:
             health.add(await _probe(container, image, health))
         except Refused as error:  # no retry can help, so do not keep `compose up --wait` waiting
-            if earlier is not HealthStatus.UNHEALTHY:
-                container.warn(f"the health check fails: {error}")
             health.give_up(Probe(now_s(), now_s(), CANNOT_RUN, str(error)))
         if health.status is not earlier:
             container.announce(f"health_status: {health.status}")
+            if health.status is HealthStatus.UNHEALTHY:
+                last = health.probes[-1]
+                container.warn(f"the health check fails with status {last.exit_code}. {last.output[-300:]}".strip())
 
 
 async def _probe(container: Container, image: Image, health: Health) -> Probe:

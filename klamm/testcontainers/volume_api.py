@@ -76,7 +76,7 @@ async def _remove(inventory: Inventory, request: Request, volume: Volume) -> Res
         if response.status >= 300 and response.status != 404:
             return response
         _require_unused(inventory, volume)  # a container may have been created meanwhile
-    inventory.volumes.remove(volume)
+    inventory.remove_volume(volume)
     return NO_CONTENT
 
 

@@ -13,6 +13,8 @@ from klamm.log.disk.disk import RealDisk
 from klamm.testcontainers.errors import ApiError
 from klamm.tuples import NamedTuple
 
+ANONYMOUS: Final = "klamm-anonymous-"
+"""The prefix of a volume that ends with its last container."""
 _DESCRIPTION: Final = "volume.json"
 
 
@@ -34,8 +36,9 @@ class Volumes:
         self._scratch = scratch
 
     def _folder_of(self, name: str) -> Path:
+        parent = self._scratch / "anonymous" if name.startswith(ANONYMOUS) else self._folder
         # A name may be too long for a file, or differ from another only in letter case.
-        return self._folder / hashlib.sha256(name.encode(errors="replace")).hexdigest()[:32]
+        return parent / hashlib.sha256(name.encode(errors="replace")).hexdigest()[:32]
 
     def find(self, name: str) -> Volume | None:
         file = self._folder_of(name) / _DESCRIPTION

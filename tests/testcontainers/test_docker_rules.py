@@ -15,7 +15,8 @@ from klamm.testcontainers.engine_search import find_engine
 from klamm.testcontainers.errors import ApiError
 from klamm.testcontainers.health import Health, Probe
 from klamm.testcontainers.options import Options
-from tests.testcontainers.conftest import command, running
+from tests.testcontainers.conftest import command, port_of, running
+from tests.testcontainers.test_containers import http, wait_for_log
 from tests.testcontainers.test_real_engine import engine  # noqa: F401
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix("the endpoint is a Unix socket")]
@@ -144,3 +145,46 @@ def test_variables_win_over_a_file_that_confluents_image_would_replace(endpoint)
     container = endpoint.run("confluentinc/cp-kafka", files, environment={"KAFKA_NUM_PARTITIONS": "5"})
     tool = "kafka-configs --bootstrap-server localhost:9092 --describe --all --entity-type brokers --entity-name 1"
     assert b"num.partitions=5" in container.exec_run(tool).output.split()
+
+
+def test_exec_neither_stops_its_container_nor_edits_a_mounted_file(endpoint, tmp_path):
+    (tmp_path / "template").write_text("HOST")
+    container = endpoint.run(command=IDLE, volumes=[f"{tmp_path}/template:/template"])
+    assert container.exec_run(["sh", "-c", "keytool & wait $!"]).exit_code == 127
+    assert container.exec_run("sed -i s/HOST/x/ /template").exit_code == 4
+    assert (tmp_path / "template").read_text() == "HOST"
+
+
+def test_another_klamm_is_no_engine(endpoint):
+    with running(docker_host=endpoint.address) as own, pytest.raises(errors.APIError, match="is another klamm"):
+        own.run("postgres")
+
+
+@pytest.mark.parametrize("file_id", [0, 7])
+def test_a_file_does_not_cost_the_data_that_variables_have_kept(endpoint, tmp_path, file_id):
+    variables = {"KAFKA_CFG_BROKER_ID": "7", "KAFKA_CFG_LOG_RETENTION_MS": "-1"}
+    options = {"environment": variables, "volumes": [f"{tmp_path}:/bitnami/kafka/data"]}
+    file = f"broker.id={file_id}\nzookeeper.connect=localhost:2181"
+    tool = "kafka-configs --bootstrap-server localhost:9092 --describe --all --entity-type brokers --entity-name 7"
+    for files in ({}, {"/bitnami/kafka/config/server.properties": file}):
+        container = endpoint.run("bitnami/kafka", files, **options)
+        assert b"log.retention.ms=-1" in container.exec_run(tool).output.split()
+        container.remove(force=True)
+
+
+def test_schemas_stay_with_any_of_their_brokers_data_and_with_a_running_registry(endpoint, tmp_path):
+    beside = {"network": endpoint.docker.networks.create("stores").name}
+    variables = {"SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS": "a:9092,b:9092"}
+    ids = []
+    for names, schema in ("ab", '"int"'), ("b", '"long"'):
+        volumes = {"a": [], "b": [f"{tmp_path}:/var/lib/kafka/data"]}
+        brokers = [endpoint.run(name=name, volumes=volumes[name], **beside) for name in names]
+        for broker in brokers:
+            wait_for_log(broker)
+        registry = endpoint.run("confluentinc/cp-schema-registry", environment=variables, ports={8081: None}, **beside)
+        wait_for_log(registry, "Server started")
+        for broker in brokers:
+            broker.remove(force=True)
+        ids.append(http(port_of(registry, 8081), f"/subjects/{names}/versions", {"schema": schema})["id"])
+        registry.remove(force=True)
+    assert ids == [1, 2]

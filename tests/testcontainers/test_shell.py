@@ -8,6 +8,10 @@ import sys
 import pytest
 
 SCRIPTS = [
+    "(exit 3) & wait -n; echo $?; f() { :; }; unset -f f; T=(a b); T+=c; echo ${T[@]}; [ $RANDOM -ge 0 ]",
+    "export A=1; export -n A; sh -c 'echo [$A]'; echo $A; ((echo a) && echo b); SECONDS=500; [ $SECONDS -ge 500 ]",
+    "echo ab | sed 's/.*/x/g'; echo 'ab a' | sed 's/\\<a\\>/x/'; while echo y; do :; done | grep -q y",
+    "{ (sleep 0.01; echo late) & } > f; wait; cat f; echo 'echo own' > own; chmod +x own; PATH=$PWD:$PATH own",
     "A=1; B=\"$A  2\"; echo $B \"$B\" '$B' \\$B ${A}x ${C:-no $A} \"\" end # a comment",
     "echo a\\\nb; echo $(echo one; echo two) \"`echo 3`\" \"$(echo \"in ner\")\" \"a\\\"b\\n\"",
     "false && echo a || echo b; true || echo c && echo d; ! true; echo $?",

@@ -107,6 +107,17 @@ def test_up_in_the_foreground_and_following_the_log(project):
     assert sorted(project.run("ps -a --format {{.Service}}={{.ExitCode}}").split()) == ["kafka=143", "setup=0"]
 
 
+def test_a_recreated_container_of_confluents_image_keeps_its_topics(project):
+    project.define(kafka={"image": "confluentinc/cp-kafka:8.0.0"})
+    project.run("up -d")
+    project.run(f"exec -T kafka kafka-topics {SERVER} --create --topic orders")
+    for option, topics in ("", "orders\n"), ("--renew-anon-volumes", ""):
+        project.run(f"up -d --force-recreate {option}")
+        assert project.run(f"exec -T kafka kafka-topics {SERVER} --list") == topics
+    project.run("down")
+    assert list(project.endpoint.home.rglob("*.log")) == []
+
+
 def test_failures_reach_the_user(project):
     project.define(kafka=KAFKA, setup=SETUP | {"command": "sh -c 'exit 7'"}, db={"image": "postgres:16"})
     assert "name only the services that klamm runs" in project.run("up -d", status=1)

@@ -28,7 +28,8 @@ def run(name: str, arguments: Sequence[str]) -> int:
         print(_USAGE.format(name), file=sys.stderr)
         return 1
     try:
-        check_protection(settings, os.environ, os.environ, parse_overrides(rest[1::2]), is_named=True)
+        if os.path.isfile(settings):  # a pipe can be read only once
+            check_protection(settings, os.environ, os.environ, parse_overrides(rest[1::2]), is_named=True)
     except (ValueError, OSError) as error:
         print(f"klamm: {error_text(error)}", file=sys.stderr)
         return 1

@@ -9,11 +9,16 @@ import posixpath
 import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
+from functools import partial
+from pathlib import Path
 from typing import Final, TypeAlias
 
+from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.tasks import spawn
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.errors import Refused
+from klamm.testcontainers.output import now_s
+from klamm.testcontainers.shell.arguments import is_integer
 from klamm.testcontainers.shell.expansion import Expansion
 from klamm.testcontainers.shell.streams import Break, Continue, Exit, Jump, Pipe, Return, Streams, Write, reader_of
 from klamm.testcontainers.shell.syntax import ASSIGNMENT, Command, Pipeline, Redirection, Script, Statement, Word, parse
@@ -30,6 +35,7 @@ _LOOPS: Final = ("for", "for ((", "while", "until")
 _STANDARD_DESCRIPTORS: Final = ("0", "1", "2", "&")
 _LOOP_PAUSE_S: Final = 0.002
 """The pause after each round of a loop, so that an endless loop does not block other containers."""
+_COMPUTED: Final = ("SECONDS", "RANDOM", "BASH_SOURCE")
 _DEPTH_MAX: Final = 20
 
 
@@ -39,7 +45,12 @@ class Shell:
     def __init__(self, container: Container, programs: Mapping[str, Program], *, is_main: bool = False) -> None:
         """`is_main` is set for the container's own command, and not for `exec` or a health check."""
         self.container, self.programs, self.is_main = container, programs, is_main
-        self.environ = {"HOSTNAME": container.hostname, "HOME": "/", "PATH": "/usr/bin:/bin", **container.environ}
+        self.environ = {
+            "HOSTNAME": container.hostname,
+            "HOME": "/",
+            "PATH": "/usr/local/bin:/usr/bin:/bin",
+            **container.environ,
+        }
         self.unexported: dict[str, list[str]] = {}
         """The other variables. As in bash, a plain variable is an array with one element."""
         self.functions: dict[str, Script] = {}
@@ -53,6 +64,7 @@ class Shell:
         self._locals: _Saved | None = None
         self._conditions = 0
         self._depth = 0
+        self._began_s = now_s()
 
     def child(self) -> Shell:
         """Return a subshell, whose changes to variables do not affect this shell."""
@@ -73,10 +85,12 @@ class Shell:
         self._conditions = 0
 
     def assign(self, name: str, value: str) -> None:
-        if name in self.environ:
+        if name == "SECONDS" and is_integer(value):
+            self._began_s = now_s() - int(value)
+        elif name in self.environ:
             self.environ[name] = value
         else:
-            self.unexported[name] = [value]
+            self.unexported[name] = [value, *self.unexported.get(name, [])[1:]]
 
     def assign_array(self, name: str, values: list[str]) -> None:
         self.unset(name)
@@ -87,7 +101,12 @@ class Shell:
         self.unexported.pop(name, None)
 
     def variables(self) -> dict[str, str]:
-        return {name: values[0] for name, values in self.unexported.items() if values} | self.environ
+        computed = {
+            "SECONDS": str(int(now_s() - self._began_s)),
+            "RANDOM": str(int.from_bytes(SystemEntropy().uuid()) % 32768),
+            "BASH_SOURCE": self.arguments[0],
+        }
+        return computed | {name: values[0] for name, values in self.unexported.items() if values} | self.environ
 
     def values_of(self, name: str) -> list[str]:
         """Return the elements of a variable. An unset variable has none."""
@@ -98,6 +117,8 @@ class Shell:
         plain = self.environ | {"PWD": self.directory, "?": str(self.status), "#": str(len(self.arguments) - 1)}
         if name in plain:
             return [plain[name]]
+        if name in _COMPUTED:
+            return [self.variables()[name]]
         return self.unexported.get(name, [])
 
     def blanks(self) -> str:
@@ -163,6 +184,9 @@ class Shell:
             flags = [first_line[1].decode()] if first_line else []
             return await self.programs["sh"](self, ["sh", *flags, *words], streams)
         if (program := self.programs.get(path) or self.programs.get(name.removesuffix(".sh"))) is None:
+            for folder in self.environ.get("PATH", "").split(":"):
+                if "/" not in words[0] and self.container.files.real(self.path(f"{folder}/{name}")).is_file():
+                    return await self.run([f"{folder}/{name}", *words[1:]], streams)
             raise Refused(f"klamm's containers cannot run `{words[0][:80]}`. If a test needs it, use a real container")
         try:
             return await program(self, [name.removesuffix(".sh"), *words[1:]], streams)
@@ -176,7 +200,7 @@ class Shell:
         self.status = self.status if script else 0
         for statement in script:
             if statement.is_background:
-                process_id = str(100 + len(self.jobs))
+                process_id = str(max(map(int, self.jobs), default=99) + 1)
                 job = self.child()._job(statement, streams._replace(stdin=b""))
                 self.jobs[process_id] = self.container.background(job)
                 self.assign("!", process_id)
@@ -186,7 +210,13 @@ class Shell:
         return self.status
 
     async def _job(self, statement: Statement, streams: Streams) -> int:
-        return await self.run_process(lambda shell: shell._statement(statement, streams))
+        try:
+            return await self.run_process(lambda shell: shell._statement(statement, streams))
+        except Refused as error:
+            if self.is_main:
+                raise
+            self.container.warn(str(error))  # a job of `exec` must not stop the broker
+            return 127
 
     async def _statement(self, statement: Statement, streams: Streams) -> int:
         for pipeline in statement.pipelines:
@@ -251,26 +281,23 @@ class Shell:
 
     async def _command(self, command: Command, streams: Streams) -> int:
         redirected = streams
-        with contextlib.ExitStack() as files:
-            for redirection in command.redirections:
-                target = await Expansion(self, streams).text(redirection.target)
-                try:
-                    redirected = self._redirect(redirection, target, redirected, files)
-                except OSError as error:
-                    redirected.err(f"sh: {target}: {error.strerror}\n".encode())
-                    self._apply_errexit(1)
-                    return 1
-            if _only_checks_port(command):
-                return 0
-            if command.kind == "simple":
-                return await self._simple(command.words, redirected)
-            if command.kind in _LOOPS:
-                return await self._loop(command, redirected)
-            return await self._compound(command, redirected)
+        for redirection in command.redirections:
+            target = await Expansion(self, streams).text(redirection.target)
+            try:
+                redirected = self._redirect(redirection, target, redirected)
+            except OSError as error:
+                redirected.err(f"sh: {target}: {error.strerror}\n".encode())
+                self._apply_errexit(1)
+                return 1
+        if _only_checks_port(command):
+            return 0
+        if command.kind == "simple":
+            return await self._simple(command.words, redirected)
+        if command.kind in _LOOPS:
+            return await self._loop(command, redirected)
+        return await self._compound(command, redirected)
 
-    def _redirect(
-        self, redirection: Redirection, target: str, streams: Streams, files: contextlib.ExitStack
-    ) -> Streams:
+    def _redirect(self, redirection: Redirection, target: str, streams: Streams) -> Streams:
         descriptor = redirection.descriptor
         operator = redirection.operator
         is_port = target.startswith("/dev/tcp/")
@@ -296,7 +323,8 @@ class Shell:
             write = _discard
         else:
             path = self.container.files.writable(self.path(target))
-            write = files.enter_context(open(path, "ab" if operator == ">>" else "wb", buffering=0)).write  # noqa: SIM115
+            path.open("ab" if operator == ">>" else "wb").close()
+            write = partial(_append, path)
         if descriptor in ("1", "&"):
             streams = streams._replace(out=write)
         if descriptor in ("2", "&"):
@@ -376,6 +404,10 @@ class Shell:
                 await self._assign_word(word, expansion)
             has_command = any(part.script is not None for word in words for part in word)
             return self.status if has_command else 0
+        if [_literal(word) for word in words[:2]] == ["export", "-n"]:
+            for name in self.environ.keys() & await expansion.fields(words[2:]):
+                self.assign_array(name, [self.environ[name]])
+            return 0
         if (keyword := _literal(words[0])) in _DECLARATIONS:
             for word in words[1:]:
                 await self._declare(keyword, word, expansion)
@@ -401,7 +433,7 @@ class Shell:
             self.assign_array(name, earlier + await expansion.fields(elements))
         else:
             value = (await expansion.text(word))[match.end() :]
-            self.assign(name, "".join(earlier) + value)
+            self.assign(name, "".join(earlier[:1]) + value)
 
     async def _declare(self, keyword: str, word: Word, expansion: Expansion) -> None:
         """Apply one argument of `export`, `local`, `declare` or `readonly`."""
@@ -452,6 +484,12 @@ class Shell:
                     self.environ[name] = exported
                 if unexported is not None:
                     self.unexported[name] = unexported
+
+
+def _append(path: Path, data: bytes) -> None:
+    """Open the file for each write, because a background job can outlive its command's redirection."""
+    with path.open("ab") as file:
+        file.write(data)
 
 
 def _discard(data: bytes) -> None:

@@ -225,7 +225,12 @@ class _Parser:
         if kind in ("(", "{"):
             command.scripts = [self._body(")" if kind == "(" else "}")]
         elif kind == "((":
-            command.words = [self._arithmetic("))")]
+            start = self._at
+            try:
+                command.words = [self._arithmetic("))")]
+            except Refused:  # as in bash, these are two subshells then
+                self._at = start - 1
+                return self._compound("(")
         elif kind == "[[":
             while not self._takes("]]"):
                 command.words.append(self._parts(" \t\r\n", is_quoted=False))
@@ -386,7 +391,7 @@ class _Parser:
 
     def _variable(self, is_quoted: bool) -> Part:
         name = self._match(_VARIABLE)
-        if name in ("RANDOM", "SECONDS", "PIPESTATUS", "BASH_SOURCE"):  # an empty value would mislead the script
+        if name == "PIPESTATUS":  # an empty value would mislead the script
             return Part(is_quoted, variable=name, refusal=self._message(f"`${name}` is not supported"))
         return Part(is_quoted, variable=name, all_elements=name if name in ("@", "*") else "")
 

@@ -162,7 +162,7 @@ async def _tr(shell: Shell, words: list[str], streams: Streams) -> int:
 
 def _pattern(text: str, *, is_extended: bool, flags: int = 0) -> re.Pattern[bytes]:
     """Compile a POSIX regular expression. In the basic syntax, `+?|(){}` are special only after a backslash."""
-    text = _without_classes(text)
+    text = re.sub(r"\\[<>]|(\\.)", lambda match: match[1] or r"\b", _without_classes(text))
     if not is_extended:
         text = re.sub(r"\\([+?|(){}])|([+?|(){}])|(\\.)", lambda m: m[1] or m[3] or f"\\{m[2]}", text)
     try:
@@ -201,7 +201,9 @@ async def _grep(shell: Shell, words: list[str], streams: Streams) -> int:
         if bool(pattern.search(line)) == ("-v" in given):
             continue
         count += 1
-        if "-q" in given or "-c" in given:
+        if "-q" in given:
+            return 0
+        if "-c" in given:
             continue
         if "-o" in given:
             streams.out(b"".join(match[0] + b"\n" for match in pattern.finditer(line) if match[0]))
@@ -229,6 +231,9 @@ async def _sed(shell: Shell, words: list[str], streams: Streams) -> int:
         if path in shell.programs and removes_checks:
             return 0
         raise Refused(f"klamm's containers lack the image's file {path}, so `sed` cannot change it")
+    if "-i" in given and files.is_mount(shell.path(paths[0])):  # sed replaces the file, which a mount prevents
+        streams.err(f"sed: cannot rename {paths[0]}: Device or resource busy\n".encode())
+        return 4
     content = await _input(shell, paths, streams).read()
     for command in commands:
         edit = _delete if command.re is _DELETION else _substitute
@@ -266,8 +271,18 @@ def _substitute(command: re.Match[str], content: bytes, *, is_extended: bool) ->
     pattern = _pattern(command[2], is_extended=is_extended)
     template = re.sub(r"&|\\(.)", in_python, command[3]).encode()
     count = 0 if command[4] == "g" else 1
+
+    def in_line(line: re.Match[bytes]) -> bytes:
+        ends = {each.end() for each in pattern.finditer(line[0]) if each[0]}
+
+        def replaced(match: re.Match[bytes]) -> bytes:
+            is_empty_after_match = not match[0] and match.start() in ends  # Python finds it, and sed does not
+            return b"" if is_empty_after_match else match.expand(template)
+
+        return pattern.sub(replaced, line[0], count)
+
     try:
-        return re.sub(rb"(?m)^(?!\Z).*", lambda line: pattern.sub(template, line[0], count), content)
+        return re.sub(rb"(?m)^(?!\Z).*", in_line, content)
     except re.error:
         raise Refused("klamm's containers cannot read the replacement in `sed s/PATTERN/TEXT/`") from None
 

@@ -141,8 +141,12 @@ async def _trap(shell: Shell, words: list[str], streams: Streams) -> int:
 
 
 async def _unset(shell: Shell, words: list[str], streams: Streams) -> int:
-    for name in options(words, "v")[1]:
-        shell.unset(name)
+    given, names = options(words, "vf")
+    for name in names:
+        if "-f" in given:
+            shell.functions.pop(name, None)
+        else:
+            shell.unset(name)
     return 0
 
 
@@ -181,7 +185,11 @@ async def _env(shell: Shell, words: list[str], streams: Streams) -> int:
 
 
 async def _wait(shell: Shell, words: list[str], streams: Streams) -> int:
-    process_ids = options(words, "")[1]
+    given, process_ids = options(words, "n")
+    if "-n" in given and shell.jobs and not process_ids:
+        await asyncio.wait(shell.jobs.values(), return_when=asyncio.FIRST_COMPLETED)
+        finished = next(process_id for process_id, job in shell.jobs.items() if job.done())
+        return await shell.jobs.pop(finished)
     if not process_ids:
         await asyncio.gather(*shell.jobs.values())
     status = 0
