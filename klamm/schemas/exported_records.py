@@ -1,0 +1,76 @@
+"""Converts a line of the console's export to the record format of `record_json.py`.
+
+An export shows keys, values and headers decoded. Wherever that may not give the bytes back, the field `raw` has them in
+base64. They are used unless the decoded form has been edited.
+"""
+
+from __future__ import annotations
+
+import zlib
+from typing import Any, Final
+
+from klamm.schemas.exact_json import write_exact
+from klamm.schemas.record_json import PARTS, as_base64, from_base64, read_json_line
+
+_LITERAL_KINDS: Final = ("text", "null")
+_OWN_FIELDS: Final = ("key_kind", "value_kind", "header_kinds", "raw")
+
+
+def raw_entry(kind: str, text: str, data: bytes | None) -> dict[str, object] | None:
+    """Return the entry in `raw` for data that is shown as `text`, or None if it needs none."""
+    if data is None or kind == "text":
+        return None
+    if kind == "json":
+        return {"base64": as_base64(data)}
+    return {"base64": as_base64(data), "shown_crc32": _checksum(text)}
+
+
+def from_export(row: Any) -> Any:
+    """Convert a parsed line if it comes from an export, and return any other unchanged. Raises ValueError."""
+    if not isinstance(row, dict) or "value_kind" not in row:
+        return row
+    if "transaction" in row:
+        raise ValueError(f'the record\'s transaction is {row["transaction"]}: remove the line, or its "transaction"')
+    converted = {name: value for name, value in row.items() if name not in _OWN_FIELDS}
+    raw = _field(row, "raw", dict)
+    for part in row.keys() & PARTS:
+        converted[part] = _exact(f"the {part}", row[part], row.get(f"{part}_kind", "text"), _field(raw, part, dict))
+    kinds = dict(enumerate(_field(row, "header_kinds", list)))
+    converted["headers"] = []
+    for index, pair in enumerate(_field(row, "headers", list)):
+        if not isinstance(pair, list) or len(pair) != 2:
+            raise ValueError('"headers" must be a list of pairs in an export')
+        value = _exact(f"header {pair[0]}", pair[1], kinds.get(index, "text"), _field(raw, f"header {index}", dict))
+        converted["headers"].append({"name": pair[0], "value": value})
+    return converted
+
+
+def _field(row: dict[str, Any], name: str, kind: type) -> Any:
+    value = row.get(name) or kind()
+    if not isinstance(value, kind):
+        raise ValueError(f'"{name}" does not have the form that the console exports')
+    return value
+
+
+def _exact(place: str, shown: object, kind: object, entry: dict[str, Any]) -> object:
+    if entry and _is_unchanged(shown, kind, entry):
+        return {"base64": entry.get("base64")}
+    if kind == "json" and shown is not None:
+        return write_exact(shown)
+    if kind in _LITERAL_KINDS or shown is None:
+        return shown
+    if entry:
+        raise ValueError(f"{place} ({kind}) was edited after the export: edit the output of `klamm consume --json`")
+    raise ValueError(f'{place} ({kind}) has no bytes in "raw": export the records again')
+
+
+def _is_unchanged(shown: object, kind: object, entry: dict[str, Any]) -> bool:
+    text = write_exact(shown, " ")
+    if kind == "json":
+        return write_exact(read_json_line(from_base64(entry.get("base64")), is_strict=False), " ") == text
+    # A string is shown with its quotes if it has a schema, and without them if it is hexadecimal, for example.
+    return entry.get("shown_crc32") in (_checksum(text), _checksum(str(shown)))
+
+
+def _checksum(text: str) -> int:
+    return zlib.crc32(text.encode(errors="backslashreplace"))
