@@ -140,6 +140,7 @@ class HttpServices:
             address = Address(self._host, port)
             ports.append(HttpPort(broker, network, address, [services[each] for each in names], sites, access))
             self._opened.update(dict.fromkeys(names, ports[-1]))
+        broker.registry_port = self._opened.get("registry")
         return [*services.values(), *ports]
 
     def urls(self) -> dict[str, str]:

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.config.settings import Settings
     from klamm.server.fetching.fetch_sessions import FetchSessions
+    from klamm.server.http_services import HttpPort
     from klamm.server.network.broker_channels import BrokerChannels
     from klamm.server.network.controller_channel import ControllerChannel
     from klamm.server.network.node_listeners import NodeListeners
@@ -81,6 +82,7 @@ class Broker:
         "node_id",
         "policies",
         "producer_ids",
+        "registry_port",
         "replicas",
         "request_counts",
         "runtime",
@@ -107,6 +109,8 @@ class Broker:
     """The authorizer, quotas, fault rules and observers that apply to requests, or None if there are none."""
     token_expiries: Sequence[TokenExpiry]
     """The OAuth tokens that a test has expired with the `expire_tokens` control."""
+    registry_port: HttpPort | None
+    """The port of this broker's Schema Registry, if it runs one."""
     replicas: Replicas
     topics: TopicCreation
     new_groups: Callable[[], GroupCoordinator]
@@ -167,6 +171,7 @@ class Broker:
         self._streams_topics = None
         self._transactions = None
         self.policies = None
+        self.registry_port = None
         self.token_expiries = ()
         self.fetch_max_wait_ms = 0x7FFFFFFF
         self.is_lenient = False

@@ -132,6 +132,7 @@ class HttpPort(Service):
         self._server.on_closed = watch.closed
         for service in services:
             service.usage.server = self._server
+        self.is_protected = access is not None
         self.url = ""
         """The base URL for clients, without a trailing slash. It is set when the port opens."""
 

@@ -27,6 +27,7 @@ from klamm.server.config.broker_changes import BROKER_LOGGER_RESOURCE, check_own
 from klamm.server.config.config_rules import KINDS
 from klamm.server.config.describe import (
     DYNAMIC_BROKER_LOGGER_CONFIG,
+    STATIC_BROKER_CONFIG,
     ConfigEntry,
     describe_all,
     describe_default_broker,
@@ -148,7 +149,22 @@ def _describe(broker: Broker, image: MetadataImage, requested: Requested, names:
     layers = broker.settings.layers(image, kind, name)
     if kind == BROKER_RESOURCE and not name:
         return describe_default_broker(layers, names)
-    return describe_all(KINDS[kind], layers, names)
+    entries = describe_all(KINDS[kind], layers, names)
+    if kind == BROKER_RESOURCE:
+        return [*entries, *_registry(broker, names)]
+    return entries
+
+
+def _registry(broker: Broker, names: set[str]) -> list[ConfigEntry]:
+    """Tell klamm's commands where the Schema Registry is. Kafka lacks these keys, so a request must name them."""
+    port = broker.registry_port
+    is_open = port is not None and not port.is_protected
+    values = {"klamm.registry.url": "" if port is None else port.url, "klamm.registry.open": str(is_open).lower()}
+    return [
+        ConfigEntry(name, value, STATIC_BROKER_CONFIG, _NO_TYPE, False, True, ())
+        for name, value in values.items()
+        if name in names
+    ]
 
 
 def _loggers(names: set[str]) -> list[ConfigEntry]:

@@ -1,0 +1,121 @@
+"""Finds a cluster's Schema Registry, and words the hints of `produce` and `consume` if no registry was named.
+
+A hint must not disturb the command or the cluster. So it uses its own connection with a short timeout, and first asks
+for the user's permissions, because a denied request would appear in the cluster's report or audit log.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from contextlib import suppress
+from typing import Any, Final
+
+from klamm.cli.commands.parts import registry_url
+from klamm.cli.connecting import access_of, open_client, parse_bootstrap
+from klamm.client.blocking import Client
+from klamm.client.reading import Consumed
+from klamm.client.registry_lookup import NamedRegistry, last_record, named_registry
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.records import Record
+from klamm.schemas.record_json import PARTS
+
+_TIMEOUT_S: Final = 0.5
+_PREFIX_BYTES: Final = 5
+_FAILURES: Final = (KafkaError, ProtocolError, OSError, ValueError)
+
+
+def hint_for_produce(client: Client, args: argparse.Namespace, topic: str) -> str:
+    """Return what to pass if the topic, which must exist, has a schema. Otherwise return ""."""
+    if _has_chosen(args):
+        return ""
+    with suppress(*_FAILURES), _connect(client, args) as own:
+        registry = find_registry(own)
+        if registry is not None and not registry.url:
+            return ""  # klamm without a registry, where a fetch could use up a test's fault rule
+        evidence = ""
+        if registry is not None and is_confirmed(registry, _TIMEOUT_S):
+            evidence = _subject_evidence(registry, topic)
+        elif record := own.run(last_record(topic)):
+            evidence = _record_evidence(record, topic)
+        if evidence:
+            return f"{evidence}, but the input is sent as it is: to encode it, {_advice(registry)}"
+    return ""
+
+
+def hint_for_consume(client: Client, args: argparse.Namespace, consumed: Consumed) -> str:
+    """Return what to pass if the record appears to have a schema. Otherwise return ""."""
+    evidence = _record_evidence(consumed.record, consumed.partition[0])
+    if _has_chosen(args) or not evidence:
+        return ""
+    registry = None
+    with suppress(*_FAILURES), _connect(client, args) as own:
+        registry = find_registry(own)
+    return f"{evidence}: to decode such records, {_advice(registry)}"
+
+
+def find_registry(client: Client) -> NamedRegistry | None:
+    """Ask a broker for its registry. Returns None if it cannot tell. Raises KafkaError or ProtocolError."""
+    (server,) = parse_bootstrap(client.server)
+    return client.run(named_registry(server.host))
+
+
+def is_confirmed(registry: NamedRegistry, timeout_s: float) -> bool:
+    """Return whether the cluster's own registry responds at the URL, without credentials.
+
+    Behind a port mapping, the port that the broker names can belong to another cluster's registry.
+    """
+    if not registry.is_open:
+        return False
+    try:
+        cluster_id = _get(registry, "/v1/metadata/id", timeout_s)["scope"]["clusters"]["kafka-cluster"]
+    except (OSError, ValueError, LookupError, TypeError):
+        return False
+    return bool(cluster_id == registry.cluster_id)
+
+
+def _has_chosen(args: argparse.Namespace) -> bool:
+    """Return whether the user has named a registry, or has declined one with `--registry ""`."""
+    return args.registry is not None or bool(registry_url(args))
+
+
+def _connect(client: Client, args: argparse.Namespace) -> Client:
+    own = open_client(parse_bootstrap(client.server), access_of(args), _TIMEOUT_S)
+    own.retry_s = 0
+    return own
+
+
+def _get(registry: NamedRegistry, target: str, timeout_s: float) -> Any:
+    from klamm.cli.http_access import parse_url, send  # imported late: most commands need no HTTP
+
+    url = parse_url(registry.url, is_https=False)
+    if url is None:
+        raise ValueError(f"{registry.url} is not a URL")
+    _, body, _ = send(url, None, timeout_s, "GET", target, b"", "")
+    return json.loads(body)
+
+
+def _subject_evidence(registry: NamedRegistry, topic: str) -> str:
+    subjects = _get(registry, f"/subjects?subjectPrefix={topic}-", _TIMEOUT_S)  # a list, because it causes no 404
+    found = [f"{topic}-{part}" for part in PARTS if f"{topic}-{part}" in subjects]
+    return f"{topic} has a schema ({', '.join(found)})" if found else ""
+
+
+def _record_evidence(record: Record, topic: str) -> str:
+    headers = dict(record.headers)
+    for part, data in ("value", record.value or b""), ("key", record.key or b""):
+        if headers.get(f"__{part}_schema_id"):
+            return f"a record of {topic} has the header __{part}_schema_id"
+        has_prefix = len(data) >= _PREFIX_BYTES and data[0] == 0
+        schema_id = int.from_bytes(data[1:_PREFIX_BYTES], "big", signed=True)
+        if has_prefix and schema_id > 0:  # a small number from Java's LongSerializer would have the id 0
+            return f"a {part} of {topic} begins with what looks like schema id {schema_id}"
+    return ""
+
+
+def _advice(registry: NamedRegistry | None) -> str:
+    if registry is not None and is_confirmed(registry, _TIMEOUT_S):
+        return f"pass --registry {registry.url}"
+    if registry is not None and registry.url:
+        return f"pass --registry URL (the broker names {registry.url})"
+    return "pass --registry with the URL of your Schema Registry"
