@@ -30,7 +30,10 @@ def reserve(listeners: str, settings: Mapping[str, str], ports: Ports) -> list[E
 
     Raises ConfigError, or OSError if a port is in use.
     """
-    return [each._replace(port=ports.take(each.host, each.port)) for each in _parse(listeners, settings)]
+    return [
+        each._replace(port=ports.take(each.host, each.port, "the option listeners"))
+        for each in _parse(listeners, settings)
+    ]
 
 
 def cluster_settings(listeners: Sequence[str], settings: Mapping[str, str]) -> dict[str, str]:

@@ -16,7 +16,7 @@ from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.network import TcpNetwork
 from klamm.server.config.sources.profiles import DEFAULT_HOST
-from klamm.system.addresses import Address
+from klamm.system.addresses import Address, port_chosen_by
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -139,7 +139,8 @@ async def open_port(
     config = brokers[0].node.config if isinstance(brokers[0], NodeInProcess) else brokers[0].plan.config()
     port = ControlPort(cluster, TcpNetwork(), config, plan.spec.http_hosts, secret)
     resources.push_async_callback(port.close)
-    return await port.open(address)
+    with port_chosen_by("--control"):
+        return await port.open(address)
 
 
 def _keep_ports(node: NodeRunner) -> None:

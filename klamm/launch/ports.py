@@ -16,7 +16,7 @@ import sys
 from typing import Final
 
 from klamm.log.disk.disk import RealDisk
-from klamm.system.addresses import PORT_MAX
+from klamm.system.addresses import PORT_MAX, port_chosen_by
 from klamm.system.calls import SYSTEM
 from klamm.system.shared_process import keep_from_forks
 from klamm.system.tcp import LOOPBACK_HOSTS, bind_loopback, cannot_listen, not_a_host
@@ -42,10 +42,11 @@ class Ports:
     def held(self) -> list[int]:
         return list(self._holders)
 
-    def take(self, host: str, port: int = 0) -> int:
-        """Reserve `port`, or any free port if it is 0, and return it. Raises OSError if it is in use."""
+    def take(self, host: str, port: int = 0, option: str = "--port") -> int:
+        """Reserve `port`, or any free port if it is 0, and return it. Raises OSError, which names `option`."""
         if port:
-            _bound(host, port, is_shared=False).close()
+            with port_chosen_by(option):
+                _bound(host, port, is_shared=False).close()
             if not self.is_for_test:  # a shared reservation would let two commands listen on the same port
                 self._numbered.add(port)
                 return port

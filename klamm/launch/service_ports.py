@@ -24,7 +24,7 @@ def plan_services(
     """
     first = first_ports(requested, [*(address.port for address in brokers.values()), *other_ports], len(brokers))
     by_broker = {
-        node_id: {name: ports.take(address.host, port and port + index) for name, port in first.items()}
+        node_id: {name: ports.take(address.host, port and port + index, f"--{name}") for name, port in first.items()}
         for index, (node_id, address) in enumerate(brokers.items())
     }
     hosts = {node_id: advertised_host(address.host) for node_id, address in brokers.items()}

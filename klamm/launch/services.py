@@ -138,7 +138,9 @@ class HttpServices:
         for name, port in self._ports.items():
             names = [each for each in services if each not in self._ports] if name == SHARED else [name]
             address = Address(self._host, port)
-            ports.append(HttpPort(broker, network, address, [services[each] for each in names], sites, access))
+            ports.append(
+                HttpPort(broker, network, address, [services[each] for each in names], sites, access, f"--{name}")
+            )
             self._opened.update(dict.fromkeys(names, ports[-1]))
         broker.registry_port = self._opened.get("registry")
         return [*services.values(), *ports]

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.frame import SCRATCH_BYTES, SpareBuffers
 from klamm.kproto.message_summary import TopicNames
 from klamm.proxy.link import Link
-from klamm.system.addresses import address_text
+from klamm.system.addresses import address_text, port_chosen_by
 from klamm.system.tcp import seen_from
 
 if TYPE_CHECKING:
@@ -117,7 +117,8 @@ class Proxy:
         async with self._opening.setdefault(address, asyncio.Lock()):
             if address not in self._listening:
                 port = 0 if self._ports is None else next(self._ports, 0)
-                await self._listen_for(address, port)
+                with port_chosen_by("--node-ports"):
+                    await self._listen_for(address, port)
                 if self._ports is not None and not port:
                     chosen = self._listening[address].port
                     log.warning("the range of node ports is too small: %s:%d has port %d", *address, chosen)

@@ -17,7 +17,7 @@ from klamm.server.http_watch import HttpWatch
 from klamm.server.security.node_secret import is_for_nodes
 from klamm.server.security.permissions import CLUSTER, Operation, Resource
 from klamm.server.service import Service
-from klamm.system.addresses import Address, address_text
+from klamm.system.addresses import Address, address_text, port_chosen_by
 
 if TYPE_CHECKING:
     from klamm.http.cors import OriginPolicy
@@ -114,9 +114,11 @@ class HttpPort(Service):
         services: Sequence[HttpService],
         sites: OriginPolicy,
         access: HttpAccess | None = None,
+        option: str = "--http",
     ) -> None:
         """Create the port without opening it. `access` is None if the services need neither TLS nor authentication."""
         self._address, self._services, self._access = address, services, access
+        self._option = option
         handlers = [
             _held(broker, service, pipeline([service.intercept], _measured(service, broker.clock, access)))
             for service in services
@@ -138,7 +140,8 @@ class HttpPort(Service):
 
     async def open(self) -> None:
         host, port = self._address
-        address = Address(advertised_host(host), await self._server.start(host, port))
+        with port_chosen_by(self._option):
+            address = Address(advertised_host(host), await self._server.start(host, port))
         self.url = f"{self._scheme}://{address_text(*address)}"
         for service in self._services:
             service.on_listening(address)

@@ -6,9 +6,11 @@ IPv6 addresses in brackets. Hosts are not resolved.
 
 from __future__ import annotations
 
+import errno
 import re
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from klamm.tuples import NamedTuple
@@ -74,3 +76,14 @@ def parse_voters(entries: Iterable[str]) -> dict[int, Address] | None:
             return None
         voters[int(node_id)] = address
     return voters
+
+
+@contextmanager
+def port_chosen_by(option: str) -> Iterator[None]:
+    """Add `option` as the way out to the error for a port that is in use."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno != errno.EADDRINUSE:
+            raise
+        raise OSError(error.errno, f"{error.strerror}; choose another port with {option}") from None

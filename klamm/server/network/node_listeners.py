@@ -26,7 +26,7 @@ from klamm.server.network.memory import RequestMemory
 from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
 from klamm.server.security.outgoing import follow_stores
-from klamm.system.addresses import address_text
+from klamm.system.addresses import address_text, port_chosen_by
 from klamm.system.tcp import ExactHost
 
 if TYPE_CHECKING:
@@ -182,7 +182,13 @@ class NodeListeners:
             except OSError:
                 if len(self._broker.metadata.image.cluster.brokers) > 1:
                     log.warning("other nodes may not find this controller: port %d of the last start is in use", last)
-        return await listener.start(host, endpoint.port)
+        with port_chosen_by(self._port_option(endpoint)):
+            return await listener.start(host, endpoint.port)
+
+    def _port_option(self, endpoint: ConfiguredEndpoint) -> str:
+        if endpoint in self._broker.config.listeners.broker[:1]:
+            return "--port"
+        return f"the {endpoint.name} entry of the setting listeners"
 
     def _would_bypass_security(self, endpoint: ConfiguredEndpoint) -> bool:
         """Return whether opening `endpoint` would let clients bypass the TLS or SASL of another listener.
@@ -210,7 +216,8 @@ class NodeListeners:
         opened = []
         for endpoint in configured.broker:
             listener = self._brokers[endpoint] = self._new(endpoint, apis.BROKER)
-            port = await listener.start(self._host_to_bind(endpoint), endpoint.port, is_serving=False)
+            with port_chosen_by(self._port_option(endpoint)):
+                port = await listener.start(self._host_to_bind(endpoint), endpoint.port, is_serving=False)
             self._log_port(endpoint, port)
             registered = _registered(advertised.get(endpoint.name, endpoint), endpoint, port)
             if configured.is_open_to_all(endpoint) and self._may_serve_other_machines():
@@ -251,8 +258,9 @@ class NodeListeners:
 
     async def admit_clients(self) -> None:
         """Accept clients. Raises OSError."""
-        for listener in self._brokers.values():
-            await listener.admit()
+        for endpoint, listener in self._brokers.items():
+            with port_chosen_by(self._port_option(endpoint)):
+                await listener.admit()
         self._is_admitting = True
 
     # -- while the broker runs --
