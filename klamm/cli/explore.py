@@ -27,6 +27,8 @@ examples:
   klamm explore --seed orders.toml --replay refused-write:invoices -- python billing.py
   klamm explore --input 'curl -fs -d {item} localhost:{port}/orders' -- python shop.py --port {port}
   klamm explore --config explore.toml"""
+_ITEMS_MAX: Final = 1_000_000
+"""Each run starts a process for each item, so that this many already take hours."""
 _TIMES: Final = {
     "start_timeout": "how long the application may take to start",
     "quiet": "how long it must write nothing to count as at rest",
@@ -62,7 +64,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--html", type=Path, metavar="FILE", help="write the findings with their diagrams as an HTML page")
     add("--jobs", type=int, metavar="N", help="the number of runs at a time (default: several, if that works)")
     add = parser.add_argument_group("the application").add_argument
-    add("--seed", metavar="FILE", help="the topics and input records, in TOML or JSON")
+    add("--seed", metavar="FILE", help="the topics and input records: TOML, JSON, or lines of 'klamm consume --json'")
     add(
         "--input",
         metavar="COMMAND",
@@ -175,6 +177,8 @@ def _check_arguments(args: argparse.Namespace) -> None:
     for name in "jobs", "items":
         if (count := getattr(args, name)) is not None and count < 1:
             raise ValueError(f"--{name} must be at least 1, not {count}")
+    if (args.items or 0) > _ITEMS_MAX:
+        raise ValueError(f"--items must be at most {_ITEMS_MAX}, not {args.items}")
     for name in "input", "output":
         if (line := getattr(args, name)) is not None and not line.strip():
             raise ValueError(f"--{name} needs a command")
@@ -201,10 +205,12 @@ def _check_result_files(args: argparse.Namespace) -> None:
 def _options(args: argparse.Namespace) -> Options:
     """Read the seed, and parse the other arguments. Raises ValueError or OSError."""
     from klamm.control.seed import Seed
-    from klamm.launch.seed_file import read_seed
+    from klamm.launch.seed_file import read_seed, refuse_decoded_lines
     from klamm.server.config.broker_config import parse_overrides
 
     seed = Seed() if args.seed is None else read_seed(args.seed)
+    if args.registry is None:
+        refuse_decoded_lines(seed, args.seed)
     values: dict[str, Any] = {name: getattr(args, name) for name in ("input", "items", "output", "check", "before")}
     for name in (*_TIMES, "budget"):
         if (given := getattr(args, name)) is not None:

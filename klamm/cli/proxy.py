@@ -13,6 +13,7 @@ from typing import IO, TYPE_CHECKING
 
 from klamm.cli.ready_file import announce, prepare_ready_file, write_ready
 from klamm.launch.own_files import has_other_data, is_trace
+from klamm.system.addresses import port_chosen_by
 from klamm.system.calls import SYSTEM
 from klamm.system.collector import collect_periodically
 from klamm.system.processes import on_stop, on_user_signal
@@ -196,12 +197,11 @@ def parse_address(text: str) -> tuple[str, int]:
 
 def _rules(args: argparse.Namespace) -> list[Rule]:
     from klamm.faults.rules import RuleError, check_for_proxy, parse_rule, read_rules
-    from klamm.system.text_files import decode_text
+    from klamm.system.text_files import decode_text, read_limited
 
     rules = []
     if args.rules:
-        with open(args.rules, "rb") as file:
-            data = file.read()
+        data = read_limited(args.rules)
         try:
             rules = read_rules(
                 decode_text(data).replace("\r\n", "\n").replace("\r", "\n"),
@@ -250,7 +250,8 @@ async def _run_proxy(
             advertise=args.advertise,
             ports=args.node_ports,
         )
-        await proxy.start()
+        with port_chosen_by("--listen"):
+            await proxy.start()
         await _run_until_stopped(args, proxy, clock, record)
         await proxy.stop()
         report = faults.rules.report() if faults is not None else ()

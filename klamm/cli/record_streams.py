@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from klamm.client.reading import Consumed
 
 _READ_BYTES: Final = 256 * 1024
+_LINE_BYTES_MAX: Final = 512 * 1024 * 1024
+"""Five times a broker's default limit for a request, because JSON and compression make a line exceed its record."""
 _WAIT_MS: Final = 500
 
 
@@ -32,14 +34,25 @@ def input_chunks() -> Iterator[bytes]:
 
 
 def split_lines(chunks: Iterable[bytes], line_end: bytes = rb"\r?\n") -> Iterator[list[bytes]]:
-    """Split chunks into lines, and yield each chunk's completed lines. The last line needs no line end."""
+    """Split chunks into lines, and yield each chunk's completed lines. The last line needs no line end.
+
+    Raises ValueError as soon as an unfinished line is too long.
+    """
     rest: list[bytes] = []
+    rest_bytes = 0
+    number = 1
     for chunk in chunks:
         rest.append(chunk)
-        if re.search(line_end, chunk):
+        rest_bytes += len(chunk)
+        may_end_line = b"\n" in chunk or b"\r" in chunk  # much faster than the regular expression
+        if may_end_line and re.search(line_end, chunk):
             *lines, last = re.split(line_end, b"".join(rest))
             rest = [last]
+            rest_bytes = len(last)
+            number += len(lines)
             yield lines
+        if rest_bytes > _LINE_BYTES_MAX:
+            raise ValueError(f"line {number} is longer than the limit of {_LINE_BYTES_MAX // 2**20} MiB")
     if last := b"".join(rest):
         yield [last.removesuffix(b"\r")]
 

@@ -157,7 +157,11 @@ def _add_test_arguments(parser: argparse.ArgumentParser) -> None:
         help="create a topic with N partitions at startup; can be repeated\n"
         "also NAME:N:REPLICAS:CLEANUP_POLICY, as in KAFKA_CREATE_TOPICS",
     )
-    group.add_argument("--seed", metavar="FILE", help="load topics, schemas and records from TOML or JSON at startup")
+    group.add_argument(
+        "--seed",
+        metavar="FILE",
+        help="load topics, schemas and records at startup: TOML, JSON, or the output of 'klamm consume --json'",
+    )
     group.add_argument(
         "--control",
         nargs="?",
@@ -222,11 +226,12 @@ def read_spec(args: argparse.Namespace) -> ClusterSpec:
     """Build the `ClusterSpec` from the --spec file and the command line. Raises ValueError or OSError."""
     base = ClusterSpec()
     if args.spec is not None:
-        with open(args.spec, "rb") as file:
-            try:
-                base = ClusterSpec.from_json(file.read())
-            except (ValueError, RecursionError) as error:
-                raise ValueError(f"--spec {args.spec}: {error}") from None
+        from klamm.system.text_files import read_limited
+
+        try:
+            base = ClusterSpec.from_json(read_limited(args.spec))
+        except (ValueError, RecursionError) as error:
+            raise ValueError(f"--spec {args.spec}: {error}") from None
     if args.file is not None and args.config_file is not None:
         raise ValueError(f"two settings files were given, {args.file} and --config {args.config_file}: remove one")
     spec = spec_of(args, base)

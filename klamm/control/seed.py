@@ -15,6 +15,10 @@ _FORM: Final = "NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]], such as orders:6"
 
 UNUSED_TOPIC: Final = "klamm.validated-only"
 """The name in a request that only asks what a new topic would get. No topic is created with it."""
+DECODED_LINE_ADVICE: Final = (
+    "a seed in JSON Lines has no schemas: export the raw bytes with 'klamm consume --json --registry=', "
+    "or declare the schema and the records in a TOML seed"
+)
 
 
 class NewTopic(NamedTuple):
@@ -31,12 +35,13 @@ class Seed(NamedTuple):
 
     `schemas` has (subject, request body) pairs in the order of registration. `records` is keyed by topic. A record that
     uses a schema is kept as a dict in the format of `klamm produce --json`, because it can only be encoded once the
-    schema is registered.
+    schema is registered. If the seed is in JSON Lines, `line_numbers` has the line of each record, by topic.
     """
 
     topics: Sequence[NewTopic] = ()
     records: Mapping[str, Sequence[NewRecord | dict[str, Any]]] = {}
     schemas: Sequence[tuple[str, Mapping[str, Any]]] = ()
+    line_numbers: Mapping[str, Sequence[int]] = {}
 
 
 def parse_topic(text: str, source: str = "--topic") -> NewTopic:

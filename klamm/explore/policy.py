@@ -10,7 +10,7 @@ from typing import Final
 from klamm.explore.faults.fault import is_added_in_0_4
 from klamm.explore.gaps import ITEMS
 from klamm.explore.verdicts import FAILURES, FINDINGS, NOT_EXACTLY_ONCE, Verdict
-from klamm.system.text_files import decode_text
+from klamm.system.text_files import decode_text, read_limited
 from klamm.tuples import NamedTuple
 
 Accepted = Collection[tuple[str, str]]
@@ -62,7 +62,7 @@ def read_accepted(option: str, path: Path | None) -> Accepted:
     Raises ValueError.
     """
     try:
-        return () if path is None else _parse_accepted(decode_text(path.read_bytes()))
+        return () if path is None else _parse_accepted(decode_text(read_limited(path)))
     except (ValueError, OSError) as error:
         raise ValueError(f"{option} {path}: {getattr(error, 'strerror', None) or error}") from None
 

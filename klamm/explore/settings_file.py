@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from klamm.system.command_lines import join_command
-from klamm.system.text_files import decode_text
+from klamm.system.text_files import decode_text, read_limited
 from klamm.testing.applications.supervisor import command_words
 
 _PATHS: Final = ("seed", "accept", "json", "html")
@@ -29,7 +29,7 @@ _NO_VARIABLES: Final = set(_KEYS) - {"totals", "events", "fail-on"}
 def read_settings(path: Path) -> tuple[list[str], list[str]]:
     """Return the file's options as arguments, and the application's command. Raises ValueError."""
     try:
-        content = tomllib.loads(decode_text(path.read_bytes()))
+        content = tomllib.loads(decode_text(read_limited(path)))
         keys = [key.lower().replace("_", "-") for key in content]
         if twice := next((key for key in keys if keys.count(key) > 1), None):
             raise ValueError(f"{twice} is set twice")

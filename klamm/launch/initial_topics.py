@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from klamm.control.seed import Seed, parse_topic
+from klamm.control.seed import NewTopic, Seed, parse_topic
 from klamm.server.config.sources.environment import CREATE_TOPICS
 
 if TYPE_CHECKING:
@@ -16,16 +16,25 @@ def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
     """Return the cluster's `Seed`: its initial topics, schemas and records. Raises ValueError or OSError.
 
     If a topic is declared more than once, `--topic` overrides the seed file, which overrides KAFKA_CREATE_TOPICS.
+    A seed in JSON Lines only implies its topics, so it fills in what the declarations leave open.
     """
+    has_registry = spec.registry is not False or spec.http is not False
+    implied: Sequence[NewTopic] = ()
     seed, tables = Seed(), [each for each in spec.topics if not isinstance(each, str)]
     if spec.seed is not None or tables:
-        from klamm.launch.seed_file import parse_seed, read_seed
+        from klamm.launch.seed_file import parse_seed, read_seed, refuse_decoded_lines
 
         seed = read_seed(spec.seed) if isinstance(spec.seed, str) else parse_seed(spec.seed or {})
         own = parse_seed({"topics": tables})
+        if not has_registry:
+            refuse_decoded_lines(seed, str(spec.seed))
+        if seed.line_numbers:
+            implied = seed.topics
+            kept = {name: numbers for name, numbers in seed.line_numbers.items() if name not in own.records}
+            seed = seed._replace(topics=(), line_numbers=kept)
         seed = seed._replace(topics=[*seed.topics, *own.topics], records={**seed.records, **own.records})
     has_schemas = seed.schemas or any(isinstance(each, dict) for rows in seed.records.values() for each in rows)
-    if has_schemas and spec.registry is False and spec.http is False:
+    if has_schemas and not has_registry:
         source = f"--seed {spec.seed}" if isinstance(spec.seed, str) else "the seed"
         raise ValueError(f"{source} has schemas, which need --registry")
     text = environ.get(CREATE_TOPICS, "").strip().strip("\"'")
@@ -37,4 +46,8 @@ def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
         topic.name: topic
         for topic in (*seed.topics, *(parse_topic(each) for each in spec.topics if isinstance(each, str)))
     }
+    for topic in implied:
+        declared = topics.get(topic.name, topic)
+        count = declared.partitions if declared.partitions > 0 else topic.partitions
+        topics[topic.name] = declared._replace(partitions=count, config={**topic.config, **declared.config})
     return seed._replace(topics=list(topics.values()))

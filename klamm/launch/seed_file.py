@@ -1,22 +1,24 @@
-"""Parses a seed, which declares topics, schemas and records: a file in TOML or JSON, or plain Python data."""
+"""Parses a seed, which declares topics, schemas and records: a file in TOML, JSON or JSON Lines, or Python data."""
 
 from __future__ import annotations
 
 import json
 import os
+import re
 import tomllib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.seed import NewTopic, Seed
+from klamm.control.seed import DECODED_LINE_ADVICE, NewTopic, Seed
 from klamm.launch.spec import setting_texts
 from klamm.schemas.exact_json import Number
 from klamm.schemas.record_json import LENIENT, PARTS, SCHEMA_TYPES, from_object, from_python
-from klamm.system.text_files import decode_text
+from klamm.system.text_files import MIB, decode_text, read_limited
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
 
+_SEED_BYTES_MAX: Final = 1024 * MIB
 _List: Final = list | tuple
 _TOPIC_KEYS: Final = {
     "name": str,
@@ -39,11 +41,35 @@ _EXPECTED: Final = {str: "a string", int: "a number from 1", Mapping: "a table",
 def read_seed(path: str) -> Seed:
     """Read and validate a seed file. Raises ValueError or OSError."""
     try:
-        text = _text_of(path)
+        text = decode_text(read_limited(path, _SEED_BYTES_MAX))
+        if _is_json_lines(text):
+            from klamm.launch.seed_lines import parse_lines
+
+            return parse_lines(text, _from_fields)
         content = LENIENT.decode(text) if text.lstrip().startswith("{") else tomllib.loads(text, parse_float=_number)
         return parse_seed(content, os.path.dirname(path), "the file")
     except (ValueError, RecursionError) as error:
         raise ValueError(f"--seed {path}: {error}") from None
+    except MemoryError:
+        raise ValueError(f"--seed {path}: the file does not fit into memory; load it with 'klamm produce'") from None
+
+
+def _is_json_lines(text: str) -> bool:
+    """Return whether the first line is a whole JSON object with fields of a record."""
+    first = re.match(r"\s*(\{.*)", text)
+    try:
+        keys = LENIENT.decode(first[1]).keys() if first else set()
+    except ValueError:
+        return False
+    return bool(keys & {"key", "value", "offset"}) and not keys & {"topics", "schemas"}
+
+
+def refuse_decoded_lines(seed: Seed, path: str) -> None:
+    """Raise ValueError if a line of the seed needs a schema. Call it for a cluster without a registry."""
+    for name, numbers in seed.line_numbers.items():
+        for number, record in zip(numbers, seed.records[name], strict=True):
+            if isinstance(record, dict):
+                raise ValueError(f"--seed {path}: line {number} needs a schema, but {DECODED_LINE_ADVICE}")
 
 
 def parse_seed(content: Any, folder: str = "", subject: str = "the seed") -> Seed:
@@ -67,11 +93,6 @@ def parse_seed(content: Any, folder: str = "", subject: str = "the seed") -> See
             records[name] = [_record(row, index, each) for index, each in enumerate(rows, 1)]
     schemas = [_schema(number, row, folder) for number, row in enumerate(content.get("schemas", ()), 1)]
     return Seed(list(topics.values()), records, schemas)
-
-
-def _text_of(path: str) -> str:
-    with open(path, "rb") as file:
-        return decode_text(file.read())
 
 
 def _check(row: Any, kinds: Mapping[str, Any], what: str, required: str | None = None) -> None:
@@ -100,16 +121,21 @@ def _record(topic: Mapping[str, Any], number: int, row: Any) -> NewRecord | dict
         for part in PARTS:
             if line.get(part) is not None and f"{part}_schema" in topic:
                 line.setdefault(f"{part}_schema", topic[f"{part}_schema"])
-        line = from_python(line)
-        if all(line.get(f"{part}_schema") in (None, "none") for part in PARTS):
-            return from_object(line)
-        from klamm.schemas.record_values import choice_in
-
-        for part in PARTS:
-            choice_in(line, part)
-        from_object(line | dict.fromkeys((*PARTS, "key_schema", "value_schema")))
+        return _from_fields(line)
     except (ValueError, TypeError) as error:
         raise ValueError(f"record {number} of {topic['name']}: {error}") from None
+
+
+def _from_fields(fields: dict[str, Any]) -> NewRecord | dict[str, Any]:
+    """Validate a record's fields, and serialize them unless that needs a schema. Raises ValueError or TypeError."""
+    line = from_python(fields)
+    if all(line.get(f"{part}_schema") in (None, "none") for part in PARTS):
+        return from_object(line)
+    from klamm.schemas.record_values import choice_in
+
+    for part in PARTS:
+        choice_in(line, part)
+    from_object(line | dict.fromkeys((*PARTS, "key_schema", "value_schema")))
     return line
 
 
@@ -117,7 +143,7 @@ def _schema(number: int, row: Any, folder: str) -> tuple[str, dict[str, Any]]:
     _check(row, _SCHEMA_KEYS, f"schema {number}", "subject")
     if ("schema" in row) == ("file" in row):
         raise ValueError(f"schema {number} needs either a schema or a file")
-    schema = _text_of(os.path.join(folder, row["file"])) if "file" in row else row["schema"]
+    schema = decode_text(read_limited(os.path.join(folder, row["file"]))) if "file" in row else row["schema"]
     kind = row.get("type") or SCHEMA_TYPES.get(os.path.splitext(row.get("file", ""))[1].lower(), "AVRO")
     text = schema if isinstance(schema, str) else json.dumps(schema, default=str)
     return row["subject"], {"schemaType": kind.upper(), "schema": text, "references": row.get("references", [])}

@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from klamm.server.config.sources.environment import settings_from
 from klamm.server.config.sources.properties import PropertiesError, Property, decode, escape_value, parse_properties
 from klamm.server.config.values import ConfigError
+from klamm.system.text_files import read_limited
 
 
 def read_properties(path: str) -> list[Property]:
     """Parse a `server.properties` file. Raises ConfigError or OSError."""
-    with open(path, "rb") as file:
-        data = file.read()
+    data = read_limited(path)
     try:
         return parse_properties(decode(data))
     except PropertiesError as error:

@@ -7,8 +7,13 @@ determines the encoding.
 from __future__ import annotations
 
 import codecs
+import errno
+import os
 from typing import Final
 
+MIB: Final = 1024 * 1024
+FILE_BYTES_MAX: Final = 64 * MIB
+"""The size limit for settings, rules and schemas. A larger file was almost certainly passed by mistake."""
 _MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8-sig"),
     (codecs.BOM_UTF32_LE, "utf-32"),  # must precede UTF-16, whose mark is a prefix of this
@@ -20,6 +25,21 @@ _MARKS: Final = (
 
 class EncodingError(ValueError):
     """The file is not text in a known encoding."""
+
+
+def read_limited(path: str | os.PathLike[str], bytes_max: int = FILE_BYTES_MAX) -> bytes:
+    """Read a file or a pipe. Raises OSError, also if it has more than `bytes_max` bytes."""
+    chunks: list[bytes] = []
+    read_bytes = 0
+    with open(path, "rb") as file:
+        stated_bytes = os.fstat(file.fileno()).st_size  # 0 for a pipe
+        while max(stated_bytes, read_bytes) <= bytes_max:
+            chunk = file.read(MIB)
+            if not chunk:
+                return b"".join(chunks)
+            chunks.append(chunk)
+            read_bytes += len(chunk)
+    raise OSError(errno.EFBIG, f"the file is larger than the limit of {bytes_max // MIB} MiB", os.fspath(path))
 
 
 def encoding_of(data: bytes) -> str:

@@ -18,7 +18,7 @@ from klamm.client.routing import NoSuchPartition, partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
-from klamm.system.text_files import decode_leniently
+from klamm.system.text_files import decode_leniently, read_limited
 
 SCENARIOS: Final = {
     "to-earliest": (None, "with --reset-offsets: to the start of the log"),
@@ -118,8 +118,7 @@ def _position(args: argparse.Namespace) -> Position:
 def _from_file(args: argparse.Namespace, group_id: str) -> dict[TopicPartition, Position]:
     """Read the group's new offsets from a CSV file with lines of the form `[group,]topic,partition,offset`."""
     try:
-        with open(args.from_file, "rb") as file:
-            rows = [row for row in csv.reader(decode_leniently(file.read()).splitlines()) if row]
+        rows = [row for row in csv.reader(decode_leniently(read_limited(args.from_file)).splitlines()) if row]
         if any(len(row) not in (3, 4) for row in rows):
             raise ValueError("a line must have topic, partition and offset")
         own = [row[-3:] for row in rows if len(row) == 3 or row[0] == group_id]

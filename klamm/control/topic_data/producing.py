@@ -12,6 +12,7 @@ from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX, NodeContext
+from klamm.control.seed import DECODED_LINE_ADVICE
 from klamm.control.topic_data.records import schemas_of
 from klamm.control.topic_data.topics import check_not_internal, existing_partitions
 from klamm.kproto import errors
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
 _GAP_MAX: Final = 1_000_000_000
 _RECORDS_PER_STEP: Final = 200
 _BYTES_PER_STEP: Final = 32 * 1024
+_NOT_FOUND: Final = 404
 _SERVER_ERROR: Final = 500
 _PRODUCER_ID_MS: Final = 1000
 """How long to wait for a producer id before writing without one. The id may need a controller; the write does not."""
@@ -61,6 +63,13 @@ class Rows(NamedTuple):
     has_fields: bool = True
     defaults: Mapping[str, Any] = {}
     serializes: bool = True
+    line_numbers: Sequence[int] = ()
+
+    def place(self, number: int, topic: str) -> str:
+        """Name a record, counted from 1, for an error message."""
+        if self.line_numbers:
+            return f"line {self.line_numbers[number - 1]} of the seed"
+        return f"record {number} of {topic}"
 
 
 async def produce(
@@ -144,9 +153,11 @@ def encode_rows(context: NodeContext, topic: str, rows: Rows) -> Work[list[NewRe
             else:
                 encoded.append(from_object(row))
         except ValueError as error:
-            if getattr(error, "status", 0) >= _SERVER_ERROR:
+            status = getattr(error, "status", 0)
+            if status >= _SERVER_ERROR:
                 raise NotYet(f"the Schema Registry is not available: {error}") from None
-            raise ControlError(BAD_ARGUMENT, f"record {number} of {topic}: {error}") from None
+            advice = f"; {DECODED_LINE_ADVICE}" if rows.line_numbers and status == _NOT_FOUND else ""
+            raise ControlError(BAD_ARGUMENT, f"{rows.place(number, topic)}: {error}{advice}") from None
         step_bytes += len(encoded[-1].value or b"")
         if step_bytes > _BYTES_PER_STEP or not number % _RECORDS_PER_STEP:
             step_bytes = 0

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
-from klamm.client import offsets
+from klamm.client import configs, offsets
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import partitions_of
 from klamm.control.call import ControlCall
@@ -42,7 +42,8 @@ async def create_seed(seed: Seed, call: ControlCall) -> None:
     for subject, body in seed.schemas:
         await call.retry(lambda: call.run_on_any_broker(_register, subject, body))  # noqa: B023
     for name, records in seed.records.items():
-        placed = await call.retry(lambda: call.run_on_any_broker(_produce, name, records))  # noqa: B023
+        rows = Rows(records, line_numbers=seed.line_numbers.get(name, ()))
+        placed = await call.retry(lambda: call.run_on_any_broker(_produce, name, rows))  # noqa: B023
         keep_writes(call, placed)
 
 
@@ -90,16 +91,32 @@ def _bytes(body: Mapping[str, Any]) -> bytes:
     return json.dumps(body).encode()
 
 
-def _produce(context: NodeContext, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[list[Write]]:
+def _produce(context: NodeContext, name: str, rows: Rows) -> Work[list[Write]]:
     partitions = yield from context.run(partitions_of([name]))
     if any(end.offset for end in (yield from context.run(offsets.list_offsets(partitions, offsets.LATEST))).values()):
         return []
-    records = yield from encode_rows(context, name, Rows(declared))
-    for record in records:
+    records = yield from encode_rows(context, name, rows)
+    for number, record in enumerate(records, 1):
         if record.partition is not None and (name, record.partition) not in partitions:
-            raise ControlError(BAD_ARGUMENT, f"a record of {name} is for partition {record.partition}, which it lacks")
+            place = f"{rows.place(number, name)}: " if rows.line_numbers else ""
+            reason = f"a record of {name} is for partition {record.partition}, which it lacks"
+            raise ControlError(BAD_ARGUMENT, place + reason)
+    yield from _warn_of_retention(context, name, records)
     results = yield from context.run(Producer(name, 0).produce(records, context.clock.time_ms()))
     for number, result in enumerate(results, 1):
         if isinstance(result, KafkaError):
-            raise ControlError(BAD_ARGUMENT, f"record {number} of {name} is refused: {result}")
+            raise ControlError(BAD_ARGUMENT, f"{rows.place(number, name)} is refused: {result}")
     return note_writes(context, name, records, results)
+
+
+def _warn_of_retention(context: NodeContext, name: str, records: Sequence[NewRecord]) -> Work[None]:
+    times_ms = [each.timestamp_ms for each in records if each.timestamp_ms is not None and each.timestamp_ms >= 0]
+    if not times_ms:
+        return
+    described = yield from context.run(configs.describe_configs(configs.TOPIC, [name]))
+    settings = {row.name: row.value or "" for row in described.get(name, ())}
+    keeps_timestamps = settings.get("message.timestamp.type") == "CreateTime"
+    if not keeps_timestamps or "delete" not in settings["cleanup.policy"]:
+        return
+    if 0 <= int(settings["retention.ms"]) < context.clock.time_ms() - min(times_ms):
+        log.warning("topic %s has seed records that are older than its retention.ms: set it to -1 to keep them", name)

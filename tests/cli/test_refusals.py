@@ -1,0 +1,56 @@
+"""Input past a limit, and ports that are in use."""
+
+import itertools
+import socket
+import subprocess
+import sys
+
+import pytest
+
+from klamm.cli import record_streams
+from klamm.launch import seed_file
+from klamm.system.text_files import FILE_BYTES_MAX
+
+pytestmark = pytest.mark.slow
+
+
+def refusal(command, folder):
+    words = [sys.executable, "-m", "klamm", *command.split()]
+    done = subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode in (1, 2)
+    assert "Traceback" not in done.stderr
+    return done.stderr
+
+
+@pytest.mark.parametrize("command", ["start --config", "start --spec", "explore --config"])
+def test_a_huge_settings_file(tmp_path, command):
+    with (tmp_path / "huge").open("wb") as file:
+        file.truncate(FILE_BYTES_MAX + 1)
+    assert "the file is larger than the limit of 64 MiB" in refusal(f"{command} huge", tmp_path)
+
+
+def test_a_huge_seed(tmp_path, monkeypatch):
+    monkeypatch.setattr(seed_file, "_SEED_BYTES_MAX", 3)
+    (tmp_path / "seed").write_text("# no")
+    with pytest.raises(OSError, match="larger than the limit"):
+        seed_file.read_seed(str(tmp_path / "seed"))
+
+
+def test_too_many_items(tmp_path):
+    (tmp_path / "e.toml").write_text('command = "true"\ninput = "true"\nitems = 1_000_001')
+    assert "at most 1000000" in refusal("explore --config e.toml", tmp_path)
+
+
+def test_a_long_line_is_refused_before_its_end(monkeypatch):
+    monkeypatch.setattr(record_streams, "_LINE_BYTES_MAX", 10)
+    chunks = itertools.chain([b"short\n"] * 5, [b"x"] * 12)
+    with pytest.raises(ValueError, match="line 6 is longer"):
+        list(record_streams.split_lines(chunks))
+    assert list(chunks) == [b"x"]
+
+
+@pytest.mark.parametrize("options", ["--port", "--registry", "--control", "--brokers 1 --port", "--brokers 1 --http"])
+def test_a_taken_port_names_its_option(tmp_path, options):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        error = refusal(f"start --memory --port 0 {options} {taken.getsockname()[1]}", tmp_path)
+    assert f"address already in use; choose another port with {options.split()[-1]}" in error

@@ -1,0 +1,57 @@
+"""Seeds in JSON Lines."""
+
+import json
+
+import pytest
+
+from compat.features.commands.in_process import klamm
+from klamm.launch.seed_file import read_seed
+from klamm.testing import Cluster, ClusterError
+
+pytestmark = pytest.mark.slow
+
+HEADERS = [{"name": "h", "value": None}, {"name": "h", "value": {"base64": "/w=="}}]
+COMMON = {"topic": "t", "partition": 2, "timestamp": 1000, "key": {"base64": "AP8="}, "headers": HEADERS}
+ROWS = [COMMON | {"offset": 0, "value": "a\u2028b"}, COMMON | {"offset": 1, "value": None}]
+
+
+def saved(folder, rows, encoding="utf-8"):
+    path = folder / "seed.json"
+    path.write_bytes("".join(f"\r\n{json.dumps(row, ensure_ascii=False)}\r\n" for row in rows).encode(encoding))
+    return str(path)
+
+
+@pytest.mark.parametrize("topics", [[], ["t"], ["t:6"]])
+def test_old_records_arrive_exactly_in_offset_order_and_stay(tmp_path, topics):
+    with Cluster(seed=saved(tmp_path, ROWS[::-1]), topics=topics) as cluster:
+        cluster.advance("1h")
+        out = klamm("consume", "t", "--exit", "--json", "-b", cluster.bootstrap_servers).out
+    assert [json.loads(line) for line in out.strip().split("\n")] == ROWS
+
+
+def test_a_declared_retention_that_would_delete_the_seed_is_reported(tmp_path, caplog):
+    with Cluster(seed=saved(tmp_path, ROWS), topics={"t": {"config": {"retention.ms": 60000}}}):
+        assert "older than its retention.ms" in caplog.text
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_single_line_in_any_encoding(tmp_path, encoding):
+    (record,) = read_seed(saved(tmp_path, ROWS[:1], encoding)).records["t"]
+    assert record.value == "a\u2028b".encode()
+
+
+@pytest.mark.parametrize(
+    ("change", "options", "reason"),
+    [
+        ({"topic": None}, {}, '"topic"'),
+        ({"offset": "1"}, {}, '"offset"'),
+        ({"partition": 10**9}, {}, "below 10000"),
+        ({"partition": 3}, {"topics": ["t:3"]}, "partition 3"),
+        ({"value_schema": {"id": 7}}, {}, "raw bytes"),
+        ({"value_schema": {"id": 7}}, {"registry": True}, "id 7.*raw bytes"),
+    ],
+)
+def test_errors_name_the_line(tmp_path, change, options, reason):
+    seed = saved(tmp_path, [ROWS[1], ROWS[0] | change])
+    with pytest.raises(ClusterError, match=f"line 4.*{reason}"), Cluster(seed=seed, **options):
+        pass
