@@ -76,9 +76,18 @@ def open_client(
 
 def run_connected(args: argparse.Namespace, command: Callable[[Client, argparse.Namespace], int | None]) -> int:
     """Connect to the cluster, run `command` and return its exit status. Errors are printed as a single line."""
-    try:
+
+    def connected() -> int:
         with open_client(parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout) as client:
-            status = command(client, args) or 0
+            return command(client, args) or 0
+
+    return run_reporting(connected)
+
+
+def run_reporting(command: Callable[[], int]) -> int:
+    """Run `command` and return its exit status. Errors are printed as a single line."""
+    try:
+        status = command()
         print(end="", flush=True)  # flush now, to notice a closed pipe or a full disk
         return status
     except BrokenPipeError:

@@ -36,6 +36,7 @@ GROUPS: Final = {
         "consume": ("commands.consume", "print the records of topics"),
         "topics": ("commands.topics", "list, create, describe, change and delete topics"),
         "groups": ("commands.groups", "list and delete groups, show their lag, and reset offsets"),
+        "schemas": ("commands.schemas", "list, show, register and check schemas"),
         "acls": ("commands.acls", "list, create and delete ACLs"),
         "users": ("commands.users", "list, create, update and delete SCRAM users"),
         "quotas": ("commands.quotas", "list, set and delete quotas"),
@@ -57,7 +58,7 @@ COMMANDS: Final = {name: command for group in GROUPS.values() for name, command 
 
 Each module has the functions `add_arguments(parser)` and `run(args)`.
 """
-SINGULAR: Final = {name[:-1]: name for name in ("topics", "groups", "acls", "users", "quotas")}
+SINGULAR: Final = {name[:-1]: name for name in ("topics", "groups", "schemas", "acls", "users", "quotas")}
 """Maps singular aliases to their commands, so that `klamm topic` runs `klamm topics`.
 
 Redpanda's rpk uses these names.

@@ -27,7 +27,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
 _EXAMPLES = """\
-  klamm groups list
+  klamm groups list --lag
   klamm groups describe shop
   klamm groups describe shop --json | jq '.[].lag'
   klamm groups seek shop --to start
@@ -37,7 +37,8 @@ _EXAMPLES = """\
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = subcommands(parser, _EXAMPLES)
-    add("list ls", _list, "list the groups with their types and states")
+    listing = add("list ls", _list, "list the groups with their types and states")
+    listing.add_argument("--lag", action="store_true", help="also show each group's total lag")
     describe = add("describe", _describe, "show the members of groups, and their offsets and lag in each partition")
     describe.add_argument("groups", metavar="GROUP", nargs="*", help="id of a group (default: all)")
     seek = add("seek", _seek, "reset the offsets of a group that has no members")
@@ -57,11 +58,22 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     delete.add_argument("groups", metavar="GROUP", nargs="+", help="id of a group")
 
 
-def _list(client: Client, args: argparse.Namespace) -> None:
-    show(
-        args,
-        [{"group": one.group_id, "type": one.type, "state": one.state} for one in client.run(groups.list_groups())],
-    )
+def _list(client: Client, args: argparse.Namespace) -> int:
+    listed = client.run(groups.list_groups())
+    rows: list[Row] = [{"group": one.group_id, "type": one.type, "state": one.state} for one in listed]
+    status = 0
+    if args.lag:
+        described, status = for_each([one.group_id for one in listed], lambda name: _description(client, name))
+        lags = {one["group"]: one["lag"] for one in described if _has_known_lag(one)}
+        rows = [row | {"lag": lags.get(row["group"])} for row in rows]
+    show(args, rows)
+    return status
+
+
+def _has_known_lag(description: Row) -> bool:
+    """Return whether the group has committed offsets, and the lag behind each of them is known."""
+    lags = [one["lag"] for one in description["partitions"] if one["offset"] is not None]
+    return bool(lags) and None not in lags
 
 
 def _describe(client: Client, args: argparse.Namespace) -> int:

@@ -4,21 +4,28 @@ from __future__ import annotations
 
 import argparse
 import time
-from typing import Final
+from typing import Any, Final
+from urllib.parse import quote
 
 from klamm.cli.client_access import access_from, read_settings
 from klamm.cli.http_access import Url, basic, kafka_authorization, parse_url, send
 from klamm.http.message import Request, Response
 from klamm.kproto.errors import ProtocolError
-from klamm.schemas.lookup import Schemas
+from klamm.runtime.steps import run_to_completion
+from klamm.schemas.lookup import NoSchemaError, Schemas
 
 _PREFIX: Final = "schema.registry."
 _UNAUTHORIZED, _FORBIDDEN, _SERVER_ERROR = 401, 403, 500
+_NOT_FOUND: Final = 404
 _CACHED_S: Final = 1.0
 """How long the client caches schemas.
 
 The time is short, because a schema id can later be reused for another schema, or appear in a new registry context.
 """
+
+
+def subject_path(subject: str) -> str:
+    return f"/subjects/{quote(subject, safe='')}"
 
 
 class RegistryClient:
@@ -48,6 +55,19 @@ class RegistryClient:
             self._schemas, self._since_s = self._schemas.fresh(), time.monotonic()
         return self._schemas
 
+    def ask(self, path: str, body: dict[str, Any] | None = None) -> Any:
+        """Send an uncached GET, or a POST if `body` is given, and return the response's JSON. Raises NoSchemaError."""
+        return run_to_completion(self._schemas.fresh().ask(path, body))
+
+    def find(self, path: str, body: dict[str, Any] | None = None) -> Any:
+        """Send a request like `ask`, but return None for status 404."""
+        try:
+            return self.ask(path, body)
+        except NoSchemaError as error:
+            if error.status != _NOT_FOUND:
+                raise
+            return None
+
     def _parse(self, text: str) -> Url:
         if (url := parse_url(text, is_https=self._tls is not None)) is None:
             raise ValueError(f"--registry must be a URL such as http://127.0.0.1:8081, not {text.rpartition('@')[2]!r}")
@@ -61,7 +81,8 @@ class RegistryClient:
             self._authorization = kafka_authorization(self._settings)
             status, body = self._send(request)
         if status == _FORBIDDEN and request.path.endswith(("/contexts", "/subjects")):
-            return Response(status, b"{}")  # records can be decoded without these lists
+            # Records can be decoded without these lists, so the caller decides.
+            return Response(status, b'{"message": "the Schema Registry denies this user the list (status 403)"}')
         if status in (_UNAUTHORIZED, _FORBIDDEN) or status >= _SERVER_ERROR:
             hint = "; set basic.auth.user.info in the file of --command-config" if status == _UNAUTHORIZED else ""
             reason = body[:300].decode(errors="replace").strip()

@@ -4,22 +4,19 @@ from __future__ import annotations
 
 import argparse
 import os
-import re
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import quote
 
-from klamm.cli.commands.registry_client import RegistryClient
+from klamm.cli.commands.registry_client import RegistryClient, subject_path
+from klamm.cli.commands.schema_files import schema_body
 from klamm.runtime.steps import run_to_completion
+from klamm.schemas.exported_records import from_export
 from klamm.schemas.lookup import Form, NoSchemaError, Schema
 from klamm.schemas.record_json import PARTS, SCHEMA_TYPES, as_shown, read_json_line
 from klamm.schemas.record_values import encode, find_form, parse_choice
-from klamm.system.text_files import decode_text
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
 
-_IMPORT: Final = re.compile(r"""(?:^|;)\s*import\s+(?:public\s+|weak\s+)?["']([^"'\n]+)["']""", re.MULTILINE)
-_BUILT_IN: Final = ("google/protobuf/", "google/type/", "confluent/")
 _NOT_FOUND: Final = 404
 
 
@@ -52,7 +49,7 @@ class SchemaInput:
 
     def from_json(self, line: bytes) -> NewRecord:
         """Encode a line of --json input as a record. Raises ValueError."""
-        row = read_json_line(line, is_strict=True)
+        row = from_export(read_json_line(line, is_strict=True))
         if not isinstance(row, dict):
             return self._encode(row, {})
         row = {name: value for name, value in row.items() if not (self._fixed and name == "key_schema")} | self._fixed
@@ -106,37 +103,12 @@ class SchemaInput:
     def _form(self, part: str, text: str, message: str) -> Form | None:
         choice, topic = parse_choice(text), self._args.topic
         if not text.startswith("subject:") and (kind := SCHEMA_TYPES.get(os.path.splitext(text)[1].lower())):
-            content = self._content(kind, text, os.path.dirname(text), (text,))
+            content = schema_body(self._registry, kind, text, registers_imports=True)
             if message and kind == "PROTOBUF":  # check the message name before registering anything
                 Schema(0, kind, "", run_to_completion(self._registry.schemas.codecs_of(content))).form(message)
-            choice = {"id": self._ask(f"{topic}-{part}", "/versions", content)["id"]}
+            choice = {"id": self._registry.ask(subject_path(f"{topic}-{part}") + "/versions", content)["id"]}
         if choice is None:
             if message:
                 raise ValueError(f"--{part}-message needs a schema")
             return None
         return run_to_completion(find_form(self._registry.schemas.fresh(), topic, part, choice | {"message": message}))
-
-    def _content(self, kind: str, path: str, folder: str, outer: tuple[str, ...]) -> dict[str, Any]:
-        """Return the request body that registers a schema file. If the file has Protobuf imports, register them first.
-
-        As in Confluent's serializers, the subject of an imported file is its import path.
-        """
-        with open(path, "rb") as file:
-            text = re.sub(r"\r\n?", "\n", decode_text(file.read(), path))
-        references = []
-        for name in _IMPORT.findall(text) if kind == "PROTOBUF" else ():
-            if (imported := os.path.join(folder, name)) in outer:
-                raise ValueError(f"{name} imports itself")
-            if name.startswith(_BUILT_IN):
-                continue
-            if os.path.exists(imported):
-                content = self._content(kind, imported, folder, (*outer, imported))
-                self._ask(name, "/versions", content)
-                stored = self._ask(name, "", content)
-            else:
-                stored = self._ask(name, "/versions/latest")
-            references.append({"name": name, "subject": name, "version": stored["version"]})
-        return {"schemaType": kind, "schema": text, "references": references}
-
-    def _ask(self, subject: str, rest: str, body: dict[str, Any] | None = None) -> Any:
-        return run_to_completion(self._registry.schemas.fresh().ask(f"/subjects/{quote(subject, safe='')}{rest}", body))

@@ -1,0 +1,176 @@
+"""`klamm schemas`: list, show, register and check the schemas of a Schema Registry."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import sys
+from collections.abc import Callable
+from typing import Any, Final
+from urllib.parse import quote
+
+from klamm.cli.commands.parts import REGISTRY_VARIABLE, Row, add_command, count, not_empty, registry_url, show
+from klamm.cli.commands.registry_client import RegistryClient, subject_path
+from klamm.cli.commands.registry_hints import find_registry, is_confirmed
+from klamm.cli.commands.schema_files import schema_body
+from klamm.cli.connecting import (
+    access_of,
+    open_client,
+    parse_bootstrap,
+    plain,
+    report,
+    run_reporting,
+)
+from klamm.client.blocking import Unreachable
+from klamm.schemas.lookup import NoSchemaError
+from klamm.schemas.record_json import SCHEMA_TYPES
+
+_EPILOG: Final = """\
+A topic's schemas are usually in the subjects TOPIC-value and TOPIC-key. Without --registry, the command asks the
+broker, which works with 'klamm start --http' and 'klamm start --registry'.
+
+exit status: 0 done, 1 incompatible or refused by the registry, 2 invalid arguments or no registry responds
+
+examples:
+  klamm schemas list
+  klamm schemas list --registry http://registry:8081 --json
+  klamm schemas show orders-value > order.avsc
+  klamm schemas show orders-value --version 1 --json
+  klamm schemas show --id 7
+  klamm schemas check orders-value order.avsc
+  klamm schemas register orders-value order.avsc"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.epilog = _EPILOG
+    commands = parser.add_subparsers(metavar="COMMAND", required=True)
+
+    def add(name: str, function: Callable[..., int], text: str, *aliases: str) -> argparse.ArgumentParser:
+        sub = commands.add_parser(name, aliases=aliases, help=text, description=f"{text[0].upper()}{text[1:]}.")
+        add_command(sub, function)
+        where = f"the Schema Registry (default: ${REGISTRY_VARIABLE}, or the broker's)"
+        sub.add_argument("-r", "--registry", metavar="URL", help=where)
+        return sub
+
+    subject = "a subject, such as orders-value"
+    add("list", _list, "list the subjects with their latest versions", "ls")
+    shown = add("show", _show, "print the schema of a subject, or the one with an id")
+    shown.add_argument("subject", metavar="SUBJECT", nargs="?", type=not_empty, help=subject)
+    shown.add_argument("--version", type=count, metavar="N", help="a version of the subject (default: the latest)")
+    shown.add_argument("--id", type=count, metavar="N", help="a schema id, in place of SUBJECT")
+    register = add("register", _register, "register a file, and its Protobuf imports")
+    check = add("check", _check, "test whether a file is compatible with a subject, without registering it")
+    for sub in register, check:
+        sub.add_argument("subject", metavar="SUBJECT", type=not_empty, help=subject)
+        sub.add_argument("file", metavar="FILE", help="a schema: .avsc (Avro), .proto or .json (JSON Schema)")
+        kinds = sorted(SCHEMA_TYPES.values())
+        sub.add_argument("--type", type=str.upper, choices=kinds, help="its type (default: by the file's extension)")
+
+
+def run(args: argparse.Namespace) -> int:
+    return run_reporting(lambda: _run(args))
+
+
+def _run(args: argparse.Namespace) -> int:
+    if url := registry_url(args):
+        registry = RegistryClient(url, args)
+    else:  # credentials go only to a registry that the user has named
+        registry = RegistryClient(
+            _brokers_registry(args), argparse.Namespace(command_config=None, timeout=args.timeout)
+        )
+    try:
+        return int(args.function(registry, args))
+    except NoSchemaError as error:
+        return report(error)
+
+
+def _brokers_registry(args: argparse.Namespace) -> str:
+    try:
+        with open_client(parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout) as client:
+            registry = find_registry(client)
+    except Unreachable as error:
+        raise ValueError(f"pass --registry URL, because no broker responds that could name one: {error}") from None
+    if registry is None:
+        raise ValueError("the broker names no Schema Registry: pass --registry URL")
+    if not registry.url:
+        raise ValueError("the broker runs no Schema Registry: start it with --http, or pass --registry URL")
+    if not registry.is_open:
+        raise ValueError(f"the broker's Schema Registry has TLS, a login or ACLs: pass --registry {registry.url}")
+    if not is_confirmed(registry, args.timeout):
+        raise ValueError(f"the broker's Schema Registry does not respond at {registry.url}: pass --registry URL")
+    return registry.url
+
+
+def _summary(stored: dict[str, Any]) -> Row:
+    kind = stored.get("schemaType") or "AVRO"
+    return {"subject": stored.get("subject"), "version": stored.get("version"), "id": stored["id"], "type": kind}
+
+
+def _list(registry: RegistryClient, args: argparse.Namespace) -> int:
+    latest = [registry.find(f"{subject_path(name)}/versions/latest") for name in sorted(registry.ask("/subjects"))]
+    show(args, [_summary(stored) for stored in latest if stored is not None])
+    return 0
+
+
+def _show(registry: RegistryClient, args: argparse.Namespace) -> int:
+    if args.subject and not args.id:
+        stored = registry.ask(f"{subject_path(args.subject)}/versions/{args.version or 'latest'}")
+    elif args.id and not args.subject and not args.version:
+        stored = registry.ask(f"/schemas/ids/{args.id}") | {"id": args.id}
+    else:
+        raise ValueError("pass either a subject, with an optional --version, or --id")
+    row = _summary(stored) | {"references": stored.get("references") or [], "schema": stored["schema"]}
+    _print(args, row, stored["schema"].rstrip().split("\n"))
+    return 0
+
+
+def _register(registry: RegistryClient, args: argparse.Namespace) -> int:
+    body = schema_body(registry, _kind(args), args.file, registers_imports=True)
+    stored = registry.ask(f"{subject_path(args.subject)}/versions", body)
+    if "version" not in stored:  # older registries respond with only the id
+        stored |= registry.find(subject_path(args.subject), body) or {}
+    row = _summary(body | {"subject": args.subject} | stored)
+    _print(args, row, [f"{args.subject}: version {row['version'] or 'unknown'}, id {row['id']}"])
+    return 0
+
+
+def _check(registry: RegistryClient, args: argparse.Namespace) -> int:
+    body = schema_body(registry, _kind(args), args.file, registers_imports=False)
+    versions = f"{subject_path(args.subject)}/versions"
+    config = registry.find(f"/config/{quote(args.subject, safe='')}?defaultToGlobal=true") or registry.ask("/config")
+    level = config.get("compatibilityLevel")
+    has_versions = bool(registry.find(versions))
+    # For a new subject, a registry either validates the schema or responds with 404.
+    ask = registry.ask if has_versions else registry.find
+    result = ask(f"/compatibility{versions}?verbose=true", body)
+    compatible = None
+    if result is not None and not result["is_compatible"]:
+        compatible = False
+        reasons = result.get("messages") or []
+        verdict = f"is not compatible with {args.subject} ({level})"
+    elif not has_versions or level == "NONE":
+        reasons = ["the compatibility level is NONE" if has_versions else "the subject has no version to compare with"]
+        verdict = f"was not compared with {args.subject}"
+    else:
+        compatible = True
+        reasons = []
+        verdict = f"is compatible with {args.subject} ({level})"
+    row = {"subject": args.subject, "level": level, "compatible": compatible, "reasons": reasons}
+    _print(args, row, [f"{args.file} {verdict}", *(f"  {line}" for each in reasons for line in each.splitlines())])
+    return 1 if compatible is False else 0
+
+
+def _kind(args: argparse.Namespace) -> str:
+    kind: str | None = args.type or SCHEMA_TYPES.get(os.path.splitext(args.file)[1].lower())
+    if kind is None:
+        raise ValueError(f"the file {args.file} does not end in .avsc, .proto or .json: pass --type")
+    return kind
+
+
+def _print(args: argparse.Namespace, row: Row, lines: list[str]) -> None:
+    if args.json:
+        print(json.dumps(row, indent=1))
+        return
+    for line in lines:
+        print(plain(line) if sys.stdout.isatty() else line)
