@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from klamm.client.murmur2 import murmur2
 from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, Offload, Operation, Send, check
+from klamm.client.partitioners import HASHES, JAVA
 from klamm.client.routing import (
     COORDINATOR_MOVED,
     LEADER_MOVED,
@@ -87,7 +87,7 @@ class _Batch:
     def halves(self) -> list[_Batch]:
         halves = [_Batch(), _Batch()]
         for position, (number, record) in enumerate(zip(self.numbers, self.rows, strict=True)):
-            halves[position >= len(self.rows) // 2].add(number, record, _size(record))
+            halves[position >= len(self.rows) // 2].add(number, record, record_size(record))
         return halves
 
 
@@ -109,7 +109,9 @@ class Producer:
         acks: int = -1,
         compression: int = 0,
         transaction: Transaction | None = None,
+        partitioner: str = JAVA,
     ) -> None:
+        self._hash = HASHES[partitioner]
         self._topic, self._acks, self._compression = topic, acks, compression
         self._any_partition = first_partition
         self._transaction = transaction
@@ -137,9 +139,32 @@ class Producer:
     def partitions_for(self, records: Sequence[NewRecord]) -> Operation[list[TopicPartition]]:
         """Return the partitions to which the next `produce` call would write these records."""
         any_partition = self._any_partition
-        queues = yield from self._batches(records, 0)
+        indexes = yield from self.place(records)
         self._any_partition = any_partition
-        return list(queues)
+        return [(self._topic, index) for index in dict.fromkeys(indexes)]
+
+    def place(self, records: Sequence[NewRecord]) -> Operation[list[int]]:
+        """Choose each record's partition, as one `produce` call does."""
+        leaders = (yield from find_topic(self._topic)).leaders
+        available = [index for index, leader in leaders.items() if leader >= 0] or list(leaders)
+        any_partition = available[self._any_partition % len(available)]
+        self._any_partition += 1
+        indexes = []
+        hashed = 0
+        for record in records:
+            if record.partition is not None:
+                indexes.append(record.partition)
+            elif record.key is None:
+                indexes.append(any_partition)
+            elif len(record.key) < _HASHED_BYTES_PER_STEP:
+                indexes.append(self._hash(record.key) % len(leaders))
+                hashed += len(record.key)
+            else:
+                indexes.append((yield Offload(partial(self._hash, record.key))) % len(leaders))
+            if hashed >= _HASHED_BYTES_PER_STEP or not len(indexes) % _RECORDS_PER_STEP:
+                hashed = 0
+                yield
+        return indexes
 
     def produce(self, records: Sequence[NewRecord], now_ms: int) -> Operation[Results]:
         """Produce records, and return an `Appended` or a KafkaError for each.
@@ -191,24 +216,16 @@ class Producer:
         return row.code not in _TOO_LARGE
 
     def _batches(self, records: Sequence[NewRecord], now_ms: int) -> Operation[dict[TopicPartition, deque[_Batch]]]:
-        leaders = (yield from find_topic(self._topic)).leaders
-        available = [index for index, leader in leaders.items() if leader >= 0] or list(leaders)
-        any_partition = available[self._any_partition % len(available)]
-        self._any_partition += 1
+        indexes = yield from self.place(records)
         queues: dict[TopicPartition, deque[_Batch]] = {}
-        hashed = 0
-        for number, (index, key, value, headers, timestamp_ms) in enumerate(records):
-            if index is None and key is not None:
-                key_hash = murmur2(key) if len(key) < _HASHED_BYTES_PER_STEP else (yield Offload(partial(murmur2, key)))
-                index, hashed = (key_hash & 0x7FFFFFFF) % len(leaders), hashed + len(key)
-            partition = self._topic, any_partition if index is None else index
+        for number, (_, key, value, headers, timestamp_ms) in enumerate(records):
+            partition = self._topic, indexes[number]
             record = Record(0, now_ms if timestamp_ms is None else timestamp_ms, key, value, headers)
-            queue, size = queues.setdefault(partition, deque()), _size(record)
+            queue, size = queues.setdefault(partition, deque()), record_size(record)
             if not queue or queue[-1].size + size > _BATCH_BYTES or len(queue[-1].rows) == _BATCH_RECORDS:
                 queue.append(_Batch())
             queue[-1].add(number, record, size)
-            if hashed >= _HASHED_BYTES_PER_STEP or not (number + 1) % _RECORDS_PER_STEP:
-                hashed = 0
+            if not (number + 1) % _RECORDS_PER_STEP:
                 yield
         return queues
 
@@ -252,6 +269,7 @@ class Producer:
         )
 
 
-def _size(record: Record) -> int:
+def record_size(record: Record) -> int:
+    """Estimate the bytes that a record takes in a batch."""
     headers = sum(len(name) + len(value or b"") + _HEADER_BYTES for name, value in record.headers)
     return len(record.key or b"") + len(record.value or b"") + headers + _RECORD_BYTES

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import zlib
 from collections import defaultdict
 from itertools import combinations
 from typing import TYPE_CHECKING, Final
 
 from klamm.client.libraries import library_of
-from klamm.client.murmur2 import murmur2
+from klamm.client.partitioners import HASHES, JAVA, LIBRDKAFKA, SARAMA
 from klamm.client.routing import find_topic
 from klamm.kproto.errors import KafkaError
 from klamm.observations.facts import Observation, producer_name, shown_client
@@ -36,18 +35,10 @@ For example, with 3 partitions, 5 keys all match by chance once in 243 times, wh
 _JAVA, _LIBRDKAFKA, _SARAMA = "murmur2, as in Java", "CRC32, as in librdkafka", "FNV-1a, as in sarama"
 
 
-def _fnv1a(key: bytes) -> int:
-    """Return the absolute value of the key's signed FNV-1a hash, as sarama uses it."""
-    value = 0x811C9DC5
-    for byte in key:
-        value = (value ^ byte) * 0x01000193 & 0xFFFFFFFF
-    return min(value, 2**32 - value)
-
-
 _HASHES: Final[Mapping[str, Callable[[bytes], int]]] = {
-    _JAVA: lambda key: murmur2(key) & 0x7FFFFFFF,
-    _LIBRDKAFKA: zlib.crc32,
-    _SARAMA: _fnv1a,
+    _JAVA: HASHES[JAVA],
+    _LIBRDKAFKA: HASHES[LIBRDKAFKA],
+    _SARAMA: HASHES[SARAMA],
 }
 
 

@@ -14,6 +14,7 @@ from contextlib import suppress
 from itertools import chain
 from typing import Final
 
+from klamm.cli.commands.input_warnings import InputWarnings
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
     add_command,
@@ -29,15 +30,18 @@ from klamm.cli.progress import file_size, progress_bar
 from klamm.cli.record_streams import input_chunks, produce_lines, split_lines
 from klamm.client.blocking import Client
 from klamm.client.configs import BROKER, describe_configs
+from klamm.client.key_placement import PARTITIONERS, SAME, find_placement
+from klamm.client.partitioners import JAVA
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import KafkaError
-from klamm.schemas.record_json import PARTS, from_json
+from klamm.schemas.exported_records import from_export
+from klamm.schemas.record_json import PARTS, from_object, read_json_line
 
 _EPILOG: Final = f"""\
-Each line is sent without its line ending. With --json, a line is a record as `klamm consume --json` prints it; only
-"value" is required. The command stops at the first invalid line or rejected record.
+Each line is sent without its line ending. With --json, a line is a record as `klamm consume --json` prints it or the
+console exports it; only "value" is required. The command stops at the first invalid line or rejected record.
 
 With --registry, keys and values are JSON, and are encoded with the latest schemas of TOPIC-key and TOPIC-value if
 these exist. SCHEMA is latest, none, an id, SUBJECT or SUBJECT@VERSION, or a file (.avsc, .proto, .json) to register.
@@ -49,7 +53,11 @@ examples:
   klamm produce orders --key-separator : --header source=import < orders.txt
   echo '{{"key": "a", "value": null}}' | klamm produce orders --json
   echo '{{"id": 7}}' | klamm produce orders --registry http://127.0.0.1:8081 --value-schema order.avsc
-  klamm consume orders --exit --json | klamm produce copy --json -b other:9092"""
+  klamm consume orders --exit --json | klamm produce copy --json -b other:9092 --partitioner auto"""
+PARTITIONER_HELP: Final = (
+    "how keys choose partitions: as a client library does by default,\n"
+    "as the topic's records show (auto), or as in the source (same)"
+)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -68,9 +76,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="NAME=VALUE",
         help="a header; can be repeated",
     )
-    parser.add_argument(
+    place = parser.add_mutually_exclusive_group()
+    place.add_argument(
         "-p", "--partition", type=_partition, metavar="N", help="the partition (default: chosen by the key, or any)"
     )
+    place.add_argument(
+        "--partitioner",
+        choices=PARTITIONERS,
+        help=f"{PARTITIONER_HELP}\n(default: a JSON line's partition, or else java)",
+    )
+    # These abbreviations worked before there was --partitioner.
+    abbreviations = ["--partition"[:length] for length in range(len("--p"), len("--partition"))]
+    place.add_argument(*abbreviations, dest="partition", type=_partition, help=argparse.SUPPRESS)
     parser.add_argument("-Z", "--tombstone", action="store_true", help="send empty values as null")
     parser.add_argument("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     parser.add_argument("--acks", choices=("all", "-1", "1"), default="all", help="1 waits only for the leader")
@@ -110,18 +127,35 @@ def _produce(client: Client, args: argparse.Namespace) -> None:
     if args.partition is not None and args.partition >= count:
         raise NoSuchPartition(args.topic, args.partition)
     acks = 1 if args.acks == "1" else -1
-    producer = Producer(args.topic, random.getrandbits(31), acks=acks, compression=NAMES.index(args.compression))
+    producer = Producer(
+        args.topic,
+        random.getrandbits(31),
+        acks=acks,
+        partitioner=_partitioner(client, args),
+        compression=NAMES.index(args.compression),
+    )
     if acks == -1:
         client.run(producer.make_idempotent())
     ranges: dict[int, dict[str, int]] = {}
     total = 0
     with progress_bar("producing", file_size(sys.stdin), not sys.stdin.isatty(), is_delayed=True) as progress:
         lines = split_lines(_input(progress))
-        for index, offset, _ in produce_lines(client, producer, lines, _parser(args, read, count)):
+        for index, offset, _ in produce_lines(
+            client, producer, lines, _parser(args, read, count, InputWarnings(client, args))
+        ):
             ranges.setdefault(index, {"partition": index, "first_offset": offset})["last_offset"] = offset
             total += 1
     result = {"topic": args.topic, "records": total, "partitions": [ranges[index] for index in sorted(ranges)]}
     print(json.dumps(result) if args.json else f"{args.topic}: {amount(total, 'record')} produced")
+
+
+def _partitioner(client: Client, args: argparse.Namespace) -> str:
+    if args.partitioner in (None, SAME):
+        return JAVA
+    name, warning = client.run(find_placement(args.topic)).choose(args.partitioner)
+    if warning:
+        report(warning)
+    return name
 
 
 def _partition_count(client: Client, name: str) -> int:
@@ -172,7 +206,10 @@ def _reader(args: argparse.Namespace) -> Callable[[bytes | None, bytes], NewReco
             raise ValueError(f"--{option.replace('_', '-')} requires --registry")
 
     def read(key: bytes | None, rest: bytes) -> NewRecord:
-        record = from_json(rest) if args.json else NewRecord(None, key, rest)
+        if args.json:
+            record = from_object(from_export(read_json_line(rest, is_strict=False)))
+        else:
+            record = NewRecord(None, key, rest)
         if args.key is not None:
             record = record._replace(key=args.key)
         return record._replace(value=None) if args.tombstone and not record.value else record
@@ -181,7 +218,10 @@ def _reader(args: argparse.Namespace) -> Callable[[bytes | None, bytes], NewReco
 
 
 def _parser(
-    args: argparse.Namespace, read: Callable[[bytes | None, bytes], NewRecord | None], partition_count: int
+    args: argparse.Namespace,
+    read: Callable[[bytes | None, bytes], NewRecord | None],
+    partition_count: int,
+    warnings: InputWarnings,
 ) -> Callable[[bytes, int], NewRecord | None]:
     missing: set[int] = set()
 
@@ -198,11 +238,15 @@ def _parser(
         if record is None:
             return None
         partition = record.partition if args.partition is None else args.partition
+        if args.partitioner not in (None, SAME):
+            partition = None
         if partition is not None and partition >= partition_count:
             if not missing:
                 report(f"{args.topic} has no partition {partition}: such records go to the partitions of their keys")
             missing.add(partition)
             partition = None
+        if args.json:
+            warnings.check(line, record.key, partition)
         return NewRecord(partition, record.key, record.value, (*record.headers, *args.header), record.timestamp_ms)
 
     return parse

@@ -29,6 +29,7 @@ export function Detail({ id, parameters }) {
         <button onClick=${() => setRaw(!isRaw)} aria-pressed=${isRaw}>${isRaw ? "Decoded" : "Bytes"}</button>
         ${record.value.kind !== "null" && html`<${Copy} text=${record.value.text}>Copy value<//>`}
         <button onClick=${() => change("topic", parameters, { produce: id })}>Send again</button>
+        <button onClick=${() => change("topic", parameters, { copy: id })}>Send to topic…</button>
       </div>
     </div>
     ${MARKS[state] && html`<p><${Mark} state=${state} />${MARKS[state][1]}</p>`}

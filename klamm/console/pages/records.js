@@ -2,6 +2,7 @@
 
 import { api, change, reasonOf, stream, url } from "./api.js";
 import { Columns, columnsOf, columnsText, Field } from "./columns.js";
+import { CopyRecords } from "./copy.js";
 import { isUtc, number, plural } from "./format.js";
 import { Check, CopyAs, Empty, Kind, Menu, Problem, Search, Select, Time } from "./parts.js";
 import { FORMATS } from "./produce.js";
@@ -78,6 +79,7 @@ export function Records({ parameters, cluster }) {
       <span class="grow"></span>
       <div class="actions">
         <${Columns} rows=${state.rows} columns=${columns} onChange=${(names) => change("topic", parameters, { columns: columnsText(names) })} />
+        <button onClick=${() => change("topic", parameters, { copy: "view" })}>Send to…</button>
         <${Menu} title="Export">
           ${["csv", "jsonl"].map((format) => html`<a data-closes download
             href=${url(api("export", { ...wanted, limit: null, format }))}>${format === "csv" ? "CSV" : "JSON Lines"}</a>`)}
@@ -85,6 +87,7 @@ export function Records({ parameters, cluster }) {
         <${CopyAs} items=${forRecords(cluster, wanted)} />
       </div>
     </div>
+    ${parameters.copy && html`<${CopyRecords} parameters=${parameters} onClose=${() => change("topic", parameters, { copy: null })} />`}
     <${Progress} state=${state} stop=${stop} isFiltered=${Boolean(filter)} />
     <${Problem} text=${state.problem} />
     ${isApart && html`<section class="apart">

@@ -5,14 +5,18 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.client.key_placement import AUTO, PARTITIONERS
+from klamm.client.offsets import Position
 from klamm.console.errors import ConsoleError
 from klamm.console.event_stream import EventStream, StreamClosedError
 from klamm.console.parameters import Parameters, time_of
 from klamm.console.records import export
+from klamm.console.records.copying import Copy, CopyPlan
 from klamm.console.records.deserializers import DECODERS, Decoders, ShownRecord
 from klamm.console.records.producing import base64_or_null
 from klamm.console.records.record_filter import parse_filter
 from klamm.console.records.record_scan import RecordScan, ScanQuery, read_record
+from klamm.console.records.selection import Selection
 from klamm.console.records.tail import Tail
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
@@ -59,6 +63,36 @@ def query_from(parameters: Parameters, limit: int) -> ScanQuery:
         parse_filter(parameters.text("filter", "")),
         limit,
     )
+
+
+def _copy_plan(parameters: Parameters) -> CopyPlan:
+    query = query_from(parameters, 0)
+    start = Position("offset", query.offset or 0) if query.time_ms is None else Position("time", query.time_ms)
+    partitioner = parameters.text("partitioner", AUTO)
+    if partitioner not in PARTITIONERS:
+        raise ConsoleError(400, f"partitioner must be one of {', '.join(PARTITIONERS)}")
+    if not isinstance(parameters.get("dry_run"), bool):
+        raise ConsoleError(400, "dry_run must be true or false")
+    return CopyPlan(
+        query.topic,
+        parameters.text("to"),
+        query.partitions or (),
+        start,
+        ends=_end_offsets(parameters.get("ends")),
+        limit=None if parameters.get("limit") is None else parameters.number("limit", low=1),
+        partitioner=partitioner,
+        keeps_timestamps=parameters.flag("keep_timestamps"),
+        is_dry_run=parameters.flag("dry_run"),
+    )
+
+
+def _end_offsets(given: object) -> dict[int, int] | None:
+    if given is None:
+        return None
+    if not isinstance(given, dict):
+        raise ConsoleError(400, "ends must be an object with an offset for each partition")
+    pairs = [Parameters({"a partition": index, "an end offset": offset}) for index, offset in given.items()]
+    return {each.number("a partition"): each.number("an end offset") for each in pairs}
 
 
 class Records:
@@ -124,6 +158,7 @@ class Records:
         """Stream all matching records as a file download."""
         query = query_from(parameters, parameters.number("limit", _EXPORT_MAX, 1, _EXPORT_MAX))._replace(is_whole=True)
         kind = parameters.text("format", "csv")
+        query = query._replace(has_bytes=kind == "jsonl")
         content_type, head, formatted = export.writer(kind)
         cluster, decoders = self._cluster.for_user(parameters.request), self._decoders(parameters)
         cluster.topic(query.topic)
@@ -154,6 +189,26 @@ class Records:
 
         name = f'attachment; filename="{query.topic}.{kind}"'
         return Response(200, content_type=content_type, headers=[("Content-Disposition", name)], stream=begin)
+
+    def copy(self, parameters: Parameters) -> Work[Json]:
+        """Send the matching records to the topic `to`. After a failure midway, the result has an `error`."""
+        cluster = self._cluster.for_user(parameters.request)
+        decoders = self._decoders(parameters)
+        plan = _copy_plan(parameters)
+        cluster.topic(plan.source, *plan.partitions)
+        cluster.topic(plan.target)
+        try:
+            copy = Copy(plan, Selection(parameters.text("filter", ""), decoders), cluster.run)
+            yield from copy.begin()
+        except ValueError as error:
+            raise ConsoleError(400, str(error)) from None
+        while not copy.is_done:
+            yield from copy.step(cluster.broker.kafka_clock.time_ms())
+        examples = []
+        for each, target in copy.examples:
+            row = yield from ShownRecord(*each.partition, each.record, decoders).row()
+            examples.append(row | {"to_partition": target})
+        return {**copy.result(), "examples": examples}
 
     def _decoders(self, parameters: Parameters) -> Decoders:
         key, value = (parameters.text(f"{part}_decoder", "").lower() or "auto" for part in PARTS)

@@ -90,12 +90,14 @@ class ShownRecord:
     Call `shown` and `tree` only from a function that is passed to `evaluate`.
     """
 
-    __slots__ = ("_decoders", "_shown", "_trees", "partition", "record", "topic")
+    __slots__ = ("_decoders", "_shown", "_trees", "is_undecoded", "partition", "record", "topic")
 
     def __init__(self, topic: str, partition: int, record: Record, decoders: Decoders) -> None:
         self.topic, self.partition, self.record, self._decoders = topic, partition, record, decoders
         self._shown: list[Shown | None] = [None, None]
         self._trees = [_UNKNOWN, _UNKNOWN]
+        self.is_undecoded = False
+        """Whether data that may have a schema was needed, but could not be decoded."""
 
     def evaluate(self, function: Callable[[ShownRecord], Any]) -> Work[Any]:
         """Return `function(self)`.
@@ -188,6 +190,9 @@ class ShownRecord:
             problem = str(error)
         shown = yield from schemas.aside(lambda: _without_schema(data, names[part]), len(data))
         self._shown[part] = shown._replace(problem=problem or shown.problem)
+        may_have_schema = self._has_header(part) or (data[:1] == b"\0" and shown.kind in ("bytes", "long"))
+        if names[part] == "auto" and (problem or (may_have_schema and not schemas.has_registry)):
+            self.is_undecoded = True
 
     def _parse(self, part: int, text: str) -> Work[None]:
         self._trees[part] = yield from self._decoders.schemas.aside(lambda: _parsed(text), len(text))

@@ -10,7 +10,9 @@ from typing import Any, Final
 
 from klamm.console.errors import ConsoleError
 from klamm.console.records.deserializers import NUMBERS, SCHEMA_KINDS
+from klamm.kproto.records import Record
 from klamm.schemas.exact_json import is_json
+from klamm.schemas.exported_records import raw_entry
 from klamm.schemas.record_json import PARTS
 
 Json = dict[str, Any]
@@ -38,6 +40,15 @@ def writer(kind: str) -> tuple[str, str, Callable[[Iterable[Json]], str]]:
     if kind == "jsonl":
         return "application/x-ndjson; charset=utf-8", "", _json_lines
     raise ConsoleError(400, f"unknown format {kind!r}: use csv or jsonl")
+
+
+def raw_field(row: Json, record: Record) -> Json:
+    """Return the field `raw` for a record's row, if it needs one."""
+    entries = {part: raw_entry(row[part]["kind"], row[part]["text"], getattr(record, part)) for part in PARTS}
+    for index, kind in enumerate(row.get("header_kinds", ())):
+        entries[f"header {index}"] = raw_entry(kind, row["headers"][index][1], record.headers[index][1])
+    needed = {name: entry for name, entry in entries.items() if entry is not None}
+    return {"raw": needed} if needed else {}
 
 
 def csv_cell(text: str) -> str:

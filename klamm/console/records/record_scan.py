@@ -15,6 +15,7 @@ from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
 from klamm.console.errors import ConsoleError
 from klamm.console.records.deserializers import Decoders, Mark, ShownRecord, marked
+from klamm.console.records.export import raw_field
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -54,6 +55,8 @@ class ScanQuery(NamedTuple):
     limit: int = 100
     is_whole: bool = False
     """Whether to return long values untruncated."""
+    has_bytes: bool = False
+    """Whether each row also has the bytes that `klamm produce` needs to send the record again."""
 
 
 class _Lane:
@@ -218,6 +221,8 @@ class RecordScan:
                 yield
             shown = ShownRecord(self._query.topic, index, record, self._decoders)
             row = yield from shown.row(is_whole=self._query.is_whole)
+            if self._query.has_bytes:
+                row |= raw_field(row, record)
             entry = self._sign * record.timestamp, self._sign * record.offset, index, row | mark
             heapq.heappush(self._pending, entry)
         if len(self._pending) > 4 * self._query.limit:

@@ -1,0 +1,146 @@
+"""`klamm copy`: sends the records of one topic to another."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import time
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_registry, selection_of
+from klamm.cli.commands.parts import (
+    EXIT_STATUS,
+    POSITIONS,
+    add_command,
+    add_registry_argument,
+    amount,
+    count,
+    partition_numbers,
+    position,
+    print_table,
+)
+from klamm.cli.commands.parts import run as run
+from klamm.cli.commands.produce import PARTITIONER_HELP
+from klamm.cli.connecting import report
+from klamm.cli.progress import progress_bar
+from klamm.cli.record_streams import StopSignals
+from klamm.client.blocking import Client
+from klamm.client.key_placement import AUTO, PARTITIONERS
+from klamm.console.records.copying import Copy, CopyPlan, CopyResult
+from klamm.console.records.deserializers import Decoders, ShownRecord
+from klamm.kproto.errors import ProtocolError
+from klamm.runtime.steps import run_to_completion
+
+if TYPE_CHECKING:
+    from klamm.client.operation import Operation
+    from klamm.runtime.steps import Work
+
+_EPILOG: Final = f"""\
+Sends the committed records that SOURCE has now. Keys, values and headers stay exact, and SOURCE is not changed. After
+a failure or Ctrl-C, the command says how far it has come in each partition.
+
+{FILTERS}
+
+{EXIT_STATUS}
+
+examples:
+  klamm copy dead-orders orders --filter 'headers.error:timeout' --dry-run
+  klamm copy dead-orders orders --offset 2h --partitioner librdkafka
+  klamm copy orders retries --partition 0 --offset 40 --before 50"""
+_SHOWN_CHARACTERS: Final = 50
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.epilog = _EPILOG
+    add = parser.add_argument
+    add("source", metavar="SOURCE", help="the topic to read")
+    add("target", metavar="TARGET", help="the topic to write, which must exist")
+    add_command(parser, _copy)
+    add_filter_argument(parser)
+    add_registry_argument(parser, "decode records for the filter")
+    add("-o", "--offset", type=position, default="start", metavar="POSITION", help=f"where to begin:\n{POSITIONS}")
+    add("--before", type=position, default="end", metavar="POSITION", help="where to stop (default: end)")
+    add(
+        "-p", "--partition", type=partition_numbers, action="extend", default=[], metavar="N,N",
+        help="the partitions to read (default: all)",
+    )  # fmt: skip
+    add("-n", "--max-messages", type=count, metavar="N", help="send at most N records")
+    add("--partitioner", choices=PARTITIONERS, default=AUTO, help=f"{PARTITIONER_HELP} (default: auto)")
+    add("--keep-timestamps", action="store_true", help="keep the timestamps, although retention may then delete sooner")
+    add("--dry-run", action="store_true", help="show what would be sent")
+
+
+def _copy(client: Client, args: argparse.Namespace) -> int:
+    def run_operation(operation: Operation[Any]) -> Work[Any]:
+        yield
+        return client.run(operation)
+
+    if any(each.kind == "shift" and each.value > 0 for each in (args.offset, args.before)):
+        raise ValueError("a position with a plus is after the end: leave out the plus for an offset")
+    plan = CopyPlan(
+        args.source,
+        args.target,
+        args.partition,
+        args.offset,
+        args.before,
+        limit=args.max_messages,
+        partitioner=args.partitioner,
+        keeps_timestamps=args.keep_timestamps,
+        is_dry_run=args.dry_run,
+    )
+    selection = selection_of(args.filter, open_registry(args) if args.filter or args.dry_run else None)
+    copy = Copy(plan, selection, run_operation)
+    run_to_completion(copy.begin())
+    status = _run_steps(copy)
+    result = copy.result()
+    for warning in result["warnings"]:
+        report(warning)
+    if args.json:
+        print(json.dumps(result))
+    else:
+        if args.dry_run:
+            _print_examples(copy, selection.decoders)
+        _print_result(args.target, result)
+    return report(copy.error, status or 1) if copy.error else 0
+
+
+def _run_steps(copy: Copy) -> int:
+    """Run the copy, and return the exit status for the signal that has stopped it, or 0."""
+    with StopSignals() as signals, progress_bar("copying", copy.offsets_left, unit="records", is_delayed=True) as bar:
+        signals.is_deferred = True
+        try:
+            while not copy.is_done and not signals.status:
+                before = copy.offsets_left
+                run_to_completion(copy.step(time.time_ns() // 1_000_000))
+                if bar is not None:
+                    bar(before - copy.offsets_left)
+        except KeyboardInterrupt:
+            copy.error = "the copy was interrupted"
+        except (OSError, ProtocolError) as error:
+            copy.error = str(error)
+    if not copy.is_done:
+        copy.error = "the copy was interrupted"
+    return signals.status
+
+
+def _print_examples(copy: Copy, decoders: Decoders) -> None:
+    rows = []
+    for each, target in copy.examples:
+        shown = run_to_completion(ShownRecord(*each.partition, each.record, decoders).row())
+        row = {"partition": shown["partition"], "offset": shown["offset"], "to_partition": target}
+        rows.append(row | {part: shown[part]["text"][:_SHOWN_CHARACTERS] for part in ("key", "value")})
+    print_table(rows)
+
+
+def _print_result(target: str, result: CopyResult) -> None:
+    verb = "would be sent" if result["dry_run"] else "sent"
+    print(f"{target}: {amount(result['records'], 'record')} {verb}, with the partitioner {result['partitioner']}")
+    if result["error"] is None or result["dry_run"]:
+        return
+    if result["unconfirmed"]:
+        print(f"{result['unconfirmed']} more may have been stored without a confirmation")
+    for each in result["sources"]:
+        if each["next_offset"] < each["end_offset"]:
+            options = f"--partition {each['partition']} --offset {each['next_offset']} --before {each['end_offset']}"
+            repeats = f" ({each['sent_later']} of these records are already sent)" if each["sent_later"] else ""
+            print(f"still to do: {options}{repeats}")

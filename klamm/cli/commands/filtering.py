@@ -1,0 +1,39 @@
+"""The option `--filter` of `klamm consume` and `klamm copy`."""
+
+from __future__ import annotations
+
+import argparse
+from typing import TYPE_CHECKING, Final
+
+from klamm.cli.commands.parts import registry_url
+
+if TYPE_CHECKING:
+    from klamm.cli.commands.registry_client import RegistryClient
+    from klamm.console.records.selection import Selection
+
+FILTERS: Final = """\
+A filter has terms that must all match, such as: ann "a phrase" key=42 key:4 value.customer.id=7 value.total>100
+headers.trace:ab offset<500 value=null. A colon means "contains", a minus negates a term (write --filter=-ann), and `or`
+separates alternatives."""
+
+
+def add_filter_argument(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--filter", default="", help="only the records that match, as in the console")
+
+
+def open_registry(args: argparse.Namespace) -> RegistryClient | None:
+    url = registry_url(args)
+    if not url:
+        return None
+    from klamm.cli.commands.registry_client import RegistryClient
+
+    return RegistryClient(url, args)
+
+
+def selection_of(text: str, registry: RegistryClient | None) -> Selection:
+    """Parse a filter. A command without one does not need these imports."""
+    from klamm.console.records.deserializers import Decoders
+    from klamm.console.records.selection import Selection
+    from klamm.schemas.lookup import Schemas
+
+    return Selection(text, Decoders(Schemas(None) if registry is None else registry.schemas))

@@ -1,0 +1,96 @@
+"""Finds out from a topic's latest records which partitioner its producers use."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from klamm.client.offsets import log_ranges
+from klamm.client.operation import Denied, Operation
+from klamm.client.partitioners import HASHES
+from klamm.client.reading import Reader
+from klamm.client.routing import find_topic
+
+AUTO: Final = "auto"
+SAME: Final = "same"
+"""Keeps each record's partition number."""
+PARTITIONERS: Final = (AUTO, *HASHES, SAME)
+_PARTITIONS_MAX: Final = 20
+_RECORDS_PER_PARTITION: Final = 50
+_KEY_BYTES_MAX: Final = 1024
+"""Longer keys are ignored, because hashing them in Python would block the event loop."""
+
+
+class KeyPlacement:
+    """Some keys of a topic, and how many of them each partitioner would have put elsewhere."""
+
+    def __init__(self, topic: str, partition_count: int) -> None:
+        self.topic = topic
+        self.partition_count = partition_count
+        self.is_readable = True
+        self._keys: set[tuple[bytes, int]] = set()
+        self._misplaced = Counter[str]()
+
+    def add(self, key: bytes | None, index: int) -> None:
+        """Count a key. librdkafka spreads empty keys at random, so they tell nothing."""
+        if not key or len(key) > _KEY_BYTES_MAX or (key, index) in self._keys:
+            return
+        self._keys.add((key, index))
+        for name, key_hash in HASHES.items():
+            if key_hash(key) % self.partition_count != index:
+                self._misplaced[name] += 1
+
+    @property
+    def fitting(self) -> list[str]:
+        """The partitioners that explain all the keys."""
+        return [name for name in HASHES if not self._misplaced[name]]
+
+    @property
+    def has_keys(self) -> bool:
+        return bool(self._keys)
+
+    def check(self, key: bytes | None, index: int) -> str:
+        """Count the key of a new record whose partition is given, and return a warning or ""."""
+        self.add(key, index)
+        if self.fitting:
+            return ""
+        return (
+            f"the records keep their partitions, but no usual partitioner fits both their keys and those in "
+            f"{self.topic}, so a key may be in two partitions"
+        )
+
+    def choose(self, wanted: str) -> tuple[str, str]:
+        """Return the partitioner to use for the user's choice, and a warning or ""."""
+        best = min(HASHES, key=self._misplaced.__getitem__)
+        name = best if wanted == AUTO else wanted
+        if name == SAME or self.partition_count == 1:
+            return name, ""
+        if not self.is_readable:
+            return name, f"klamm may not read {self.topic}, so it has not checked that the partitioner {name} fits"
+        if self._misplaced[name]:
+            share = f"{self._misplaced[name]} of {len(self._keys)} recent keys in {self.topic}"
+            other = f"{best} fits all of them" if self.fitting else "no partitioner of klamm fits all of them"
+            return name, f"{share} are not where the partitioner {name} puts them; {other}"
+        if wanted == AUTO and len(self.fitting) > 1:
+            return name, f"{self.topic} has too few keys to show its partitioner, so klamm assumes {name}"
+        return name, ""
+
+
+def find_placement(topic: str) -> Operation[KeyPlacement]:
+    leaders = (yield from find_topic(topic)).leaders
+    placement = KeyPlacement(topic, len(leaders))
+    if len(leaders) == 1:
+        return placement
+    ranges = yield from log_ranges([(topic, index) for index in leaders], is_partial=True)
+    filled = [partition for partition, (start, end) in ranges.items() if start < end][:_PARTITIONS_MAX]
+    ends = {partition: ranges[partition][1] for partition in filled}
+    starts = {partition: max(ranges[partition][0], end - _RECORDS_PER_PARTITION) for partition, end in ends.items()}
+    reader = Reader(starts, ends)
+    try:
+        while not reader.is_done:
+            for each in (yield from reader.read(wait_ms=100)):
+                placement.add(each.record.key, each.partition[1])
+                yield
+    except Denied:
+        placement.is_readable = False
+    return placement

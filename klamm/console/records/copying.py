@@ -1,0 +1,205 @@
+"""Sends a topic's records to another topic, for the console and for `klamm copy`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, TypedDict
+
+from klamm.client.key_placement import AUTO, SAME, find_placement
+from klamm.client.offsets import Position, find_positions
+from klamm.client.partitioners import JAVA
+from klamm.client.producing import NewRecord, Producer, record_size
+from klamm.client.reading import Consumed, Reader
+from klamm.client.routing import partitions_of
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.client.operation import Operation
+    from klamm.console.records.selection import Selection
+    from klamm.runtime.steps import Work
+
+_CHUNK_RECORDS: Final = 2000
+_CHUNK_BYTES: Final = 1024 * 1024
+_WAIT_MS: Final = 500
+_EXAMPLES: Final = 10
+_CHECKED_KEYS: Final = 1000
+_REFUSALS: Final = frozenset({
+    errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE, errors.INVALID_RECORD, errors.INVALID_TIMESTAMP,
+    errors.TOPIC_AUTHORIZATION_FAILED, errors.INVALID_TOPIC_EXCEPTION,
+})  # fmt: skip
+"""The errors after which a record is certainly not stored."""
+
+
+class CopyPlan(NamedTuple):
+    source: str
+    target: str
+    partitions: Sequence[int] = ()
+    start: Position = Position("earliest")
+    end: Position = Position("latest")
+    ends: Mapping[int, int] | None = None
+    """The end offsets of an earlier dry run, by partition. They keep newer records out."""
+    limit: int | None = None
+    partitioner: str = AUTO
+    keeps_timestamps: bool = False
+    is_dry_run: bool = False
+
+
+class SourceProgress(TypedDict):
+    """The chosen records of a source partition are sent below `next_offset`, and so are `sent_later` beyond it."""
+
+    partition: int
+    next_offset: int
+    end_offset: int
+    sent_later: int
+
+
+class CopyResult(TypedDict):
+    """What was sent, or would be in a dry run. `unconfirmed` further records may have been stored."""
+
+    records: int
+    unconfirmed: int
+    dry_run: bool
+    partitioner: str
+    targets: list[dict[str, int]]
+    sources: list[SourceProgress]
+    warnings: list[str]
+    error: str | None
+
+
+class Copy:
+    """One copy of committed records. Call `begin`, and then `step` until it `is_done`. `run` runs an operation."""
+
+    def __init__(self, plan: CopyPlan, selection: Selection, run: Callable[[Operation[Any]], Work[Any]]) -> None:
+        self._plan = plan
+        self._selection = selection
+        self._run = run
+        self._sources: dict[int, SourceProgress] = {}
+        self._sent = Counter[int]()
+        self._unconfirmed = 0
+        self._key_warning = ""
+        self.warnings: list[str] = []
+        self.examples: list[tuple[Consumed, int]] = []
+        """The first records, each with its new partition."""
+        self.error: str | None = None
+
+    def begin(self) -> Work[None]:
+        """Find the offset ranges and the partitioner. Raises KafkaError or ValueError."""
+        plan = self._plan
+        partitions = yield from self._run(partitions_of([plan.source], plan.partitions))
+        self._placement = yield from self._run(find_placement(plan.target))
+        self._partitioner, self._key_warning = self._placement.choose(plan.partitioner)
+        highest = max(index for _, index in partitions)
+        if self._partitioner == SAME and highest >= self._placement.partition_count:
+            raise ValueError(f"{plan.target} has no partition {highest}, so the records cannot keep their partitions")
+        limits = dict.fromkeys(partitions, plan.end)
+        if plan.ends is not None:
+            limits = {each: Position("offset", plan.ends.get(each[1], 0)) for each in partitions}
+        starts = yield from self._run(find_positions(dict.fromkeys(partitions, plan.start)))
+        wanted_ends = yield from self._run(find_positions(limits))
+        latest = dict.fromkeys(partitions, Position("latest"))
+        stable_ends = yield from self._run(find_positions(latest, is_committed=True))
+        ends = {each: max(starts[each], min(wanted_ends[each], stable_ends[each])) for each in partitions}
+        if any(ends[each] < wanted_ends[each] for each in partitions):
+            self.warnings.append(f"{plan.source} has an open transaction, so the records from there on are left out")
+        for each in partitions:
+            self._sources[each[1]] = SourceProgress(
+                partition=each[1], next_offset=starts[each], end_offset=ends[each], sent_later=0
+            )
+        self._reader = Reader(starts, ends, is_committed=True)
+        self._producer = Producer(plan.target, 0, partitioner=JAVA if self._partitioner == SAME else self._partitioner)
+        if not plan.is_dry_run:
+            yield from self._run(self._producer.make_idempotent())
+
+    @property
+    def offsets_left(self) -> int:
+        return sum(each["end_offset"] - each["next_offset"] for each in self._sources.values())
+
+    @property
+    def is_done(self) -> bool:
+        return self.error is not None or self._reader.is_done or self._sent.total() == self._plan.limit
+
+    def step(self, now_ms: int) -> Work[None]:
+        """Read and send the next records. A failure in the cluster sets `error`."""
+        try:
+            chosen = yield from self._read()
+            yield from self._check_keys(chosen)
+            self._count(chosen, (yield from self._send(chosen, now_ms)))
+        except KafkaError as error:
+            self.error = str(error)
+        if self.error is None and self._reader.is_done and self.offsets_left:
+            self.error = f"the end of {self._plan.source} could not be read"
+
+    def _read(self) -> Work[list[Consumed]]:
+        room = _CHUNK_RECORDS
+        if self._plan.limit is not None:
+            room = min(room, self._plan.limit - self._sent.total())
+        chosen: list[Consumed] = []
+        read_count = 0
+        size = 0
+        while not self._reader.is_done and len(chosen) < room and read_count < _CHUNK_RECORDS and size < _CHUNK_BYTES:
+            records = yield from self._run(self._reader.read(_WAIT_MS, room - len(chosen)))
+            read_count += len(records)
+            for each in (yield from self._selection.matching(records)):
+                chosen.append(each)
+                size += record_size(each.record)
+            yield
+        return chosen
+
+    def _check_keys(self, chosen: list[Consumed]) -> Work[None]:
+        """Add the warning about the partitioner once a record has a key."""
+        if self._partitioner == SAME and self._placement.has_keys and self._sent.total() < _CHECKED_KEYS:
+            for each in chosen[:_CHECKED_KEYS]:
+                self._key_warning = self._key_warning or self._placement.check(each.record.key, each.partition[1])
+                yield
+        is_new = self._key_warning and self._key_warning not in self.warnings
+        if is_new and any(each.record.key is not None for each in chosen):
+            self.warnings.append(self._key_warning)
+
+    def _send(self, chosen: list[Consumed], now_ms: int) -> Work[Sequence[int | KafkaError]]:
+        """Return each record's new partition, or its error."""
+        records = []
+        for partition, record, _ in chosen:
+            index = partition[1] if self._partitioner == SAME else None
+            timestamp = record.timestamp if self._plan.keeps_timestamps else None
+            records.append(NewRecord(index, record.key, record.value, record.headers, timestamp))
+        if not records:
+            return []
+        if self._plan.is_dry_run:
+            return list((yield from self._run(self._producer.place(records))))
+        self._unconfirmed = len(records)
+        results = yield from self._run(self._producer.produce(records, now_ms))
+        self._unconfirmed = 0
+        return [each if isinstance(each, KafkaError) else each.partition for each in results]
+
+    def _count(self, chosen: list[Consumed], results: Sequence[int | KafkaError]) -> None:
+        first_failed: dict[int, int] = {}
+        for each, result in zip(chosen, results, strict=True):
+            topic, index = each.partition
+            if isinstance(result, KafkaError):
+                self.error = self.error or f"{topic}-{index}, offset {each.record.offset}: {result}"
+                first_failed.setdefault(index, each.record.offset)
+                if result.code not in _REFUSALS:
+                    self._unconfirmed += 1
+                continue
+            self._sent[result] += 1
+            if index in first_failed:
+                self._sources[index]["sent_later"] += 1
+            if len(self.examples) < _EXAMPLES:
+                self.examples.append((each, result))
+        for (_, index), offset in self._reader.positions.items():
+            self._sources[index]["next_offset"] = first_failed.get(index, offset)
+
+    def result(self) -> CopyResult:
+        return CopyResult(
+            records=self._sent.total(),
+            unconfirmed=self._unconfirmed,
+            dry_run=self._plan.is_dry_run,
+            partitioner=self._partitioner,
+            targets=[{"partition": index, "records": count} for index, count in sorted(self._sent.items())],
+            sources=list(self._sources.values()),
+            warnings=[*self.warnings, *self._selection.warnings],
+            error=self.error,
+        )

@@ -1,0 +1,39 @@
+"""Applies a filter to consumed records, for copies and for `klamm consume`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from klamm.console.errors import ConsoleError
+from klamm.console.records.deserializers import Decoders, ShownRecord
+from klamm.console.records.record_filter import parse_filter
+
+if TYPE_CHECKING:
+    from klamm.client.reading import Consumed
+    from klamm.runtime.steps import Work
+
+
+class Selection:
+    """A filter. The constructor raises ValueError if its text is invalid."""
+
+    def __init__(self, text: str, decoders: Decoders) -> None:
+        try:
+            self._test = parse_filter(text)
+        except ConsoleError as error:
+            raise ValueError(error.message) from None
+        self.decoders = decoders
+        self.warnings: list[str] = []
+
+    def matching(self, records: list[Consumed]) -> Work[list[Consumed]]:
+        if self._test is None:
+            return records
+        chosen = []
+        for each in records:
+            topic, index = each.partition
+            candidate = ShownRecord(topic, index, each.record, self.decoders)
+            if (yield from candidate.evaluate(self._test)):
+                chosen.append(each)
+            if candidate.is_undecoded and not self.warnings:
+                hint = "" if self.decoders.schemas.has_registry else ". If it has a schema, pass --registry to klamm"
+                self.warnings.append(f"the filter could not decode {topic}-{index}, offset {each.record.offset}{hint}")
+        return chosen
