@@ -34,6 +34,7 @@ GROUPS: Final = {
     "Work with a running klamm or Kafka cluster": {
         "produce": ("commands.produce", "produce the lines of standard input to a topic"),
         "consume": ("commands.consume", "print the records of topics"),
+        "copy": ("commands.copy", "send records to another topic, such as dead letters back"),
         "topics": ("commands.topics", "list, create, describe, change and delete topics"),
         "groups": ("commands.groups", "list and delete groups, show their lag, and reset offsets"),
         "schemas": ("commands.schemas", "list, show, register and check schemas"),

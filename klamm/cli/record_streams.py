@@ -85,6 +85,33 @@ def produce_lines(
             raise invalid
 
 
+class StopSignals:
+    """Makes Ctrl-C and the stop signals raise KeyboardInterrupt inside a `with` block.
+
+    While `is_deferred` is set, the first signal only sets the exit `status`, so that a write can finish.
+    """
+
+    def __init__(self) -> None:
+        self.status = 0
+        self.is_deferred = False
+
+    def __enter__(self) -> StopSignals:
+        is_main = threading.current_thread() is threading.main_thread()
+        numbers = (signal.SIGINT, *SYSTEM.STOP_SIGNALS) if is_main else ()
+        self._handlers = {number: signal.signal(number, self._interrupt) for number in numbers}
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        for number, handler in self._handlers.items():
+            signal.signal(number, handler)
+
+    def _interrupt(self, number: int, _frame: object) -> None:
+        is_first = not self.status
+        self.status = 128 + number
+        if not (self.is_deferred and is_first):
+            raise KeyboardInterrupt
+
+
 class RecordPrinter:
     """Prints a consumer's records, and commits the offsets of only those records that were written to the output.
 
@@ -95,51 +122,36 @@ class RecordPrinter:
         """Create a printer that stops after `limit` records, or after `idle_s` seconds without a record."""
         self.count = 0
         self._text, self._limit, self._idle_s = text, limit, idle_s
-        self._signal = 0
-        self._is_writing = False
+        self._signals = StopSignals()
 
-    def run(self, client: Client, consumer: Consumer, progress: Callable[[int], None] | None = None) -> int:
-        """Print records until the consumer is done, a limit is reached or a signal arrives. Returns the exit status."""
-        is_main = threading.current_thread() is threading.main_thread()
-        numbers = (signal.SIGINT, *SYSTEM.STOP_SIGNALS) if is_main else ()
-        handlers = {number: signal.signal(number, self._interrupt) for number in numbers}
-        try:
-            with suppress(KeyboardInterrupt):
-                self._print(client, consumer, progress)
-        except BaseException:
-            client.retry_s = 0  # the cluster may be gone, and the first error is the one to report
-            with suppress(KafkaError):
-                client.run(consumer.close())
-            raise
-        else:
-            client.run(consumer.close())
-        finally:
-            for number, handler in handlers.items():
-                signal.signal(number, handler)
-        return 128 + self._signal if self._signal else 0
+    def run(self, client: Client, consumer: Consumer, choose: Callable[[list[Consumed]], list[Consumed]] = list) -> int:
+        """Print records until the consumer is done, a limit is reached or a signal arrives. Returns the exit status.
 
-    def _interrupt(self, number: int, _frame: object) -> None:
-        """Handle a stop signal by raising KeyboardInterrupt.
-
-        If the first signal arrives during a write, it is deferred until the write has finished, so that the offsets of
-        the written records are committed.
+        `choose` gets the records of each poll, and returns those to print.
         """
-        is_deferred, self._signal = self._is_writing and not self._signal, number
-        if not is_deferred:
-            raise KeyboardInterrupt
+        with self._signals:
+            try:
+                with suppress(KeyboardInterrupt):
+                    self._print(client, consumer, choose)
+            except BaseException:
+                client.retry_s = 0  # the cluster may be gone, and the first error is the one to report
+                with suppress(KafkaError):
+                    client.run(consumer.close())
+                raise
+            client.run(consumer.close())
+        return self._signals.status
 
-    def _print(self, client: Client, consumer: Consumer, progress: Callable[[int], None] | None) -> None:
+    def _print(self, client: Client, consumer: Consumer, choose: Callable[[list[Consumed]], list[Consumed]]) -> None:
         last_s = None
-        while not self._signal and self.count != self._limit and not consumer.is_done:
+        while not self._signals.status and self.count != self._limit and not consumer.is_done:
             limit = None if self._limit is None else self._limit - self.count
             wait_ms = _WAIT_MS if self._idle_s is None else min(_WAIT_MS, int(self._idle_s * 1000) + 1)
             records = client.run(consumer.poll(time.monotonic() * 1000, wait_ms, limit))
-            self._is_writing = True
-            self._write(records)
+            chosen = choose(records)
+            self._signals.is_deferred = True  # the offsets of the written records must be committed
+            self._write(chosen)
             consumer.mark_processed()
-            self._is_writing = False
-            if progress is not None:
-                progress(len(records))
+            self._signals.is_deferred = False
             if records or last_s is None:  # joining the group does not count as idle time
                 last_s = time.monotonic()
             elif self._idle_s is not None and time.monotonic() - last_s >= self._idle_s:

@@ -150,14 +150,6 @@ def _json_value(value: object, place: str) -> Any:
     raise ValueError(f"{place} contains {value!r:.80}, which JSON cannot express{hint}")
 
 
-def from_json(line: bytes) -> NewRecord:
-    """Parse a line into a record, ignoring its topic and offset. Raises ValueError.
-
-    Keys and values that are objects, arrays or numbers are sent as JSON.
-    """
-    return from_object(read_json_line(line, is_strict=False))
-
-
 def read_json_line(line: bytes, *, is_strict: bool) -> Any:
     """Parse a line without reformatting numbers. `is_strict` rejects NaN and Infinity. Raises ValueError."""
     try:
@@ -167,7 +159,10 @@ def read_json_line(line: bytes, *, is_strict: bool) -> Any:
 
 
 def from_object(row: Any) -> NewRecord:
-    """Convert a parsed line into a record, like `from_json`."""
+    """Convert a parsed line into a record, ignoring its topic and offset. Raises ValueError.
+
+    Keys and values that are objects, arrays or numbers are sent as JSON.
+    """
     if not isinstance(row, dict) or "value" not in row or row.keys() - {*_FIELDS, *_OF_SCHEMAS}:
         raise ValueError(f'expected an object with "value", and no other fields than {", ".join(_FIELDS)}')
     for part in PARTS:

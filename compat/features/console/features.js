@@ -91,6 +91,23 @@ const features = {
     await page.goto(`${console_}topic?name=orders&filter=again`);
     await see("sent again");
   },
+  async "copy: send filtered records to another topic, after a preview"(page, see) {
+    await post("topics", { name: "retries", partitions: 3 });
+    await page.goto(`${console_}topic?name=orders&filter=${encodeURIComponent("value.id<4")}`);
+    await button(page, "Send to…").click();
+    await page.getByLabel("To topic").fill("retries");
+    await button(page, "Preview").click();
+    await see("4 committed records would be sent");
+    await button(page, "Send").click();
+    await see("4 committed records sent");
+    await button(page, "Close").click();
+    await page.getByText('{"id": 2,').click();
+    await button(page, "Send to topic…").click();
+    await page.getByLabel("To topic").fill("retries");
+    await button(page, "Preview").click();
+    await see("1 committed record would be sent");
+    assert.equal((await get("records?topic=retries")).records.length, 4);
+  },
   async "groups: lag, and offsets reset with the present ones shown"(page, see) {
     await post("group/offsets", { group: "billing", topic: "orders", to: "latest" });
     await page.goto(`${console_}groups`);

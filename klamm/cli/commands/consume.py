@@ -7,8 +7,11 @@ import os
 import re
 import sys
 from collections.abc import Callable
-from typing import Any, Final
+from contextlib import closing
+from typing import TYPE_CHECKING, Any, Final
 
+from klamm.cli.commands.consume_notices import Notices
+from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_registry, selection_of
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
     POSITIONS,
@@ -18,12 +21,10 @@ from klamm.cli.commands.parts import (
     not_empty,
     partition_numbers,
     position,
-    registry_url,
 )
 from klamm.cli.commands.parts import run as run
 from klamm.cli.commands.produce import separator
 from klamm.cli.connecting import plain, report, seconds
-from klamm.cli.progress import file_size, progress_bar
 from klamm.cli.record_streams import RecordPrinter
 from klamm.client.blocking import Client
 from klamm.client.consumer import Consumer
@@ -33,16 +34,22 @@ from klamm.runtime.steps import run_to_completion
 from klamm.schemas.exact_json import json_bytes, write_exact
 from klamm.schemas.record_json import to_json
 
+if TYPE_CHECKING:
+    from klamm.cli.commands.registry_client import RegistryClient
+
 _EPILOG: Final = f"""\
 Prints one value per line, and an empty line for null. On a terminal, control characters are escaped. A group resumes
-at its committed offsets, and commits only what was printed. The command exits on Ctrl-C or a closed pipe.
+at its committed offsets, and commits only what was printed or filtered out. It exits on Ctrl-C or a closed pipe.
 With --registry, keys and values with a schema id are printed as JSON.
+
+{FILTERS}
 
 {EXIT_STATUS}
 
 examples:
   klamm consume orders                                    new records, as they arrive
   klamm consume orders --exit                             all records that exist now
+  klamm consume orders --exit --filter 'value.total>100'
   klamm consume orders --offset -10 --partition 0 --json
   klamm consume orders --offset 15m --format '%p/%o %k=%v\\n'
   klamm consume orders --group shop --from-beginning --max-messages 1
@@ -66,6 +73,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("topics", metavar="TOPIC", nargs="+", help="name of a topic")
     add_command(parser, _consume, "print each record as a line of JSON, with all its parts")
     add_registry_argument(parser, "decode keys and values")
+    add_filter_argument(parser)
     start = parser.add_mutually_exclusive_group()
     start.add_argument(
         "-o", "--offset", type=position, metavar="POSITION",
@@ -116,18 +124,37 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
     consumer = Consumer(
         args.topics, start, group_id=args.group, indexes=args.partition, is_committed=is_committed, has_end=args.exit
     )
-    printer = RecordPrinter(_text(args), args.max_messages, args.idle)
-    # Show progress only when writing to a file. With a pipe, the bar would mix with the reader's output.
-    is_to_file = file_size(sys.stdout) is not None
+    registry = open_registry(args)
+    printer = RecordPrinter(_text(args, registry), args.max_messages, args.idle)
     try:
-        with progress_bar("consuming", args.max_messages, is_to_file, unit="records", is_delayed=True) as progress:
-            return printer.run(client, consumer, progress)
+        with closing(Notices(args)) as notices:
+            return printer.run(client, consumer, _chooser(args, registry, notices))
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes stdout again at exit
         return 0
 
 
-def _text(args: argparse.Namespace) -> Callable[[Consumed], bytes]:
+def _chooser(
+    args: argparse.Namespace, registry: RegistryClient | None, notices: Notices
+) -> Callable[[list[Consumed]], list[Consumed]]:
+    selection = selection_of(args.filter, registry) if args.filter else None
+
+    def choose(records: list[Consumed]) -> list[Consumed]:
+        chosen = records
+        if selection is not None:
+            if registry is not None:  # its cache expires
+                selection.decoders = selection.decoders._replace(schemas=registry.schemas)
+            printed_count = len(selection.warnings)
+            chosen = run_to_completion(selection.matching(records))
+            for warning in selection.warnings[printed_count:]:
+                report(warning)
+        notices.on_poll(len(records), len(chosen))
+        return chosen
+
+    return choose
+
+
+def _text(args: argparse.Namespace, registry: RegistryClient | None) -> Callable[[Consumed], bytes]:
     def for_terminal(data: bytes) -> bytes:
         return plain(data.decode(errors="backslashreplace")).encode()
 
@@ -137,12 +164,9 @@ def _text(args: argparse.Namespace) -> Callable[[Consumed], bytes]:
     def formatted(one: Consumed) -> bytes:
         return b"".join([shown(_FIELDS[part](one) or b"") if part in _FIELDS else part for part in parts])
 
-    if not (url := registry_url(args)):
+    if registry is None:
         return (lambda one: shown(to_json(one).encode()) + b"\n") if args.json else formatted
-    from klamm.cli.commands.registry_client import RegistryClient
     from klamm.schemas.record_values import decode, decode_record
-
-    registry = RegistryClient(url, args)
 
     def as_line(one: Consumed) -> bytes:
         (topic, partition), (offset, timestamp, key, value, headers, _), _ = one

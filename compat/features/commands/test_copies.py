@@ -1,0 +1,162 @@
+"""Records keep their bytes on each way to another topic, and keys land where real clients put them."""
+
+import json
+
+import pytest
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+
+from compat.features.commands.in_process import klamm
+from klamm.testing import Cluster
+from tests.console.running import Console
+
+SCHEMA = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
+HEADERS = [("trace", b"a"), ("trace", b"\xff\x00"), ("none", None), ("count", b"\0\0\0\7"), ("empty", b"")]
+RECORDS = [
+    (b"\xff\xfe\x00", b"\0\0\0\0\1\x0e", HEADERS),  # Avro for {"id": 7}
+    (b"gone", None, []),
+    (b"\0\0\0\0\0\0\0\x2a", b'{ "price":\r\n1.10, "name": "\\u00e9" }', []),
+    (None, b"", []),
+    (b"", '\ufeff"é"\u2028'.encode(), []),
+    (b"[1]", b'{"base64": "AA=="}', []),
+]
+ON_KAFKA = pytest.param("kafka", marks=[pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn")])
+
+
+@pytest.fixture(scope="module")
+def own():
+    with Cluster(registry=True, console=True) as cluster:
+        console_of(cluster).post("registry/subjects/source-value/versions", schema=json.dumps(SCHEMA))
+        yield cluster
+
+
+@pytest.fixture(scope="module", params=["klamm", ON_KAFKA])
+def running(request, own):
+    if request.param == "klamm":
+        yield own
+    else:
+        with Cluster(engine="kafka") as cluster:
+            yield cluster
+
+
+@pytest.fixture
+def cluster(running, monkeypatch):
+    monkeypatch.setenv("KLAMM_BOOTSTRAP_SERVER", running.bootstrap_servers)
+    return running
+
+
+def console_of(cluster):
+    return Console({"console": cluster.console_url})
+
+
+def run(command, stdin=b"", status=0):
+    done = klamm(*command.split(), stdin=stdin)
+    assert done.status == status, done.err
+    return done
+
+
+def fill(cluster, topic, records=(), partitions=1, **settings):
+    run(f"topics create {topic} --partitions {partitions} -b {cluster.bootstrap_servers}")
+    producer = Producer({"bootstrap.servers": cluster.bootstrap_servers, **settings})
+    for key, value, headers in records:
+        producer.produce(topic, value, key, headers=headers)
+    assert producer.flush(60) == 0
+
+
+def stored(cluster, topic, index=0):
+    settings = {"group.id": "check", "enable.partition.eof": True, "enable.auto.commit": False, "fetch.wait.max.ms": 5}
+    consumer = Consumer({"bootstrap.servers": cluster.bootstrap_servers, **settings})
+    consumer.assign([TopicPartition(topic, index, 0)])
+    records = []
+    while not (message := consumer.poll(60)).error():
+        records.append((message.key(), message.value(), message.headers() or []))
+    assert message.error().code() == KafkaError._PARTITION_EOF
+    consumer.close()
+    return records
+
+
+def numbered(count):
+    return [(b"customer-%d" % number, b'{"n": %d}' % number, []) for number in range(count)]
+
+
+def test_every_route_keeps_the_bytes(cluster, own, tmp_path):
+    for each in {cluster, own}:
+        if "source" not in each.topics():
+            fill(each, "source", RECORDS)
+    fill(cluster, "copied")
+    run("copy source copied")
+    assert stored(cluster, "copied") == RECORDS
+    printed = run("consume source --exit --json").out
+    exported = console_of(own).ask("/api/export?topic=source&format=jsonl&start=oldest").body.decode()
+    assert '"value": {"id": 7}' in exported
+    for number, text in enumerate((printed, exported)):
+        for encoding in ("utf-8", "utf-8-sig", "utf-16"):
+            saved = text.replace("\n", "\r\n\r\n").encode(encoding)
+            run(f"produce {encoding}-{number} --json", saved)
+            assert stored(cluster, f"{encoding}-{number}") == RECORDS
+        run(f"produce encoded-{number} --json --registry {own.registry_url}", text)
+        assert stored(cluster, f"encoded-{number}") == RECORDS
+        (tmp_path / "seed.jsonl").write_bytes(saved)
+        with Cluster(seed=str(tmp_path / "seed.jsonl")) as seeded:
+            assert stored(seeded, "source") == RECORDS
+    assert run(f"consume source -e -f %o --filter value.id=7 --registry {own.registry_url}").out == "0"
+    assert "pass --registry" in run("consume source -e --filter value.id=7").err
+
+
+def test_the_console_sends_what_it_has_previewed(own):
+    console = console_of(own)
+    fill(own, "letters", RECORDS)
+    fill(own, "resent")
+    preview = console.post("records/copy", topic="letters", to="resent", dry_run=True)
+    assert (preview["records"], stored(own, "resent")) == (6, [])
+    own.produce("letters", value="later")
+    console.post(
+        "records/copy", topic="letters", to="resent", dry_run=False, ends={0: preview["sources"][0]["end_offset"]}
+    )
+    assert stored(own, "resent") == RECORDS
+
+
+def test_an_edited_or_reversed_export_is_not_sent_silently(own):
+    fill(own, "edits", [(b"\xff", b'{"n": 1}', []), (b"b", b"text", [])])
+    exported = console_of(own).ask("/api/export?topic=edits&format=jsonl").body
+    command = f"produce edited --json -b {own.bootstrap_servers}"
+    assert "oldest first" in run(command, exported.replace(b'"n": 1', b'"n": 2')).err
+    assert stored(own, "edited")[1] == (b"\xff", b'{"n":2}', [])
+    assert "the key (bytes) was edited" in run(command, exported.replace(b'"ff"', b'"fe"'), status=2).err
+
+
+@pytest.mark.parametrize(
+    ("setting", "name", "wrong"),
+    [("consistent_random", "librdkafka", "java"), ("murmur2", "java", "same"), ("fnv1a", "sarama", "librdkafka")],
+)
+def test_keys_return_to_their_partitions(cluster, setting, name, wrong):
+    fill(cluster, name, numbered(30), 3, partitioner=setting)
+    fill(cluster, f"dead-{name}", numbered(30))
+    before = [stored(cluster, name, index) for index in range(3)]
+    assert "partitioner" in run(f"copy dead-{name} {name} --partitioner {wrong} --dry-run").err
+    assert run(f"copy dead-{name} {name}")[1:] == (f"{name}: 30 records sent, with the partitioner {name}\n", "")
+    lines = run(f"consume dead-{name} --exit --json").out
+    assert run(f"produce {name} --json --partitioner auto", lines).err == ""
+    assert [stored(cluster, name, index) for index in range(3)] == [each * 3 for each in before]
+    assert "a key may be in two partitions" in run(f"produce {name} --json", lines).err
+
+
+def test_filters_and_ranges(cluster):
+    fill(cluster, "many", numbered(5000))
+    fill(cluster, "few")
+    run("copy many few --offset 10 --before 12")
+    run("copy many few --filter value.n>4500 -n 1")
+    assert [key for key, _, _ in stored(cluster, "few")] == [b"customer-10", b"customer-11", b"customer-4501"]
+    in_group = "consume many --filter key:-499 -n 2 -g finder --from-beginning -f %o,"
+    assert [run(in_group).out for _ in range(2)] == ["499,4990,", "4991,4992,"]
+    assert "syntax error" in run('copy many few --filter "open', status=2).err
+
+
+def test_a_failure_says_what_was_sent(cluster):
+    fill(cluster, "mixed", [(None, value, []) for value in (b"a", b"x" * 5000, b"c")])
+    run("topics create small --config max.message.bytes=1000")
+    done = run("copy mixed small", status=1)
+    assert "mixed-0, offset 1" in done.err and len(stored(cluster, "small")) == 2
+    assert done.out.splitlines() == [
+        "small: 2 records sent, with the partitioner java",
+        "still to do: --partition 0 --offset 1 --before 3 (1 of these records are already sent)",
+    ]

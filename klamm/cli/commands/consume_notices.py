@@ -1,0 +1,57 @@
+"""What `klamm consume` shows on the standard error: its progress, and hints."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from typing import Final
+
+from klamm.cli.connecting import report
+from klamm.cli.progress import file_size, progress_bar
+
+_WAITING_S: Final = 0.4
+"""After this long without a record, a fetch has waited at the broker, and has not merely skipped a marker."""
+
+
+class Notices:
+    def __init__(self, args: argparse.Namespace) -> None:
+        self._args = args
+        self._is_to_file = file_size(sys.stdout) is not None
+        self._bar = ExitStack()
+        self._advance: Callable[[int], None] | None = None
+        self._read_count = 0
+        self._empty_since_s: float | None = None
+        self._may_say_waiting = sys.stderr.isatty() and not args.exit
+
+    def on_poll(self, read_count: int, printed_count: int) -> None:
+        """Update the terminal, before a poll's records are printed."""
+        self._read_count += read_count
+        is_searching = read_count > 0 and not printed_count
+        if self._is_to_file or is_searching:
+            self._show_progress(read_count)
+        else:  # the bar would mix with the records, or with the output of a pipe's reader
+            self.close()
+        if read_count:
+            self._empty_since_s = None
+        elif self._empty_since_s is None:
+            self._empty_since_s = time.monotonic()
+        elif self._may_say_waiting and time.monotonic() - self._empty_since_s >= _WAITING_S:
+            self._may_say_waiting = False
+            has_skipped = self._args.offset is None and self._args.group is None
+            hint = " To print the existing ones, pass --exit or --from-beginning." if has_skipped else ""
+            report(f"waiting for new records.{hint}")
+
+    def _show_progress(self, count: int) -> None:
+        if self._advance is None and sys.stderr.isatty():
+            total = None if self._args.filter else self._args.max_messages
+            self._advance = self._bar.enter_context(progress_bar("consuming", total, unit="records", is_delayed=True))
+            count = self._read_count
+        if self._advance is not None:
+            self._advance(count)
+
+    def close(self) -> None:
+        self._advance = None
+        self._bar.close()
