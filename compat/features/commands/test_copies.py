@@ -1,6 +1,9 @@
 """Records keep their bytes on each way to another topic, and keys land where real clients put them."""
 
 import json
+import os
+import subprocess
+import sys
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
@@ -160,3 +163,25 @@ def test_a_failure_says_what_was_sent(cluster):
         "small: 2 records sent, with the partitioner java",
         "still to do: --partition 0 --offset 1 --before 3 (1 of these records are already sent)",
     ]
+
+
+def test_the_commands_name_the_registry_of_a_topic_with_a_schema(own, monkeypatch):
+    monkeypatch.setenv("KLAMM_BOOTSTRAP_SERVER", own.bootstrap_servers)
+    console_of(own).post("registry/subjects/typed-value/versions", schema=json.dumps(SCHEMA))
+    fill(own, "typed", RECORDS[:1] * 2)
+    printed = run("consume typed --exit --json")
+    assert printed.err.count(f"pass --registry {own.registry_url}") == 1
+    assert run("produce typed --json", printed.out).err == ""
+    assert run("produce typed", '{"id": 1}\n{"id": 2}').err.count(f"pass --registry {own.registry_url}") == 1
+
+
+@pytest.mark.skipif(os.name != "posix", reason="it needs a pseudo-terminal")
+def test_consume_says_on_a_terminal_that_it_is_waiting(own):
+    fill(own, "quiet", numbered(1))
+    screen, terminal = os.openpty()
+    command = [sys.executable, "-m", "klamm", "consume", "quiet", "-n", "1", "-b", own.bootstrap_servers]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=terminal) as process, open(screen, "rb") as shown:
+        os.close(terminal)
+        line = shown.readline()
+        own.produce("quiet", value="new")
+        assert (b"waiting for new records" in line, process.communicate()[0]) == (True, b"new\n")

@@ -127,7 +127,7 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
     registry = open_registry(args)
     printer = RecordPrinter(_text(args, registry), args.max_messages, args.idle)
     try:
-        with closing(Notices(args)) as notices:
+        with closing(Notices(client, args)) as notices:
             return printer.run(client, consumer, _chooser(args, registry, notices))
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes stdout again at exit
@@ -148,7 +148,7 @@ def _chooser(
             chosen = run_to_completion(selection.matching(records))
             for warning in selection.warnings[printed_count:]:
                 report(warning)
-        notices.on_poll(len(records), len(chosen))
+        notices.on_poll(records, len(chosen))
         return chosen
 
     return choose

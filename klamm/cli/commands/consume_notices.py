@@ -9,15 +9,22 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Final
 
+from klamm.cli.commands.registry_hints import hint_for_consume
 from klamm.cli.connecting import report
 from klamm.cli.progress import file_size, progress_bar
+from klamm.client.blocking import Client
+from klamm.client.reading import Consumed
 
+_SCHEMA_CHECKS: Final = 1000
+"""How many records are examined for a schema id."""
 _WAITING_S: Final = 0.4
 """After this long without a record, a fetch has waited at the broker, and has not merely skipped a marker."""
 
 
 class Notices:
-    def __init__(self, args: argparse.Namespace) -> None:
+    def __init__(self, client: Client, args: argparse.Namespace) -> None:
+        self._client = client
+        self._schema_checks_left = _SCHEMA_CHECKS
         self._args = args
         self._is_to_file = file_size(sys.stdout) is not None
         self._bar = ExitStack()
@@ -26,8 +33,10 @@ class Notices:
         self._empty_since_s: float | None = None
         self._may_say_waiting = sys.stderr.isatty() and not args.exit
 
-    def on_poll(self, read_count: int, printed_count: int) -> None:
+    def on_poll(self, records: list[Consumed], printed_count: int) -> None:
         """Update the terminal, before a poll's records are printed."""
+        self._check_schemas(records)
+        read_count = len(records)
         self._read_count += read_count
         is_searching = read_count > 0 and not printed_count
         if self._is_to_file or is_searching:
@@ -43,6 +52,14 @@ class Notices:
             has_skipped = self._args.offset is None and self._args.group is None
             hint = " To print the existing ones, pass --exit or --from-beginning." if has_skipped else ""
             report(f"waiting for new records.{hint}")
+
+    def _check_schemas(self, records: list[Consumed]) -> None:
+        for each in records[: self._schema_checks_left]:
+            self._schema_checks_left -= 1
+            if hint := hint_for_consume(self._client, self._args, each):
+                self._schema_checks_left = 0
+                report(hint)
+                return
 
     def _show_progress(self, count: int) -> None:
         if self._advance is None and sys.stderr.isatty():

@@ -245,8 +245,7 @@ def _parser(
                 report(f"{args.topic} has no partition {partition}: such records go to the partitions of their keys")
             missing.add(partition)
             partition = None
-        if args.json:
-            warnings.check(line, record.key, partition)
+        warnings.check(line, record.key, partition)
         return NewRecord(partition, record.key, record.value, (*record.headers, *args.header), record.timestamp_ms)
 
     return parse
