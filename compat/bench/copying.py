@@ -56,6 +56,11 @@ def _measure(command: str) -> tuple[float, float, bytes]:
     return time.monotonic() - began_s, peak / 1e6, output
 
 
+def _target_count(klamm: str) -> int:
+    lines = subprocess.check_output([*shlex.split(klamm), "consume", "target", "-e", "-o", "-1", "-f", "%o\\n"])
+    return sum(int(offset) + 1 for offset in lines.split())
+
+
 def _compare(cluster: Cluster, count: int) -> None:
     programs = {
         "klamm": shlex.join([sys.executable, "-m", "klamm", "-b", cluster.bootstrap_servers]),
@@ -70,7 +75,7 @@ def _compare(cluster: Cluster, count: int) -> None:
                 rounds[side].append((seconds, megabytes))
                 if task == "copy":
                     copied += count
-                    assert sum(each.end for each in cluster.offsets(topic="target")) == copied
+                    assert _target_count(programs["klamm"]) == copied
                 else:
                     assert output.count(b"needle") == 1
         for side, results in rounds.items():

@@ -17,6 +17,8 @@ SAME: Final = "same"
 PARTITIONERS: Final = (AUTO, *HASHES, SAME)
 _PARTITIONS_MAX: Final = 20
 _RECORDS_PER_PARTITION: Final = 50
+_TELLING_KEYS: Final = 10
+"""A copy into an empty topic splits no key yet, so a few records that were placed by hand need no warning."""
 _KEY_BYTES_MAX: Final = 1024
 """Longer keys are ignored, because hashing them in Python would block the event loop."""
 
@@ -28,6 +30,7 @@ class KeyPlacement:
         self.topic = topic
         self.partition_count = partition_count
         self.is_readable = True
+        self.was_empty = False
         self._keys: set[tuple[bytes, int]] = set()
         self._misplaced = Counter[str]()
 
@@ -45,14 +48,11 @@ class KeyPlacement:
         """The partitioners that explain all the keys."""
         return [name for name in HASHES if not self._misplaced[name]]
 
-    @property
-    def has_keys(self) -> bool:
-        return bool(self._keys)
-
     def check(self, key: bytes | None, index: int) -> str:
         """Count the key of a new record whose partition is given, and return a warning or ""."""
         self.add(key, index)
-        if self.fitting:
+        is_too_few = self.was_empty and len(self._keys) < _TELLING_KEYS
+        if self.fitting or is_too_few:
             return ""
         return (
             f"the records keep their partitions, but no usual partitioner fits both their keys and those in "
@@ -83,6 +83,7 @@ def find_placement(topic: str) -> Operation[KeyPlacement]:
         return placement
     ranges = yield from log_ranges([(topic, index) for index in leaders], is_partial=True)
     filled = [partition for partition, (start, end) in ranges.items() if start < end][:_PARTITIONS_MAX]
+    placement.was_empty = not filled
     ends = {partition: ranges[partition][1] for partition in filled}
     starts = {partition: max(ranges[partition][0], end - _RECORDS_PER_PARTITION) for partition, end in ends.items()}
     reader = Reader(starts, ends)

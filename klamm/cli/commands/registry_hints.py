@@ -22,6 +22,8 @@ from klamm.schemas.record_json import PARTS
 
 _TIMEOUT_S: Final = 0.5
 _PREFIX_BYTES: Final = 5
+_ID_MAX: Final = 1 << 24
+"""Registries count from 1 or 100,001, so a larger number is other binary data."""
 _FAILURES: Final = (KafkaError, ProtocolError, OSError, ValueError)
 
 
@@ -108,7 +110,7 @@ def _record_evidence(record: Record, topic: str) -> str:
             return f"a record of {topic} has the header __{part}_schema_id"
         has_prefix = len(data) >= _PREFIX_BYTES and data[0] == 0
         schema_id = int.from_bytes(data[1:_PREFIX_BYTES], "big", signed=True)
-        if has_prefix and schema_id > 0:  # a small number from Java's LongSerializer would have the id 0
+        if has_prefix and 0 < schema_id < _ID_MAX:  # a small number from Java's LongSerializer would have the id 0
             return f"a {part} of {topic} begins with what looks like schema id {schema_id}"
     return ""
 

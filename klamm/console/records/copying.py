@@ -150,7 +150,7 @@ class Copy:
 
     def _check_keys(self, chosen: list[Consumed]) -> Work[None]:
         """Add the warning about the partitioner once a record has a key."""
-        if self._partitioner == SAME and self._placement.has_keys and self._sent.total() < _CHECKED_KEYS:
+        if self._partitioner == SAME and self._sent.total() < _CHECKED_KEYS:
             for each in chosen[:_CHECKED_KEYS]:
                 self._key_warning = self._key_warning or self._placement.check(each.record.key, each.partition[1])
                 yield
