@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from typing import Final
 
 from klamm.client.offsets import log_ranges
@@ -17,8 +18,6 @@ SAME: Final = "same"
 PARTITIONERS: Final = (AUTO, *HASHES, SAME)
 _PARTITIONS_MAX: Final = 20
 _RECORDS_PER_PARTITION: Final = 50
-_TELLING_KEYS: Final = 10
-"""A copy into an empty topic splits no key yet, so a few records that were placed by hand need no warning."""
 _KEY_BYTES_MAX: Final = 1024
 """Longer keys are ignored, because hashing them in Python would block the event loop."""
 
@@ -30,7 +29,6 @@ class KeyPlacement:
         self.topic = topic
         self.partition_count = partition_count
         self.is_readable = True
-        self.was_empty = False
         self._keys: set[tuple[bytes, int]] = set()
         self._misplaced = Counter[str]()
 
@@ -48,31 +46,34 @@ class KeyPlacement:
         """The partitioners that explain all the keys."""
         return [name for name in HASHES if not self._misplaced[name]]
 
+    @property
+    def key_count(self) -> int:
+        return len(self._keys)
+
     def check(self, key: bytes | None, index: int) -> str:
         """Count the key of a new record whose partition is given, and return a warning or ""."""
         self.add(key, index)
-        is_too_few = self.was_empty and len(self._keys) < _TELLING_KEYS
-        if self.fitting or is_too_few:
+        if self.fitting:
             return ""
         return (
             f"the records keep their partitions, but no usual partitioner fits both their keys and those in "
             f"{self.topic}, so a key may be in two partitions"
         )
 
-    def choose(self, wanted: str) -> tuple[str, str]:
-        """Return the partitioner to use for the user's choice, and a warning or ""."""
-        best = min(HASHES, key=self._misplaced.__getitem__)
+    def choose(self, wanted: str, preferred: Sequence[str] = ()) -> tuple[str, str]:
+        """Return the partitioner to use for the user's choice, and a warning or "". `preferred` ones win a tie."""
+        best = min([*preferred, *HASHES], key=self._misplaced.__getitem__)
         name = best if wanted == AUTO else wanted
         if name == SAME or self.partition_count == 1:
             return name, ""
         if not self.is_readable:
-            return name, f"klamm may not read {self.topic}, so it has not checked that the partitioner {name} fits"
+            return name, f"without READ on {self.topic}, klamm cannot check that the partitioner {name} fits"
         if self._misplaced[name]:
             share = f"{self._misplaced[name]} of {len(self._keys)} recent keys in {self.topic}"
             other = f"{best} fits all of them" if self.fitting else "no partitioner of klamm fits all of them"
             return name, f"{share} are not where the partitioner {name} puts them; {other}"
         if wanted == AUTO and len(self.fitting) > 1:
-            return name, f"{self.topic} has too few keys to show its partitioner, so klamm assumes {name}"
+            return name, f"{self.topic} has too few keys to show its partitioner; choose one if {name} is wrong"
         return name, ""
 
 
@@ -83,7 +84,6 @@ def find_placement(topic: str) -> Operation[KeyPlacement]:
         return placement
     ranges = yield from log_ranges([(topic, index) for index in leaders], is_partial=True)
     filled = [partition for partition, (start, end) in ranges.items() if start < end][:_PARTITIONS_MAX]
-    placement.was_empty = not filled
     ends = {partition: ranges[partition][1] for partition in filled}
     starts = {partition: max(ranges[partition][0], end - _RECORDS_PER_PARTITION) for partition, end in ends.items()}
     reader = Reader(starts, ends)

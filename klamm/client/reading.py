@@ -148,7 +148,7 @@ class Reader:
 
     - `positions` is updated to the offset after the last record that `read` has returned.
     - With `is_committed`, the reader skips aborted records and waits for open transactions.
-    - `reset` (EARLIEST or LATEST) applies when a position is out of range.
+    - `reset` (EARLIEST or LATEST) applies when a position is out of range. With None, that is an error.
     """
 
     def __init__(
@@ -157,7 +157,7 @@ class Reader:
         ends: Mapping[TopicPartition, int] | None = None,
         *,
         is_committed: bool = False,
-        reset: int = EARLIEST,
+        reset: int | None = EARLIEST,
     ) -> None:
         self.positions = dict(positions)
         self._ends = ends
@@ -239,14 +239,18 @@ class Reader:
             elif isinstance(row, KafkaError):
                 if row.code != errors.OFFSET_OUT_OF_RANGE:
                     raise row
+                if self._reset is None:
+                    name, index = partition
+                    raise KafkaError(row.code, f"{name}-{index} no longer has offset {self.positions[partition]}")
                 outside.append(partition)
             elif row.records:
                 self._batches.append((partition, _fetched(row, self._is_committed).batches()))
                 self._unfinished[partition] = self._unfinished.pop(partition)
         self._had_records = bool(self._batches)
-        for partition, reset in (yield from list_offsets(outside, self._reset)).items() if outside else ():
-            self.positions[partition] = 0
-            self._advance(partition, reset.offset)
+        if outside and self._reset is not None:
+            for partition, reset in (yield from list_offsets(outside, self._reset)).items():
+                self.positions[partition] = 0
+                self._advance(partition, reset.offset)
         if moved is None:
             self._backoff = Backoff()
             if self._ends is not None and wait_ms and not self._had_records and not outside:

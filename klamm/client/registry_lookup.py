@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 from klamm.client.configs import BROKER, describe_configs
 from klamm.client.offsets import EARLIEST, LATEST, list_offsets
 from klamm.client.operation import ANY_BROKER, Operation, Send
+from klamm.client.permissions import MAY_READ, with_permissions
 from klamm.client.reading import fetch_marked, open_batch
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.records import Record
@@ -19,7 +20,6 @@ _URL: Final = "klamm.registry.url"
 _IS_OPEN: Final = "klamm.registry.open"
 _WITH_CLUSTER_OPERATIONS: Final = 10
 """The last Metadata version that lists the user's permissions on the cluster."""
-_MAY_READ: Final = 1 << 3
 _MAY_DESCRIBE_CONFIGS: Final = 1 << 10
 
 
@@ -56,10 +56,8 @@ def named_registry(bootstrap_host: str) -> Operation[NamedRegistry | None]:
 
 def last_record(topic: str) -> Operation[Record | None]:
     """Return one of the last records of a partition, or None if there is none or the user may not read the topic."""
-    rows = [MetadataRequest.MetadataRequestTopic(name=topic)]
-    request = MetadataRequest(topics=rows, allow_auto_topic_creation=False, include_topic_authorized_operations=True)
-    (described,) = (yield Send(ANY_BROKER, request)).topics
-    if not described.topic_authorized_operations & _MAY_READ:
+    described = yield from with_permissions(topic)
+    if not described.topic_authorized_operations & MAY_READ:
         return None
     partitions = [(topic, row.partition_index) for row in described.partitions if row.leader_id >= 0]
     starts = yield from list_offsets(partitions, EARLIEST)

@@ -13,6 +13,7 @@ from klamm.schemas.exact_json import write_exact
 from klamm.schemas.record_json import PARTS, as_base64, from_base64, read_json_line
 
 _LITERAL_KINDS: Final = ("text", "null")
+_WAY_OUT: Final = "edit the output of `klamm consume --json` instead"
 _OWN_FIELDS: Final = ("key_kind", "value_kind", "header_kinds", "raw")
 
 
@@ -36,6 +37,8 @@ def from_export(row: Any) -> Any:
     for part in row.keys() & PARTS:
         converted[part] = _exact(f"the {part}", row[part], row.get(f"{part}_kind", "text"), _field(raw, part, dict))
     kinds = dict(enumerate(_field(row, "header_kinds", list)))
+    if kinds and len(kinds) != len(_field(row, "headers", list)):
+        raise ValueError(f"a header was added or removed beside a binary one: {_WAY_OUT}")
     converted["headers"] = []
     for index, pair in enumerate(_field(row, "headers", list)):
         if not isinstance(pair, list) or len(pair) != 2:
@@ -60,7 +63,7 @@ def _exact(place: str, shown: object, kind: object, entry: dict[str, Any]) -> ob
     if kind in _LITERAL_KINDS or shown is None:
         return shown
     if entry:
-        raise ValueError(f"{place} ({kind}) was edited after the export: edit the output of `klamm consume --json`")
+        raise ValueError(f"{place} ({kind}) was edited after the export: {_WAY_OUT}")
     raise ValueError(f'{place} ({kind}) has no bytes in "raw": export the records again')
 
 

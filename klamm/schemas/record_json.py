@@ -189,6 +189,17 @@ def _number(row: dict[str, Any], name: str, low: int, stop: int) -> int | None:
     raise ValueError(f'"{name}" must be a whole number from {low}')
 
 
+def apparent_schema_id(data: bytes) -> int | None:
+    """Return the schema id with which data seems to begin, without asking a registry.
+
+    Registries count from 1 or 100,001. A long that is small would have the id 0, and a timestamp one of about 107,000.
+    """
+    schema_id = int.from_bytes(data[1:5], "big")
+    limit = 10_000 if len(data) == 8 else 1 << 24
+    has_prefix = len(data) >= 5 and data[0] == 0
+    return schema_id if has_prefix and 0 < schema_id < limit else None
+
+
 def as_shown(data: bytes | None) -> Any:
     if data is None:
         return None

@@ -103,6 +103,7 @@ def test_every_route_keeps_the_bytes(cluster, own, tmp_path):
             assert stored(seeded, "source") == RECORDS
     assert run(f"consume source -e -f %o --filter value.id=7 --registry {own.registry_url}").out == "0"
     assert "pass --registry" in run("consume source -e --filter value.id=7").err
+    assert "0 records sent" in run("copy source copied --filter=-value.id=7", status=1).out
 
 
 def test_the_console_sends_what_it_has_previewed(own):
@@ -119,11 +120,14 @@ def test_the_console_sends_what_it_has_previewed(own):
 
 
 def test_an_edited_or_reversed_export_is_not_sent_silently(own):
-    fill(own, "edits", [(b"\xff", b'{"n": 1}', []), (b"b", b"text", [])])
+    fill(own, "edits", [(b"\xff", b'{"n": 1}', HEADERS), (b"b", b"text", [])])
     exported = console_of(own).ask("/api/export?topic=edits&format=jsonl").body
     command = f"produce edited --json -b {own.bootstrap_servers}"
-    assert "oldest first" in run(command, exported.replace(b'"n": 1', b'"n": 2')).err
-    assert stored(own, "edited")[1] == (b"\xff", b'{"n":2}', [])
+    assert '"oldest first" (0 records produced)' in run(command, exported, status=2).err
+    exported = exported.splitlines()[1]
+    run(command, exported.replace(b'"n": 1', b'"n": 2'))
+    assert stored(own, "edited") == [(b"\xff", b'{"n":2}', HEADERS)]
+    assert "added or removed" in run(command, exported.replace(b'["trace", "a"], ', b""), status=2).err
     assert "the key (bytes) was edited" in run(command, exported.replace(b'"ff"', b'"fe"'), status=2).err
 
 
@@ -135,6 +139,8 @@ def test_keys_return_to_their_partitions(cluster, setting, name, wrong):
     fill(cluster, name, numbered(30), 3, partitioner=setting)
     fill(cluster, f"dead-{name}", numbered(30))
     before = [stored(cluster, name, index) for index in range(3)]
+    fill(cluster, f"clone-{name}", partitions=3)
+    assert run(f"copy {name} clone-{name}").out.endswith(f"partitioner {name}\n")
     assert "partitioner" in run(f"copy dead-{name} {name} --partitioner {wrong} --dry-run").err
     assert run(f"copy dead-{name} {name}")[1:] == (f"{name}: 30 records sent, with the partitioner {name}\n", "")
     lines = run(f"consume dead-{name} --exit --json").out
@@ -161,7 +167,7 @@ def test_a_failure_says_what_was_sent(cluster):
     assert "mixed-0, offset 1" in done.err and len(stored(cluster, "small")) == 2
     assert done.out.splitlines() == [
         "small: 2 records sent, with the partitioner java",
-        "still to do: --partition 0 --offset 1 --before 3 (1 of these records are already sent)",
+        "to go on, repeat the command with --partition 0 --offset 1 --before 3 (1 of these records are already sent)",
     ]
 
 
@@ -179,9 +185,27 @@ def test_the_commands_name_the_registry_of_a_topic_with_a_schema(own, monkeypatc
 def test_consume_says_on_a_terminal_that_it_is_waiting(own):
     fill(own, "quiet", numbered(1))
     screen, terminal = os.openpty()
-    command = [sys.executable, "-m", "klamm", "consume", "quiet", "-n", "1", "-b", own.bootstrap_servers]
+    command = [
+        sys.executable,
+        "-m",
+        "klamm",
+        "consume",
+        "quiet",
+        "-n",
+        "1",
+        "--idle",
+        "60",
+        "-b",
+        own.bootstrap_servers,
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=terminal) as process, open(screen, "rb") as shown:
         os.close(terminal)
         line = shown.readline()
         own.produce("quiet", value="new")
         assert (b"waiting for new records" in line, process.communicate()[0]) == (True, b"new\n")
+
+
+def test_a_copy_fails_if_its_records_are_deleted_meanwhile(own):
+    fill(own, "vanishing", numbered(3))
+    own.fault("error", api="Fetch", topic="vanishing", error="OFFSET_OUT_OF_RANGE", times=1)
+    assert "no longer has offset 0" in run(f"copy vanishing vanishing -b {own.bootstrap_servers}", status=1).err

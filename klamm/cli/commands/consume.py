@@ -90,7 +90,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )  # fmt: skip
     parser.add_argument("-n", "--max-messages", "--num", type=count, metavar="N", help="exit after N records")
     parser.add_argument("-e", "--exit", action="store_true", help="exit at the current log end instead of waiting")
-    parser.add_argument("--idle", type=seconds, metavar="SECONDS", help="exit after this long without a record")
+    parser.add_argument(
+        "--idle", type=seconds, metavar="SECONDS", help="exit after this long without a record, matching or not"
+    )
     parser.add_argument(
         "--isolation-level", choices=("read_committed", "read_uncommitted"), default="read_committed",
         help="read_uncommitted also prints aborted and open transactions (default: read_committed)",

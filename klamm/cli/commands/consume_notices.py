@@ -38,7 +38,8 @@ class Notices:
         self._check_schemas(records)
         read_count = len(records)
         self._read_count += read_count
-        is_searching = read_count > 0 and not printed_count
+        is_waiting = self._empty_since_s is not None and time.monotonic() - self._empty_since_s >= _WAITING_S
+        is_searching = bool(self._args.filter) and not printed_count and not is_waiting
         if self._is_to_file or is_searching:
             self._show_progress(read_count)
         else:  # the bar would mix with the records, or with the output of a pipe's reader
@@ -47,7 +48,7 @@ class Notices:
             self._empty_since_s = None
         elif self._empty_since_s is None:
             self._empty_since_s = time.monotonic()
-        elif self._may_say_waiting and time.monotonic() - self._empty_since_s >= _WAITING_S:
+        elif self._may_say_waiting and is_waiting:
             self._may_say_waiting = False
             has_skipped = self._args.offset is None and self._args.group is None
             hint = " To print the existing ones, pass --exit or --from-beginning." if has_skipped else ""

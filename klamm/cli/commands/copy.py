@@ -90,17 +90,18 @@ def _copy(client: Client, args: argparse.Namespace) -> int:
     )
     selection = selection_of(args.filter, open_registry(args) if args.filter or args.dry_run else None)
     copy = Copy(plan, selection, run_operation)
+    copy.on_warning = report
     run_to_completion(copy.begin())
     status = _run_steps(copy)
     result = copy.result()
-    for warning in result["warnings"]:
+    for warning in selection.warnings:
         report(warning)
     if args.json:
         print(json.dumps(result))
     else:
         if args.dry_run:
             _print_examples(copy, selection.decoders)
-        _print_result(args.target, result)
+        _print_result(args.target, args.max_messages, result)
     return report(copy.error, status or 1) if copy.error else 0
 
 
@@ -132,15 +133,17 @@ def _print_examples(copy: Copy, decoders: Decoders) -> None:
     print_table(rows)
 
 
-def _print_result(target: str, result: CopyResult) -> None:
+def _print_result(target: str, limit: int | None, result: CopyResult) -> None:
     verb = "would be sent" if result["dry_run"] else "sent"
     print(f"{target}: {amount(result['records'], 'record')} {verb}, with the partitioner {result['partitioner']}")
     if result["error"] is None or result["dry_run"]:
         return
     if result["unconfirmed"]:
         print(f"{result['unconfirmed']} more may have been stored without a confirmation")
+    if limit is not None:
+        print(f"{limit - result['records']} of --max-messages are left")
     for each in result["sources"]:
         if each["next_offset"] < each["end_offset"]:
             options = f"--partition {each['partition']} --offset {each['next_offset']} --before {each['end_offset']}"
             repeats = f" ({each['sent_later']} of these records are already sent)" if each["sent_later"] else ""
-            print(f"still to do: {options}{repeats}")
+            print(f"to go on, repeat the command with {options}{repeats}")

@@ -14,7 +14,7 @@ from contextlib import suppress
 from itertools import chain
 from typing import Final
 
-from klamm.cli.commands.input_warnings import InputWarnings
+from klamm.cli.commands.input_warnings import InputWarnings, ReversedExport
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
     add_command,
@@ -53,7 +53,7 @@ examples:
   klamm produce orders --key-separator : --header source=import < orders.txt
   echo '{{"key": "a", "value": null}}' | klamm produce orders --json
   echo '{{"id": 7}}' | klamm produce orders --registry http://127.0.0.1:8081 --value-schema order.avsc
-  klamm consume orders --exit --json | klamm produce copy --json -b other:9092 --partitioner auto"""
+  klamm consume orders --exit --json | klamm produce copy --json -b other:9092 --partitioner same"""
 PARTITIONER_HELP: Final = (
     "how keys choose partitions: as a client library does by default,\n"
     "as the topic's records show (auto), or as in the source (same)"
@@ -138,13 +138,16 @@ def _produce(client: Client, args: argparse.Namespace) -> None:
         client.run(producer.make_idempotent())
     ranges: dict[int, dict[str, int]] = {}
     total = 0
+    warnings = InputWarnings(client, args, count)
     with progress_bar("producing", file_size(sys.stdin), not sys.stdin.isatty(), is_delayed=True) as progress:
         lines = split_lines(_input(progress))
-        for index, offset, _ in produce_lines(
-            client, producer, lines, _parser(args, read, count, InputWarnings(client, args))
-        ):
-            ranges.setdefault(index, {"partition": index, "first_offset": offset})["last_offset"] = offset
-            total += 1
+        try:
+            for index, offset, _ in produce_lines(client, producer, lines, _parser(args, read, count, warnings)):
+                ranges.setdefault(index, {"partition": index, "first_offset": offset})["last_offset"] = offset
+                total += 1
+        except ReversedExport as error:
+            raise ValueError(f"{error} ({amount(total, 'record')} produced)") from None
+    warnings.finish()
     result = {"topic": args.topic, "records": total, "partitions": [ranges[index] for index in sorted(ranges)]}
     print(json.dumps(result) if args.json else f"{args.topic}: {amount(total, 'record')} produced")
 
@@ -241,6 +244,8 @@ def _parser(
         if args.partitioner not in (None, SAME):
             partition = None
         if partition is not None and partition >= partition_count:
+            if args.partitioner == SAME:
+                raise ValueError(f"line {number}: {args.topic} has no partition {partition}")
             if not missing:
                 report(f"{args.topic} has no partition {partition}: such records go to the partitions of their keys")
             missing.add(partition)

@@ -18,12 +18,9 @@ from klamm.client.reading import Consumed
 from klamm.client.registry_lookup import NamedRegistry, last_record, named_registry
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.records import Record
-from klamm.schemas.record_json import PARTS
+from klamm.schemas.record_json import PARTS, apparent_schema_id
 
 _TIMEOUT_S: Final = 0.5
-_PREFIX_BYTES: Final = 5
-_ID_MAX: Final = 1 << 24
-"""Registries count from 1 or 100,001, so a larger number is other binary data."""
 _FAILURES: Final = (KafkaError, ProtocolError, OSError, ValueError)
 
 
@@ -108,9 +105,7 @@ def _record_evidence(record: Record, topic: str) -> str:
     for part, data in ("value", record.value or b""), ("key", record.key or b""):
         if headers.get(f"__{part}_schema_id"):
             return f"a record of {topic} has the header __{part}_schema_id"
-        has_prefix = len(data) >= _PREFIX_BYTES and data[0] == 0
-        schema_id = int.from_bytes(data[1:_PREFIX_BYTES], "big", signed=True)
-        if has_prefix and 0 < schema_id < _ID_MAX:  # a small number from Java's LongSerializer would have the id 0
+        if schema_id := apparent_schema_id(data):
             return f"a {part} of {topic} begins with what looks like schema id {schema_id}"
     return ""
 

@@ -82,7 +82,7 @@ export function Records({ parameters, cluster }) {
         <button onClick=${() => change("topic", parameters, { copy: "view" })}>Send to…</button>
         <${Menu} title="Export">
           ${["csv", "jsonl"].map((format) => html`<a data-closes download
-            href=${url(api("export", { ...wanted, limit: null, format }))}>${format === "csv" ? "CSV" : "JSON Lines"}</a>`)}
+            href=${url(api("export", { ...wanted, limit: null, format, start: format === "jsonl" && start === "newest" ? "oldest" : start }))}>${format === "csv" ? "CSV" : "JSON Lines"}</a>`)}
         <//>
         <${CopyAs} items=${forRecords(cluster, wanted)} />
       </div>

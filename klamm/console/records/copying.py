@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypedDict
 from klamm.client.key_placement import AUTO, SAME, find_placement
 from klamm.client.offsets import Position, find_positions
 from klamm.client.partitioners import JAVA
+from klamm.client.permissions import MAY_WRITE, with_permissions
 from klamm.client.producing import NewRecord, Producer, record_size
 from klamm.client.reading import Consumed, Reader
 from klamm.client.routing import partitions_of
@@ -81,6 +82,7 @@ class Copy:
         self._unconfirmed = 0
         self._key_warning = ""
         self.warnings: list[str] = []
+        self.on_warning: Callable[[str], object] = lambda text: None
         self.examples: list[tuple[Consumed, int]] = []
         """The first records, each with its new partition."""
         self.error: str | None = None
@@ -88,9 +90,17 @@ class Copy:
     def begin(self) -> Work[None]:
         """Find the offset ranges and the partitioner. Raises KafkaError or ValueError."""
         plan = self._plan
+        if plan.start.kind == plan.end.kind and plan.start.value > plan.end.value:
+            raise ValueError("the range ends before it begins")
         partitions = yield from self._run(partitions_of([plan.source], plan.partitions))
         self._placement = yield from self._run(find_placement(plan.target))
-        self._partitioner, self._key_warning = self._placement.choose(plan.partitioner)
+        permitted = (yield from self._run(with_permissions(plan.target))).topic_authorized_operations
+        if permitted > 0 and not permitted & MAY_WRITE:
+            raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED, f"the user lacks WRITE on {plan.target}")
+        of_source = []
+        if plan.partitioner == AUTO and len(self._placement.fitting) > 1:
+            of_source = (yield from self._run(find_placement(plan.source))).fitting
+        self._partitioner, self._key_warning = self._placement.choose(plan.partitioner, of_source)
         highest = max(index for _, index in partitions)
         if self._partitioner == SAME and highest >= self._placement.partition_count:
             raise ValueError(f"{plan.target} has no partition {highest}, so the records cannot keep their partitions")
@@ -103,12 +113,12 @@ class Copy:
         stable_ends = yield from self._run(find_positions(latest, is_committed=True))
         ends = {each: max(starts[each], min(wanted_ends[each], stable_ends[each])) for each in partitions}
         if any(ends[each] < wanted_ends[each] for each in partitions):
-            self.warnings.append(f"{plan.source} has an open transaction, so the records from there on are left out")
+            self._warn(f"{plan.source} has an open transaction, so the records from there on are left out")
         for each in partitions:
             self._sources[each[1]] = SourceProgress(
                 partition=each[1], next_offset=starts[each], end_offset=ends[each], sent_later=0
             )
-        self._reader = Reader(starts, ends, is_committed=True)
+        self._reader = Reader(starts, ends, is_committed=True, reset=None)
         self._producer = Producer(plan.target, 0, partitioner=JAVA if self._partitioner == SAME else self._partitioner)
         if not plan.is_dry_run:
             yield from self._run(self._producer.make_idempotent())
@@ -125,12 +135,19 @@ class Copy:
         """Read and send the next records. A failure in the cluster sets `error`."""
         try:
             chosen = yield from self._read()
+            if self._selection.has_doubtful_match:
+                self.error = "the filter has matched a record that it could not decode"
+                return
             yield from self._check_keys(chosen)
             self._count(chosen, (yield from self._send(chosen, now_ms)))
         except KafkaError as error:
             self.error = str(error)
         if self.error is None and self._reader.is_done and self.offsets_left:
             self.error = f"the end of {self._plan.source} could not be read"
+
+    def _warn(self, text: str) -> None:
+        self.warnings.append(text)
+        self.on_warning(text)
 
     def _read(self) -> Work[list[Consumed]]:
         room = _CHUNK_RECORDS
@@ -156,7 +173,7 @@ class Copy:
                 yield
         is_new = self._key_warning and self._key_warning not in self.warnings
         if is_new and any(each.record.key is not None for each in chosen):
-            self.warnings.append(self._key_warning)
+            self._warn(self._key_warning)
 
     def _send(self, chosen: list[Consumed], now_ms: int) -> Work[Sequence[int | KafkaError]]:
         """Return each record's new partition, or its error."""
@@ -179,7 +196,7 @@ class Copy:
         for each, result in zip(chosen, results, strict=True):
             topic, index = each.partition
             if isinstance(result, KafkaError):
-                self.error = self.error or f"{topic}-{index}, offset {each.record.offset}: {result}"
+                self.error = self.error or f"the batch from {topic}-{index}, offset {each.record.offset}: {result}"
                 first_failed.setdefault(index, each.record.offset)
                 if result.code not in _REFUSALS:
                     self._unconfirmed += 1

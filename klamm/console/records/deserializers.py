@@ -11,7 +11,7 @@ from uuid import UUID
 from klamm.kproto.record_decoders import decoder_of_topic, record_decoder
 from klamm.schemas.exact_json import is_json, json_bytes, read_exact, write_exact
 from klamm.schemas.lookup import naming_header
-from klamm.schemas.record_json import PARTS, as_base64
+from klamm.schemas.record_json import PARTS, apparent_schema_id, as_base64
 from klamm.schemas.values import shown_real
 from klamm.tuples import NamedTuple
 
@@ -190,7 +190,7 @@ class ShownRecord:
             problem = str(error)
         shown = yield from schemas.aside(lambda: _without_schema(data, names[part]), len(data))
         self._shown[part] = shown._replace(problem=problem or shown.problem)
-        may_have_schema = self._has_header(part) or (data[:1] == b"\0" and shown.kind in ("bytes", "long"))
+        may_have_schema = self._has_header(part) or apparent_schema_id(data) is not None
         if names[part] == "auto" and (problem or (may_have_schema and not schemas.has_registry)):
             self.is_undecoded = True
 
