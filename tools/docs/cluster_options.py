@@ -13,7 +13,7 @@ from typing import Final
 from klamm.launch.spec import CONTROL_PORT, DEFAULT_DATA_DIR, DEFAULT_SECURE_DIR, SERVICE_PORTS, ClusterSpec
 from klamm.testing import Cluster
 from tools.docs.commands import arguments, command_parser, synopsis
-from tools.docs.markdown import document, paragraph, table
+from tools.docs.markdown import document, paragraph
 
 _INTRODUCTION: Final = """\
 Cluster options describe the cluster to start. The same options are available in several places:
@@ -38,12 +38,13 @@ directory. In Python, numbers can also be given as strings. The options for the 
 
 
 def _service(name: str, what: str) -> str:
-    return (
-        f"Runs {what}. Pass a port, or 0 for a free port. If you give no port or pass `true`, `klamm start` uses "
-        f"{SERVICE_PORTS[name]} and a test cluster uses a free port."
-    )
+    return f"Runs {what}. Its usual port is {SERVICE_PORTS[name]}."
 
 
+_SECTION_INTRODUCTIONS: Final = {
+    "HTTP services": "Each service takes a port, or 0 for a free port. If you give no port or pass `true`, "
+    "`klamm start` uses the service's usual port, and a test cluster uses a free port.",
+}
 _DESCRIPTIONS: Final = {
     "Nodes": {
         "brokers": "The number of [brokers](../guides/running.md#several-brokers). The default is a single node.",
@@ -139,16 +140,18 @@ def _blocks() -> Iterator[str]:
     yield _INTRODUCTION
     for heading, descriptions in _DESCRIPTIONS.items():
         yield f"## {heading}"
+        if heading in _SECTION_INTRODUCTIONS:
+            yield paragraph(_SECTION_INTRODUCTIONS[heading])
         for name, description in descriptions.items():
             python_name = _PYTHON_NAMES.get(name, name)
             forms = {"Python": f"`{python_name}`"} if python_name in python_arguments else {}
             if name in ClusterSpec._fields:
                 if flag := flags.get(_FLAG_DESTINATIONS.get(name, name)):
                     forms["Command line"] = f"`{flag}`"
-                forms["JSON"] = f'`"{name}"`: {_json_type(name)}'
+                forms["JSON"] = f'`"{name}"` ({_json_type(name)})'
             yield f"### {name}"
             yield paragraph(description)
-            yield table(list(forms), [list(forms.values())])
+            yield paragraph(" ".join(f"{place}: {form}." for place, form in forms.items()))
 
 
 def _json_type(name: str) -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
+from functools import cache
 from typing import Final
 
 from klamm.cli.kafka_tools import TOOLS
@@ -18,6 +19,28 @@ _INTRODUCTION: Final = """
 This page lists every `klamm` command and its options. `klamm COMMAND --help` prints the same information. For
 examples, see [Running a broker](../guides/running.md) and [Command line](../guides/command-line.md).
 """
+_CONNECTING: Final = """
+Most commands that connect to a cluster accept these options. Unless its section says otherwise, such a command exits
+with status 0 when it is done, 1 if the cluster has refused it, and 2 if an argument is invalid or no broker responds.
+"""
+_CONNECTION_LINK: Final = "[connection options](#connection-options)"
+_ELSEWHERE: Final = {
+    "controls:": "[Controls](controls.md) lists the controls and their arguments.",
+    "A filter has terms": "Filters have [the console's syntax](../guides/console.md#finding-records). "
+    "To begin with a minus, write `--filter=-ann`.",
+    "Settings have Kafka's names.": "Settings come from [several sources](../guides/running.md#settings).",
+    "steps:": "The guide explains the [steps](../guides/handover.md#run-it).",
+    "The first line of the standard input": "The guide has the [input and output](../guides/other-languages.md).",
+    "With --shared, each line": "`--shared` has [its own requests](packages.md#many-clusters-in-one-process).",
+    "Damaged bytes and the segments": "The reference lists [every repair](tools.md#klamm-log-repair).",
+    "Give clients the proxy's": "See [the proxy's guide](../guides/proxy.md) and [Fault rules](fault-rules.md).",
+    "exit status: 0 done, 1 the cluster refused it, 2 invalid arguments or no broker responds": "",
+    "See 'klamm ": "",
+}
+"""The beginning of a paragraph in a command's help -> what the page has in its place."""
+
+Described = dict[tuple[str, str], str]
+"""An argument's table row -> the link to the first section that has it."""
 
 
 def page() -> str:
@@ -29,9 +52,10 @@ def page() -> str:
         paragraph(f"klamm also includes [some of Kafka's tools](../guides/command-line.md#kafkas-tools): {tools}."),
     ]
     shared = _connection_options()
-    blocks += ["## Connection options", "Most commands that connect to a cluster accept these options.", _table(shared)]
+    blocks += ["## Connection options", paragraph(_CONNECTING), _table(shared)]
+    described = dict.fromkeys(map(_row, shared), _CONNECTION_LINK)
     for name in COMMANDS:
-        blocks += _section(f"klamm {name}", command_parser(name), shared, level=2)
+        blocks += _section(f"klamm {name}", command_parser(name), described, level=2)
     return document("Commands", "the parsers in klamm/cli/", blocks)
 
 
@@ -71,23 +95,53 @@ def _subcommands(command: argparse.ArgumentParser) -> dict[str, argparse.Argumen
     return {name: subcommand for subcommand, name in names.items()}
 
 
+@cache
 def _connection_options() -> list[argparse.Action]:
     """Return the options that the page lists once instead of under each command: all those of `klamm users list`."""
     return arguments(_subcommands(command_parser("users"))["list"])
 
 
-def _section(name: str, command: argparse.ArgumentParser, shared: list[argparse.Action], level: int) -> Iterator[str]:
+def _section(name: str, command: argparse.ArgumentParser, described: Described, level: int) -> Iterator[str]:
     yield f"{'#' * level} {name}"
     if command.description:
         yield paragraph(from_plain_text(command.description))
-    shown, subcommands = arguments(command), _subcommands(command)
-    usage = [name, *(["[OPTIONS]"] if any(action.option_strings for action in shown) else [])]
-    usage += [synopsis(action) for action in shown if action.required or not action.option_strings]
-    yield code_block(" ".join([*usage, *(["COMMAND"] if subcommands else [])]))
-    shared_rows = set(map(_row, shared))
-    if shared_rows <= set(map(_row, shown)):
-        shown = [action for action in shown if _row(action) not in shared_rows]
-        yield "This command accepts the [connection options](#connection-options)."
+    shown = arguments(command)
+    if needed := [synopsis(action) for action in shown if action.required or not action.option_strings]:
+        options = ["[OPTIONS]"] if any(action.option_strings for action in shown) else []
+        yield code_block(" ".join([name, *options, *needed]))
+    shared = _shared_options(shown, described)
+    for link, actions in shared.items():
+        shown = [action for action in shown if action not in actions]
+        yield _reference(link, actions)
+    for action in shown:
+        described.setdefault(_row(action), f"[`{name}`](#{name.replace(' ', '-')})")
+    yield from _tables(command, shown)
+    yield from _epilog(command.epilog or "")
+    for subname, subcommand in _subcommands(command).items():
+        yield from _section(f"{name} {subname}", subcommand, described, level + 1)
+
+
+def _shared_options(actions: list[argparse.Action], described: Described) -> dict[str, list[argparse.Action]]:
+    """Group the options that the page has already described by the link to their description."""
+    by_link: dict[str, list[argparse.Action]] = {}
+    for action in actions:
+        if action.option_strings and (link := described.get(_row(action))):
+            by_link.setdefault(link, []).append(action)
+    # A single row is quicker to read again than to look up.
+    return {link: shared for link, shared in by_link.items() if len(shared) > 1}
+
+
+def _reference(link: str, actions: list[argparse.Action]) -> str:
+    names = [f"`{max(action.option_strings, key=len)}`" for action in actions]
+    listed = f"{', '.join(names[:-1])} and {names[-1]}"
+    if link != _CONNECTION_LINK:
+        return paragraph(f"{listed} work as in {link}.")
+    if len(actions) == len(_connection_options()):
+        return f"It accepts the {link}."
+    return paragraph(f"It accepts the {link} {listed}.")
+
+
+def _tables(command: argparse.ArgumentParser, shown: list[argparse.Action]) -> Iterator[str]:
     builtin_groups = (command._positionals, command._optionals)
     if ungrouped := [action for group in builtin_groups for action in group._group_actions if action in shown]:
         yield _table(ungrouped)
@@ -97,10 +151,19 @@ def _section(name: str, command: argparse.ArgumentParser, shared: list[argparse.
             if heading := paragraph(f"{title} {_sentence(group.description or '')}"):
                 yield heading
             yield _table(grouped)
-    if command.epilog:
-        yield code_block(command.epilog.strip("\n"))
-    for subname, subcommand in subcommands.items():
-        yield from _section(f"{name} {subname}", subcommand, shared, level + 1)
+
+
+def _epilog(text: str) -> Iterator[str]:
+    """Yield the end of a command's help, with links in place of what the manual has elsewhere."""
+    kept = []
+    for part in text.strip("\n").split("\n\n"):
+        beginning = next(filter(part.startswith, _ELSEWHERE), None)
+        if beginning is None:
+            kept.append(part)
+        elif _ELSEWHERE[beginning]:
+            yield _ELSEWHERE[beginning]
+    if any(kept):
+        yield code_block("\n\n".join(kept))
 
 
 def _table(actions: list[argparse.Action]) -> str:

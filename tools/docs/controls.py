@@ -25,7 +25,28 @@ running nodes. For an introduction, see [Waiting and inspecting](../guides/contr
 
 Every control also takes a `timeout`. The default is 10 seconds, and 30 seconds on Apache Kafka. In Python it is 30
 seconds for `reset` and `create_topic`, and two minutes for `end_outage` and `restore`. A duration is a number of
-seconds, a `timedelta`, or a string such as `"250ms"`, `"1h30m"` or `"8d"`."""
+seconds, a `timedelta`, or a string such as `"250ms"`, `"1h30m"` or `"8d"`.
+
+In Python, most results are [typed dictionaries](python-types.md#result-types). A failed control raises
+[`ControlError`](python-api.md#exceptions), whose `status` and `saw` are those of the
+[HTTP response](http-services.md#control-port). Cancelling an `aio` call, for example with `asyncio.timeout`, ends the
+wait. A control with several steps, such as `reset`, `produce` or `node`, then finishes in the background, so that the
+cluster is not left half changed."""
+_RULES: Final = {
+    "reset": "reset.md",
+    "produce": "testing.md#writing-records",
+    "wait": "testing.md#waits",
+    "records": "testing.md#reading-records",
+    "requests": "reports.md#the-request-log",
+    "report": "reports.md#the-report",
+    "compact": "testing.md#compacting-a-topic",
+    "expire_sessions": "testing.md#expiring-logins",
+    "expire_tokens": "testing.md#expiring-logins",
+    "advance": "testing.md#skipping-time",
+    "snapshot": "reset.md#snapshots",
+    "restore": "reset.md#snapshots",
+}
+"""Control -> the section that explains its behaviour at length."""
 
 
 def _one_of(kind: object) -> str:
@@ -83,6 +104,8 @@ def _control(name: str, declaration: Declaration) -> Iterator[str]:
     description, arguments, example = _sections(declaration.method.__doc__ or "")
     yield f"## `{name}`"
     yield from map(paragraph, description.split("\n\n"))
+    if name in _RULES:
+        yield f"See its [rules and limits]({_RULES[name]})."
     if name in UNSUPPORTED:
         yield "This control is not available [with Apache Kafka as the engine](../guides/testing-on-kafka.md)."
     yield example.replace("```python", "```py")  # CI would run a `python` block, but this one needs a cluster
@@ -104,9 +127,7 @@ def _control(name: str, declaration: Declaration) -> Iterator[str]:
 
 
 def page() -> str:
-    overview = [
-        (f"[`{name}`](#{name})", each.summary[0].upper() + each.summary[1:] + ".") for name, each in CONTROLS.items()
-    ]
-    blocks = [_INTRODUCTION, table(("Control", "Effect"), overview)]
+    overview = ", ".join(f"[`{name}`](#{name})" for name in CONTROLS)
+    blocks = [_INTRODUCTION, paragraph(f"The controls are {overview}.")]
     blocks += [block for name, declaration in CONTROLS.items() for block in _control(name, declaration)]
     return document("Controls", "`klamm/control/declarations.py`", blocks)
