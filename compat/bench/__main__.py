@@ -31,6 +31,7 @@ try:
     from compat.bench.subject import FULL, PUBLISHED_TURN, SHORT, TURN, Subject
     from compat.bench.workloads.clients import ClientSends, sent_by
     from compat.harness.kafka_jars import ROOT
+    from klamm import __version__
     from klamm.control.names import similar_name
     from klamm.kproto.release import KAFKA_VERSION
 except ModuleNotFoundError as missing:
@@ -189,6 +190,7 @@ def bench(options: argparse.Namespace) -> dict[str, Any]:
     began = time.monotonic()
     result: dict[str, Any] = {
         "date": time.strftime("%Y-%m-%d"),
+        "version": __version__,
         "commit": commit(ROOT),
         **({"before": commit(options.before)} if options.before else {}),
         "kafka": KAFKA_VERSION,

@@ -25,6 +25,7 @@ from compat.bench.measure import busy_cores
 from compat.bench.spread import Spread, trimmed_mean
 from compat.features.image.engine import Engine, find_engine
 from compat.features.image.kafka_image import make_kafka_image
+from klamm import __version__
 from klamm.kproto.release import KAFKA_RELEASE
 
 _START_A_CONTAINER: Final = """
@@ -107,7 +108,7 @@ def main() -> int:
         spread = Spread.of(values)
         print(f"{side}: {spread.trimmed_mean:.2f} s ({spread.least:.2f} to {spread.most:.2f})")
     ratios = [ours / theirs for ours, theirs in zip(times["klamm"], times["Kafka"], strict=True)]
-    print(f"klamm takes {trimmed_mean(ratios):.3f} times as long as Kafka")
+    print(f"klamm {__version__} takes {trimmed_mean(ratios):.3f} times as long as Kafka")
     return 0
 
 

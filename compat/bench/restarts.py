@@ -8,37 +8,24 @@ from __future__ import annotations
 import argparse
 import json
 import os
-import re
 import shutil
 import statistics
 import subprocess
 import sys
 import time
+import tomllib
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from textwrap import fill
 from typing import Final, NamedTuple
 
-from compat.bench import brokers, histories, measure
+from compat.bench import brokers, histories, measure, separate_runs
 from compat.bench.histories import HISTORIES
 from compat.harness.kafka_jars import ROOT
 from compat.harness.targets import KafkaTarget, ProcessTarget
 from klamm.kproto.release import KAFKA_VERSION
 
-PAGE: Final = ROOT / "docs" / "internals" / "startup.md"
 _DELETE_DELAY: Final = "log.segment.delete.delay.ms"
-_RESULTS: Final = re.compile(r"(?<=<!-- results -->\n).*(?=<!-- end of results -->)", re.DOTALL)
-_COLUMNS: Final = {
-    "klamm restart": "klamm",
-    "kafka restart": f"Kafka {KAFKA_VERSION}",
-    "before restart": "earlier klamm",
-    "upgrade": "klamm on the earlier klamm's files",
-}
-_WRITE_COLUMNS: Final = {
-    "klamm write": "klamm",
-    "before write": "earlier klamm",
-}
 
 
 class Row(NamedTuple):
@@ -119,25 +106,8 @@ def _rows(options: argparse.Namespace) -> Iterator[Row]:
             yield row
 
 
-def _table(title: str, columns: dict[str, str], rows: Sequence[Row]) -> Iterator[str]:
-    keys = [key for key in columns if any(key in row.seconds for row in rows)]
-    yield f"\n| {title} | {' | '.join(columns[key] for key in keys)} |"
-    yield "| --- |" + " ---: |" * len(keys)
-    for row in rows:
-        cells = [f"{row.seconds[key]:.2f} s" if key in row.seconds else "" for key in keys]
-        if any(cells):
-            yield f"| {row.history} | {' | '.join(cells)} |"
-
-
-def report(rows: Sequence[Row], idle_s: float) -> str:
-    """Format the results as Markdown. The first row is the one without history."""
-    conditions = (
-        f"Measured on {time.strftime('%Y-%m-%d')}, on {os.cpu_count()} cores with a load average of "
-        f"{measure.load_average():.1f}. Each broker was idle for {idle_s:g} s before it was killed."
-    )
-    restarts = _table("CPU time of a restart, by history", _COLUMNS, rows)
-    writes = _table("CPU time to write the history", _WRITE_COLUMNS | {"klamm idle": "klamm while idle"}, rows[1:])
-    return "\n".join([fill(conditions, 120), *restarts, *writes]) + "\n"
+def _version(tree: Path) -> str:
+    return str(tomllib.loads((tree / "pyproject.toml").read_text(encoding="utf-8"))["project"]["version"])
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -150,17 +120,25 @@ def main(arguments: Sequence[str] | None = None) -> None:
     add("--before", type=Path, metavar="DIR", help="also measure this earlier checkout, and klamm on its files")
     add("--idle", type=float, default=3, metavar="SECONDS", help="the pause before the kill (default: 3)")
     add("--rounds", type=int, default=3, help="the restarts of this klamm; the slower servers restart once")
-    add("--publish", action="store_true", help=f"write the results to the manual's {PAGE.name}")
+    add("--publish", action="store_true", help="store the results, which `python -m tools.docs` puts into the manual")
     add("--keep", type=Path, metavar="DIR", help="keep the histories of the further scales here, and reuse them")
     options = parser.parse_args(arguments)
     if options.before:
         options.sides.append("before")
-    text = report(list(_rows(options)), options.idle)
-    print(text)
+    seconds = dict(_rows(options))
+    run = separate_runs.Restarts(
+        date=time.strftime("%Y-%m-%d"),
+        version=_version(ROOT),
+        before_version=_version(options.before) if options.before else None,
+        kafka=KAFKA_VERSION,
+        cores=os.cpu_count(),
+        load=measure.load_average(),
+        idle_s=options.idle,
+        seconds=seconds,
+    )
+    print(separate_runs.restart_tables(run))
     if options.publish:
-        page = PAGE.read_text(encoding="utf-8")
-        page = _RESULTS.sub(text + "\n", page)
-        PAGE.write_text(page, encoding="utf-8")
+        separate_runs.RESTARTS.write_text(json.dumps(run, indent=1) + "\n", encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -185,6 +185,11 @@ def test_measure_writes_a_doubtful_run_with_a_warning(
     assert not (tmp_path / "README.md").exists()
 
 
+def test_the_page_names_the_measured_version_instead_of_the_current_one() -> None:
+    assert "klamm 0.0.7 (commit c0ffee00)" in page_and_readme(version="0.0.7")[0]
+    assert "klamm of an unknown version" in page_and_readme()[0]
+
+
 def test_the_committed_run_has_no_warning() -> None:
     assert page.stored().get("warning") is None
 

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 import pytest
 
-from compat.bench import restarts
+from compat.bench import page, restarts, separate_runs
+from klamm import __version__
 
 
 def test_a_tiny_run_replaces_the_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    page = Path(shutil.copy(restarts.PAGE, tmp_path))
-    monkeypatch.setattr(restarts, "PAGE", page)
+    monkeypatch.setattr(separate_runs, "RESTARTS", tmp_path / "restarts.json")
     restarts.main(["--scale", "0.001", "--sides", "klamm", "--idle", "0", "--rounds", "1", "--publish"])
-    text = page.read_text(encoding="utf-8")
+    text = page.files(page.stored())[page.DOCS / "benchmarks.md"]
+    assert f"klamm {__version__} was measured" in text
     assert text.count("| none |") == 1
     assert text.count("| 30 transactions |") == 2
