@@ -42,7 +42,7 @@ machine with 2 cores. A whole suite gains less than a container's startup, becau
 one Spring Boot test with PostgreSQL | `confluentinc/cp-kafka:7.5.0` | 3.9 | 35 s | 40 s | 0.84 |
 
 After a round that warmed the caches, the sides took turns for five rounds in the first row, and for three in the
-others. Figures and ratios are means of the middle rounds.
+others. A figure is the mean of the middle rounds, and a ratio is the same mean of the rounds' ratios.
 
 Kafka ran in podman, in an image built from its jars. The suites got Kafka 3.9 because they ask for ZooKeeper. Pulling
 an image and starting Ryuk are not included. A suite's time includes the startup of `klamm testcontainers`, but the
