@@ -19,7 +19,8 @@ python -m compat.bench.restarts --before ../klamm-0.3 --scale 1 10
 The benchmark writes a history to one broker with the default profile, lets it idle, and kills it with SIGKILL. It then
 measures the CPU time of the broker and its child processes, from the restart until a group has its offsets, a
 transaction has committed, and a read has returned records. The files are in the page cache. klamm's figures are the
-median of three restarts on copies of the same files. Kafka and the earlier klamm restart once.
+median of three restarts on copies of the same files. Kafka and the earlier klamm restart once, and only at the
+first scale.
 
 Offsets are committed 20 at a time. Each transaction writes one record, and the batches come from an idempotent
 producer. Topics are created and deleted 100 at a time. Committing offsets takes more CPU time than in 0.3.0, because
@@ -42,7 +43,8 @@ machine with 2 cores. A whole suite gains less than a container's startup, becau
 one Spring Boot test with PostgreSQL | `confluentinc/cp-kafka:7.5.0` | 3.9 | 35 s | 40 s | 0.84 |
 
 After a round that warmed the caches, the sides took turns for five rounds in the first row, and for three in the
-others. A figure is the mean of the middle rounds, and a ratio is the same mean of the rounds' ratios.
+others. A figure is the mean of the middle rounds, and a ratio is the same mean of the rounds' ratios, so it can
+differ from the quotient of two figures.
 
 Kafka ran in podman, in an image built from its jars. The suites got Kafka 3.9 because they ask for ZooKeeper. Pulling
 an image and starting Ryuk are not included. A suite's time includes the startup of `klamm testcontainers`, but the
