@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 
 from klamm.coordinators.groups.share.share_group import ShareGroup
 from klamm.coordinators.groups.share.share_heartbeat import HeartbeatResult, check_request, heartbeat_error
@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("klamm.coordinators.groups.share.share_groups")  # a released name, which users configure
 
+T = TypeVar("T")
 Failures: TypeAlias = Mapping[tuple[bytes, int], Any]
 """Maps (topic id, partition) to the share coordinator's result, for the partitions that failed."""
 
@@ -70,11 +71,11 @@ class ShareGroups:
         It is called only when a request needs that client.
         """
         self._runtime, self._heartbeats, self._states = runtime, heartbeats, states
-        self._initializing: dict[SharePartitionKey, InitializeShareGroupStateRequest] = {}
-        """The latest initialization request for each partition.
+        self._latest: dict[SharePartitionKey, object] = {}
+        """The latest request that initializes or deletes each partition.
 
         Only the latest request may be retried. If an older request were retried after members have started consuming,
-        it would reset their acknowledgements.
+        it would reset or delete their acknowledgements.
         """
         self._new: set[SharePartitionKey] = set()
         """The partitions that are not initialized yet and whose topic is new to their share group."""
@@ -138,26 +139,14 @@ class ShareGroups:
             ],
         )
 
-        keys = [
-            SharePartitionKey(group_id, topic_id, index) for topic_id, starts in offsets.items() for index in starts
-        ]
-        newest = self._initializing
-        newest.update(dict.fromkeys(keys, request))
-
-        def is_needed(key: SharePartitionKey) -> bool:
-            return newest.get(key) is request and self._is_here(group_id)
-
-        def settle(response: Any) -> Failures:
-            failures = _failures(response)
+        def settle(failures: Failures, keys: list[SharePartitionKey]) -> Failures:
             done: dict[bytes, set[int]] = {}
             refused: dict[bytes, set[int]] = {}
             for key in keys:
-                if newest.get(key) is request:
-                    del newest[key]
-                    ended = refused if (key.topic_id, key.partition) in failures else done
-                    ended.setdefault(key.topic_id, set()).add(key.partition)
-                    if ended is done:
-                        self._new.discard(key)
+                ended = refused if (key.topic_id, key.partition) in failures else done
+                ended.setdefault(key.topic_id, set()).add(key.partition)
+                if ended is done:
+                    self._new.discard(key)
             if done:
                 self._record(group_id, lambda shard: shard.shares.offsets.initialized(group_id, done))
             if refused:
@@ -166,7 +155,31 @@ class ShareGroups:
                 self._record(group_id, lambda shard: shard.shares.offsets.refused(group_id, refused))
             return failures
 
-        return self._states().send(request, is_needed).map(settle)
+        return self._send(request, offsets, settle)
+
+    def _send(
+        self,
+        request: InitializeShareGroupStateRequest | DeleteShareGroupStateRequest,
+        partitions: Mapping[bytes, Iterable[int]],
+        settle: Callable[[Failures, list[SharePartitionKey]], T],
+    ) -> Reply[T]:
+        """Send a request. `settle` gets its failures, and the partitions for which it is still the latest."""
+        group_id = request.group_id
+        keys = [
+            SharePartitionKey(group_id, topic_id, index) for topic_id in partitions for index in partitions[topic_id]
+        ]
+        self._latest.update(dict.fromkeys(keys, request))
+
+        def is_needed(key: SharePartitionKey) -> bool:
+            return self._latest.get(key) is request and self._is_here(group_id)
+
+        def on_response(response: Any) -> T:
+            own = [key for key in keys if self._latest.get(key) is request]
+            for key in own:
+                del self._latest[key]
+            return settle(_failures(response), own)
+
+        return self._states().send(request, is_needed).map(on_response)
 
     def _record(self, group_id: str, command: Callable[[GroupShard], Decision[None, Entry]]) -> None:
         """Run `command`, which writes the outcome of a share coordinator request to the group's log.
@@ -266,11 +279,11 @@ class ShareGroups:
             ],
         )
 
-        def codes(response: Any) -> dict[bytes, int]:
-            failures = {topic_id: row.error_code for (topic_id, _), row in _failures(response).items()}
-            return {topic_id: failures.get(topic_id, errors.NONE) for topic_id in partitions}
+        def codes(failures: Failures, keys: list[SharePartitionKey]) -> dict[bytes, int]:
+            by_topic = {topic_id: row.error_code for (topic_id, _), row in failures.items()}
+            return {topic_id: by_topic.get(topic_id, errors.NONE) for topic_id in partitions}
 
-        return self._states().send(request).map(codes)
+        return self._send(request, partitions, codes)
 
 
 def _failures(response: Any) -> Failures:
