@@ -83,11 +83,11 @@ def test_precedence(endpoint, file, mode, expected):
     script = f"""echo "num.partitions=3\n{mode}\nlisteners=$KAFKA_LISTENERS\ninter.broker.listener.name=BROKER
         advertised.listeners=$KAFKA_ADVERTISED_LISTENERS
         listener.security.protocol.map=$KAFKA_LISTENER_SECURITY_PROTOCOL_MAP" >> {file}"""
-    variables = {"KAFKA_NUM_PARTITIONS": "4", "KAFKA_LOG_RETENTION_HOURS": "5"}
+    variables = {"KAFKA_NUM_PARTITIONS": "4", "KAFKA_LOG_ROLL_HOURS": "5"}
     container = kafka(endpoint, variables=variables, files={"/etc/confluent/docker/ensure": script})
     admin = AdminClient(settings_for(container))
     (described,) = admin.describe_configs([ConfigResource("broker", "1")]).values()
-    assert [described.result()[name].value for name in ("num.partitions", "log.retention.hours")] == expected
+    assert [described.result()[name].value for name in ("num.partitions", "log.roll.hours")] == expected
 
 
 def test_bitnamis_settings_are_copied_at_each_startup(endpoint, tmp_path):

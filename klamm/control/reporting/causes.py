@@ -210,7 +210,8 @@ class Diagnosis:
                 ):
                     skipped.setdefault(client_id, {})[key] = offset
         return [
-            f"Consumer {client_id} has started at the end of {partition_names(offsets)}, so it has missed the records "
+            f"Consumer {client_id or 'without a client id'} has started at the end of {partition_names(offsets)}, "
+            "so it has missed the records "
             "that were already there. Set auto.offset.reset to earliest, or wait for the group before producing."
             for client_id, offsets in skipped.items()
         ]
