@@ -33,5 +33,5 @@ def test_it_goes_on_after_kills_at_each_step(nodes: int, tmp_path: Path) -> None
 
 def test_an_injected_loss_is_found(tmp_path: Path) -> None:
     violations = RoundTrip(Plan(is_loss_injected=True), tmp_path).run()["violations"]
-    for sign in ("('bulk-0', 0) has (records, checksum) (98, ", "the topic orders lacks 1", "are not in the log"):
+    for sign in ("('bulk-0', 0) has (records, checksum) (98, ", "the topic orders lacks 1", "without record"):
         assert sign in " ".join(violations)
