@@ -6,7 +6,7 @@ import gc
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final, TypeVar
 
 if TYPE_CHECKING:
@@ -48,6 +48,16 @@ def collect_fully() -> float:
     has_garbage = gc.collect() > _FEW_OBJECTS
     period_s = 0.0 if has_garbage else min(_PERIOD_FACTOR * (time.thread_time() - began_s), _PERIOD_MAX_S)
     return max(period_s, PERIOD_MIN_S)
+
+
+def return_free_memory() -> None:
+    """Give freed memory back to the system. glibc would keep it in the heaps of threads that have ended."""
+    if sys.platform != "linux":
+        return
+    with suppress(ImportError, AttributeError, OSError):  # musl has no such function, and needs none
+        import ctypes
+
+        ctypes.CDLL(None).malloc_trim(0)
 
 
 def collect_periodically(call_later: Callable[[float, Callable[[], None]], object]) -> None:

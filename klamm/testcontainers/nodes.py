@@ -19,6 +19,7 @@ from klamm.launch.runner import NO_LIMIT_S
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.io_thread import owner_thread
 from klamm.system.addresses import CURRENT
+from klamm.system.collector import return_free_memory
 from klamm.system.port_map import PortMap
 from klamm.testcontainers.errors import Refused
 from klamm.testing.cluster_thread import ClusterThread
@@ -63,6 +64,7 @@ class _Collector:
     def _collect(self) -> None:
         self._is_scheduled = False
         gc.collect()
+        return_free_memory()
 
 
 _COLLECTOR: Final = _Collector()
