@@ -55,7 +55,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default=os.environ.get(CONFIG_VARIABLE) or None,
         help=f"a properties file of a Kafka client, for TLS and the password (default: ${CONFIG_VARIABLE})",
     )
-    parser.add_argument("name", metavar="CONTROL", choices=CONTROLS, help="one of those below")
+    parser.add_argument("name", metavar="CONTROL", choices=CONTROLS, help="the name of a control")
     parser.add_argument(
         "arguments",
         nargs=argparse.REMAINDER,
