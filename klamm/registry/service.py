@@ -163,7 +163,9 @@ class RegistryService(HttpService):
         if partition.topic != SCHEMAS_TOPIC or partition.index != 0:
             return
         if leads:
-            self._store.on_leadership(_SchemasPartition(partition, self._broker))
+            partition.when_log_is_complete(
+                lambda: self._store.on_leadership(_SchemasPartition(partition, self._broker))
+            )
         else:
             self._store.on_resigned()
 

@@ -76,7 +76,11 @@ class CoordinatorService(Service):
         if partition.topic != self._topic:
             return
         if leads:
-            self._coordinator().on_leadership(partition.index, LocalCoordinatorPartition(partition, self._clock))
+            partition.when_log_is_complete(
+                lambda: self._coordinator().on_leadership(
+                    partition.index, LocalCoordinatorPartition(partition, self._clock)
+                )
+            )
         elif self._is_used():
             self._coordinator().on_resigned(partition.index)
 

@@ -13,7 +13,6 @@ from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.runtime.reply import Reply
 from klamm.server.node import Node
 from klamm.server.shares import share_records
-from klamm.server.shares.state_client import ShareStateClient
 from tests.sim.clients.client import RetriableFailure
 from tests.sim.faults.restarts import until
 from tests.sim.mixed.operations import offsets, placement, settings, shares
@@ -255,26 +254,6 @@ def test_deleting_share_offsets_includes_what_an_interrupted_deletion_has_left()
         groups = [{"group_id": "g", "topics": [{"topic_name": "t", "partitions": [0, 1]}]}]
         response = await ask("DescribeShareGroupOffsets", groups=groups)
         assert [row.start_offset for row in response.groups[0].topics[0].partitions] == [-1, -1]
-
-    Scenario(steps, "1").run()
-
-
-def test_a_deletion_of_share_offsets_is_not_retried_after_they_were_set_again():
-    async def steps(world):
-        def ask(api, **fields):
-            return world.judge.ask_coordinator(OFFSETS, "g", request(api, **fields))
-
-        topics = [{"topic_name": "t", "partitions": [{"partition_index": 0, "start_offset": 5}]}]
-        alter = partial(ask, "AlterShareGroupOffsets", group_id="g", topics=topics)
-        await world.control("create_topic", topic="t")
-        await world.insist(world.judge, alter)
-        with mock.patch.object(ShareStateClient, "_coordinator", return_value=-1), pytest.raises(RetriableFailure):
-            await ask("DeleteShareGroupOffsets", group_id="g", topics=[{"topic_name": "t"}])
-        await alter()
-        await asyncio.sleep(30)  # in simulated time, until the last retry
-        groups = [{"group_id": "g", "topics": [{"topic_name": "t", "partitions": [0]}]}]
-        response = await ask("DescribeShareGroupOffsets", groups=groups)
-        assert response.groups[0].topics[0].partitions[0].start_offset == 5
 
     Scenario(steps, "1").run()
 

@@ -168,15 +168,19 @@ class ShareGroups:
         keys = [
             SharePartitionKey(group_id, topic_id, index) for topic_id in partitions for index in partitions[topic_id]
         ]
+        shard = self._shard_of(
+            group_id
+        )  # if that has moved away and back, another broker may have sent a later request
         self._latest.update(dict.fromkeys(keys, request))
 
         def is_needed(key: SharePartitionKey) -> bool:
-            return self._latest.get(key) is request and self._is_here(group_id)
+            return self._latest.get(key) is request and shard is not None and self._shard_of(group_id) is shard
 
         def on_response(response: Any) -> T:
-            own = [key for key in keys if self._latest.get(key) is request]
-            for key in own:
-                del self._latest[key]
+            own = list(filter(is_needed, keys))
+            for key in keys:
+                if self._latest.get(key) is request:
+                    del self._latest[key]
             return settle(_failures(response), own)
 
         return self._states().send(request, is_needed).map(on_response)
@@ -248,7 +252,7 @@ class ShareGroups:
 
     def _delete_all_state(self, group_id: str) -> Work[int]:
         """Delete all share state of one group, and return an error code."""
-        if not self._is_here(group_id):
+        if self._shard_of(group_id) is None:
             return errors.NONE
         partitions: ByTopic = yield from waited(
             self._runtime.execute(
@@ -260,11 +264,13 @@ class ShareGroups:
         codes = yield self._delete_state(group_id, partitions)
         return next(filter(None, codes.values()), errors.NONE)
 
-    def _is_here(self, group_id: str) -> bool:
+    def _shard_of(self, group_id: str) -> GroupShard | None:
+        """Return the shard of a share group, or None if this broker does not coordinate such a group."""
         try:
-            return isinstance(self._runtime.shard(group_id).groups.get(group_id), ShareGroup)
+            shard = self._runtime.shard(group_id)
         except KafkaError:
-            return False
+            return None
+        return shard if isinstance(shard.groups.get(group_id), ShareGroup) else None
 
     def _delete_state(self, group_id: str, partitions: ByTopic) -> Reply[dict[bytes, int]]:
         """Delete the partitions' share state. The reply resolves to an error code for each topic."""

@@ -135,12 +135,20 @@ class Partition(Replica):
         # whole log is committed; Kafka's new leaders also count their own log end.
         self._advance()
         if log.has_pending_writes or log.flushing.is_required:
-            log.flush().then(self._earlier_records_synced)
+            log.flush().then(self._written)  # no append or fetch may follow that would commit these records
 
-    def _earlier_records_synced(self, error: Exception | None) -> None:
-        """Commit what this broker was still writing when it was elected. No append or fetch may follow to do that."""
-        if not self._resigned_code:
-            self._written(error)
+    def when_log_is_complete(self, callback: Callable[[], None]) -> None:
+        """Call `callback` once the writes from before the election can be read, if this broker still leads then."""
+
+        def on_written(error: Exception | None) -> None:
+            if error is None and not self._resigned_code:
+                callback()
+
+        written = self.log.last_write
+        if written is None:
+            callback()
+        else:
+            written.then(on_written)
 
     # -- appending --
 
@@ -232,7 +240,7 @@ class Partition(Replica):
             return error
 
     def _written(self, error: Exception | None) -> None:
-        if error is None:
+        if error is None and not self._resigned_code:
             self._advance()
             self.wake()
 

@@ -53,7 +53,7 @@ After that the fetch returns no records, and the next fetch continues where this
 class ShareStates(Protocol):
     """The share coordinators of the cluster."""
 
-    def send(self, request: Any, /) -> Reply[Any]: ...
+    def send(self, request: Any, is_needed: Callable[[SharePartitionKey], bool] = ..., /) -> Reply[Any]: ...
 
 
 class ShareDependencies(NamedTuple):
@@ -298,7 +298,9 @@ class SharePartition:
             state_batches=[batch_row(**batch._asdict()) for batch in changed],
         )
         topics = [_WriteTopic(topic_id=self.key.topic_id, partitions=[row])]
-        return self._states.send(WriteShareGroupStateRequest(group_id=self.key.group_id, topics=topics))
+        request = WriteShareGroupStateRequest(group_id=self.key.group_id, topics=topics)
+        # Once this partition is closed, a retry could change a new group of the same name.
+        return self._states.send(request, lambda key: self.failure is None)
 
     def _write_dead_letters(self, changed: Iterable[StateBatch], rejected: Sequence[Acknowledgement] = ()) -> None:
         """Write the ARCHIVING records in `changed` to the dead-letter topic, and then archive them."""

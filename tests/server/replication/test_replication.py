@@ -173,6 +173,22 @@ async def test_a_follower_that_is_elected_during_a_sync_commits_after_it(harness
     assert harness[2].log().high_watermark == 3
 
 
+async def test_a_leader_that_returns_during_a_sync_is_told_of_the_commit(harness: ReplicationHarness) -> None:
+    await harness.start(1)
+    await harness[1].stop()
+    slow = harness[1].flusher = DeferredIo()
+    await harness[1].start()
+    harness.create([1], flush_messages="1")
+    slow.run_all()
+    harness[1].produce(batch(3))
+    harness.change(leader=-1)
+    harness.change(leader=1)
+    committed: list[int] = []
+    next(iter(harness[1].replicas)).on_high_watermark(committed.append)
+    slow.run_all()
+    assert committed == [3]
+
+
 async def test_a_leader_that_missed_another_leader_does_not_trust_old_offsets(harness: ReplicationHarness) -> None:
     """Broker 3 had all records, and truncated its log as a follower of 2, which 1 does not know."""
     await harness.start(3)

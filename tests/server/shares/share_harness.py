@@ -67,7 +67,7 @@ class Leader:
     def visible_end(self, isolation_level: int) -> int:
         return self.log.last_stable_offset if isolation_level else self.log.high_watermark
 
-    def send(self, request: Any) -> Reply[Any]:
+    def send(self, request: Any, is_needed: Any = None) -> Reply[Any]:
         row = request.topics[0].partitions[0]
         if hasattr(row, "state_batches"):
             self.start_offset = max(self.start_offset, row.start_offset)

@@ -32,9 +32,8 @@ class StorageChecker(logging.Handler):
         reports_damage = record.name.startswith(_DAMAGE_LOGGERS) or "has a gap" in record.msg
         path, _, problem = record.getMessage().partition(": ")
         is_interrupted_roll = (machine.node_id, path) in self._sealing and "; rebuilding" in problem
-        if is_interrupted_roll:
-            self._sealing.discard((machine.node_id, path))
-        elif reports_damage and machine.node_id not in self.damaged:
+        # Startup can rebuild the same indexes twice, so the excuse is not used up by its first warning.
+        if reports_damage and machine.node_id not in self.damaged and not is_interrupted_roll:
             cluster.fail(f"{machine.name} reports damage without a cause: {record.getMessage()}")
 
     @contextmanager
