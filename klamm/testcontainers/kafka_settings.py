@@ -86,6 +86,10 @@ def plan_node(shell: Shell, named_file: str | None, overrides: Mapping[str, str]
     warnings = image.check_protection(file, given, environ, overrides, is_named=is_named)
     if differing := [each.variable for each in unused if in_file.get(each.name) != each.value]:
         warnings.append(f"{file} takes precedence, so these variables have no effect: {', '.join(differing)}")
+    if precedence is not _Precedence.VARIABLES_FIRST:
+        used = environment.settings_from(environ)
+        if winning := [each.variable for each in used if in_file.get(each.name, each.value) != each.value]:
+            warnings.append(f"unlike in the real image, these variables override {file}: {', '.join(winning)}")
     if "/confluent-local" in image_name and _keeps_local_defaults(named_file, in_file, overrides):
         environ = _CONFLUENT_LOCAL | environ
 

@@ -59,7 +59,8 @@ class InputWarnings:
     def _check_order(self, source: str, offset: int) -> None:
         if offset < self._offsets.get(source, offset):
             raise ReversedExport(
-                f'the export has the newest records of {source} first: export them with "oldest first"'
+                f"offset {offset} of {source} follows {self._offsets[source]}: "
+                'remove the field "offset", or export with "oldest first"'
             )
         self._offsets[source] = offset
 

@@ -135,8 +135,8 @@ class Copy:
         """Read and send the next records. A failure in the cluster sets `error`."""
         try:
             chosen = yield from self._read()
-            if self._selection.has_doubtful_match:
-                self.error = "the filter has matched a record that it could not decode"
+            if self._selection.warnings:
+                self.error = "the filter cannot judge a record that it could not decode"
                 return
             yield from self._check_keys(chosen)
             self._count(chosen, (yield from self._send(chosen, now_ms)))

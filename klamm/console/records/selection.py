@@ -23,7 +23,6 @@ class Selection:
             raise ValueError(error.message) from None
         self.decoders = decoders
         self.warnings: list[str] = []
-        self.has_doubtful_match = False
 
     def matching(self, records: list[Consumed]) -> Work[list[Consumed]]:
         if self._test is None:
@@ -34,7 +33,6 @@ class Selection:
             candidate = ShownRecord(topic, index, each.record, self.decoders)
             if (yield from candidate.evaluate(self._test)):
                 chosen.append(each)
-                self.has_doubtful_match |= candidate.is_undecoded
             if candidate.is_undecoded and not self.warnings:
                 hint = "" if self.decoders.schemas.has_registry else ". If it has a schema, pass --registry to klamm"
                 self.warnings.append(f"the filter could not decode {topic}-{index}, offset {each.record.offset}{hint}")
