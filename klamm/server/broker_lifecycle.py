@@ -144,6 +144,16 @@ class BrokerLifecycle:
         """
         await self.register(*self._registered)
 
+    async def register_if_replaced(self, error: KafkaError) -> bool:
+        """Register again if an error during startup shows that this is needed, and return whether it was.
+
+        Before the first heartbeat, a delayed request of a killed process can replace the registration.
+        """
+        if error.code != errors.STALE_BROKER_EPOCH:
+            return False
+        await self.register_again()
+        return True
+
     def _reason(self, code: int) -> str | None:
         """Return why the controller refused the registration, or None if the metadata does not show the reason.
 
@@ -153,9 +163,7 @@ class BrokerLifecycle:
 
     async def unfence(self) -> None:
         """Send heartbeats until the controller has unfenced this broker, so that it can lead partitions."""
-        while self.applied_offset() < self.broker_epoch:
-            await self.pause(_CATCHING_UP_MS)
-        await self.before_unfencing()
+        await self._catch_up()
         while self._is_fenced:
             try:
                 response = await self._send(self._heartbeat(), self._request_timeout_ms)
@@ -163,10 +171,17 @@ class BrokerLifecycle:
             except KafkaError as error:
                 _logger.warning("this broker is still fenced, retrying: %s", error)
                 await self.pause(_REGISTRATION_RETRY_MS)
+                if await self.register_if_replaced(error):
+                    await self._catch_up()
             else:
                 if self._is_fenced:
                     await self.pause(_CATCHING_UP_MS)
         self._schedule(self._heartbeat_ms)
+
+    async def _catch_up(self) -> None:
+        while self.applied_offset() < self.broker_epoch:
+            await self.pause(_CATCHING_UP_MS)
+        await self.before_unfencing()
 
     # -- heartbeats --
 

@@ -105,6 +105,7 @@ class LostData:
                     return  # this metadata.version has no directory assignments
                 log.warning("cannot report %d missing replicas to the controller, retrying: %s", len(lost), error)
                 await lifecycle.pause(_RETRY_MS)
+                await lifecycle.register_if_replaced(error)
             unreported = [
                 replica for replica in self._missing() if replica.key in keys and self._is_unreported(replica)
             ]

@@ -1,12 +1,14 @@
 """Work that is still under way when a role moves or a group is recreated must not spoil the new state."""
 
 import asyncio
+import copy
 from functools import partial
 from unittest import mock
 
 import pytest
 
 from klamm.kproto.uuids import uuid_text
+from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.shares.state_client import ShareStateClient
 from tests.deferred_io import DeferredIo
 from tests.sim.faults.restarts import until
@@ -115,3 +117,23 @@ def test_an_acknowledgement_is_not_retried_for_a_recreated_group():
         assert await start_after_all_retries(world) == 0
 
     Scenario(steps, "1").run()
+
+
+def test_a_broker_starts_although_a_late_registration_of_its_killed_process_replaces_its_own():
+    usual = BrokerLifecycle.unfence
+
+    async def unfence(lifecycle):
+        killed = copy.copy(lifecycle)
+        killed._incarnation_id = b"an older process"
+        await killed.register_again()
+        await usual(lifecycle)
+
+    async def steps(world):
+        await world.create()
+        world.machines[4].kill()
+        with mock.patch.object(BrokerLifecycle, "unfence", unfence):
+            world.machines[4].start()
+            await asyncio.sleep(60)  # in simulated time
+        assert world.machines[4].is_serving
+
+    Scenario(steps).run()

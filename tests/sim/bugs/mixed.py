@@ -35,6 +35,6 @@ BUGS = {
     ),
     "refuse a batch that begins below the log start": (
         partial(mock.patch.object, PartitionLog, "_first_offset_to_copy", lambda log, _: log.next_offset),
-        "still after 60 s",
+        "still after 60 s|'directory'.* must be one of",
     ),
 }
