@@ -87,7 +87,8 @@ def producer_of(settings):
     try:
         yield producer
     finally:
-        producer.purge()
+        while producer.flush(0):  # a purge can miss a record that is being queued for a retry
+            producer.purge()
         producer.close()
 
 

@@ -88,7 +88,14 @@ def _timeline(cluster: ControlledCluster, since_ms: int, events: Sequence[Report
         from klamm.control.disruptions.faults import FaultLedger
 
         entries += [hit for hit in cluster.singleton(FaultLedger).hits if hit.time > since_ms]
-    return sorted(entries, key=lambda each: each.time)
+    group_times = {each.time for each in entries if each.kind == "group"}
+
+    def place(entry: Entry) -> tuple[int, int]:
+        # A client can repeat a refused JoinGroup within the same millisecond.
+        precedes_its_retry = entry.kind == "fault" and entry.time in group_times
+        return entry.time, 0 if precedes_its_retry else 1
+
+    return sorted(entries, key=place)
 
 
 async def _diagnose(
