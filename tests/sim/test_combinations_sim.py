@@ -9,6 +9,7 @@ import pytest
 
 from klamm.coordinators.groups.share_groups import ShareGroups
 from klamm.kproto import records
+from klamm.kproto.errors import KAFKA_STORAGE_ERROR, KafkaError
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.runtime.reply import Reply
 from klamm.server.node import Node
@@ -298,3 +299,19 @@ async def test_a_share_fetch_takes_a_failed_directory_offline(world):
         await shares.consume(world.judge, partition)
     assert log.log_dir.failure.errno == errno.EIO
     log.log_dir.failure = None
+
+
+def test_advance_takes_a_failed_directory_offline():
+    async def steps(world):
+        await world.control("create_topic", topic="t", config=COMPACTED)
+        directory = world.machines[1].node.log_dirs.get("t", 0).log_dir
+        with (
+            mock.patch(
+                "klamm.control.disruptions.advance.lag_delays_ms", side_effect=OSError(errno.EIO, "Input/output error")
+            ),
+            mock.patch.object(type(directory), "fail", return_value=KafkaError(KAFKA_STORAGE_ERROR)) as fail,
+        ):
+            await asyncio.gather(world.control("advance", by="1h"), return_exceptions=True)
+        assert fail.call_args.args[0].errno == errno.EIO
+
+    Scenario(steps, "1").run()

@@ -7,6 +7,7 @@ from unittest import mock
 
 import pytest
 
+from klamm.kproto import records
 from klamm.kproto.uuids import uuid_text
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.shares.state_client import ShareStateClient
@@ -137,3 +138,23 @@ def test_a_broker_starts_although_a_late_registration_of_its_killed_process_repl
         assert world.machines[4].is_serving
 
     Scenario(steps).run()
+
+
+def test_a_record_that_was_read_after_a_kill_survives_a_power_cut():
+    async def steps(world):
+        await world.control("create_topic", topic="t", config={"flush.messages": "1"})
+        machine = world.machines[1]
+        log = machine.node.log_dirs.get("t", 0)
+        batch = bytearray(records.build_plain_batch([(b"", b"tea" * 9000)], world.cluster.time_ms, 0, None))
+        with mock.patch.object(type(log), "flush"):
+            machine.owner.call(lambda: log.append_prepared(memoryview(batch), 0, world.cluster.time_ms))
+            await until(lambda: log.log_end_offset)
+        assert (log.log_end_offset, log.synced_offset) == (1, 0)
+        world.storage.damaged.add(1)
+        for end in machine.kill, machine.cut_power:
+            end()
+            machine.start()
+            await until(lambda: machine.is_serving)
+            assert machine.node.log_dirs.get("t", 0).high_watermark == 1, end.__name__
+
+    Scenario(steps, "1").run()

@@ -228,7 +228,10 @@ def _next_deadline_ms(context: NodeContext, begun_ms: int) -> Work[float]:
     cleaner, pace = cleaner_of(broker), Pace()
     for key, log in list(broker.log_dirs.logs.items()):
         if log.config.is_compact and broker.log_dirs.logs.get(key) is log:
-            delays_ms = lag_delays_ms(log, cleaner.offsets.get(key, 0), broker.kafka_clock.time_ms())
+            try:
+                delays_ms = list(lag_delays_ms(log, cleaner.offsets.get(key, 0), broker.kafka_clock.time_ms()))
+            except OSError as error:
+                raise log.log_dir.fail(error) from error
             first_ms = min((first_ms, *(delay_ms for delay_ms in delays_ms if delay_ms > 0)))
         if pace.is_over():
             yield

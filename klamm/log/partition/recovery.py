@@ -19,6 +19,7 @@ from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import remove_unless_busy
 from klamm.log.partition import epoch_checkpoint, partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
+from klamm.log.partition.flushing import sync_file
 from klamm.log.partition.partition_log import GAP_OFFSETS_MAX, PartitionLog
 from klamm.log.partition.swap import finish_swaps
 from klamm.log.producers.producer_replay import ProducerSnapshots, check_txn_index, load_producers
@@ -119,6 +120,8 @@ def open_log(
         has_new_files=is_new or not is_clean,
         gap_offset=loaded.gap_offset,
     )
+    if log.log_end_offset - log.synced_offset >= config.flush_messages:
+        _sync_records(log)
     log.update_high_watermark(high_watermark)
     log.producers.prune()
     if topic_id is not None:
@@ -126,6 +129,15 @@ def open_log(
     for segment in segments:
         segment.close()  # most logs are idle, and a file is reopened when it is needed
     return log
+
+
+def _sync_records(log: PartitionLog) -> None:
+    """Do the sync that `flush.messages` requires and a kill has prevented, before a consumer can read the records."""
+    disk = log.log_dir.disk
+    for segment in log.segments.from_offset(log.synced_offset):
+        sync_file(disk, segment.path)
+    disk.fsync_directory(log.directory)
+    disk.fsync_directory(log.log_dir.path)
 
 
 class _LoadedLog(NamedTuple):
