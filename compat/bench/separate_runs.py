@@ -49,6 +49,18 @@ differ from the quotient of two figures.
 Kafka ran in podman, in an image built from its jars. The suites got Kafka 3.9 because they ask for ZooKeeper. Pulling
 an image and starting Ryuk are not included. A suite's time includes the startup of `klamm testcontainers`, but the
 first row does not."""
+_COPIES: Final = """\
+## Filters and copies
+
+kcat is 1.5 to 9 times faster than klamm's commands. `python -m compat.bench.copying` measured klamm 0.4.0 and kcat
+1.7.1 against one klamm broker, on an idle machine with 2 cores. Each record has about 100 bytes of JSON. A figure is
+the median of three alternating rounds, after a warm-up round. klamm's commands used 30 to 32 MB at both sizes.
+
+| Task | klamm, 100,000 records | kcat | klamm, a million records | kcat |
+| --- | ---: | ---: | ---: | ---: |
+| filter by a word (kcat with grep) | 0.80 s | 0.10 s | 6.5 s | 3.1 s |
+| filter by a field (kcat with jq) | 1.05 s | 0.32 s | 9.2 s | 6.1 s |
+| copy (a pipe of two kcats, without headers) | 1.35 s | 0.15 s | 12.3 s | 5.1 s |"""
 _OFFLOADING: Final = """\
 ## Threads and processes
 
@@ -110,4 +122,4 @@ def restart_tables(run: Restarts) -> str:
 
 def sections() -> list[str]:
     restarts = restart_tables(json.loads(RESTARTS.read_text(encoding="utf-8")))
-    return ["## Restarting an old directory", restarts, _RESTART_METHOD, _CONTAINERS, _OFFLOADING]
+    return ["## Restarting an old directory", restarts, _RESTART_METHOD, _CONTAINERS, _COPIES, _OFFLOADING]
