@@ -22,6 +22,8 @@ async def find_engine(options: Options, environ: Mapping[str, str]) -> tuple[Rea
     for address in _candidates(options, environ):
         engine = RealEngine(address)
         problem = await engine.problem(environ) or _port_problem(address, environ)
+        if engine.is_klamm and not options.docker_host:
+            problem = f"{address} is another klamm"
         if not problem:
             return engine, ""
         if engine.is_klamm and address == environ.get("DOCKER_HOST"):  # the user's shell is set up for `--socket`

@@ -74,6 +74,16 @@ def _list(inventory: Inventory, filters: Filters) -> Response:
     rows = []
     for each in inventory.networks.by_name.values():
         kind = "builtin" if each.name in DEFAULT_NETWORKS else "custom"
-        if filters.match(each.labels, name=[each.name], id=[each.id], driver=["bridge"], scope=["local"], type=[kind]):
+        is_used = any(each.name in container.networks for container in inventory.containers.values())
+        dangling = ["false", "0"] if is_used or kind == "builtin" else ["true", "1"]
+        if filters.match(
+            each.labels,
+            dangling=dangling,
+            name=[each.name],
+            id=[each.id],
+            driver=["bridge"],
+            scope=["local"],
+            type=[kind],
+        ):
             rows.append(descriptions.network(each, ()))
     return json_response(rows)

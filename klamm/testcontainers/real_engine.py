@@ -70,7 +70,7 @@ class RealEngine(TcpNetwork):
         except (ApiError, ValueError) as error:
             return str(error)
         self.is_klamm = response.body == IDENTITY
-        return f"{address} is another klamm" if self.is_klamm else ""
+        return ""
 
     async def connect(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> None:
         if self._url.scheme == "unix":

@@ -73,6 +73,8 @@ def test_networks_and_links(endpoint):
     with pytest.raises(errors.NotFound, match="network once not found"):
         endpoint.run(network="once")
     endpoint.docker.networks.create("once")
+    dangling = {each.name for each in endpoint.docker.networks.list(filters={"dangling": True})}
+    assert dangling & {"once", "bridge"} == {"once"}
     with pytest.raises(errors.APIError, match="already exists"):
         endpoint.docker.networks.create("once")
     endpoint.run("confluentinc/cp-zookeeper", name="keeper")
@@ -155,9 +157,13 @@ def test_exec_neither_stops_its_container_nor_edits_a_mounted_file(endpoint, tmp
     assert (tmp_path / "template").read_text() == "HOST"
 
 
-def test_another_klamm_is_no_engine(endpoint):
-    with running(docker_host=endpoint.address) as own, pytest.raises(errors.APIError, match="is another klamm"):
-        own.run("postgres")
+@pytest.mark.parametrize("is_named", [False, True])
+def test_another_klamm_is_the_engine_only_if_the_option_names_it(endpoint, tmp_path, monkeypatch, is_named):
+    monkeypatch.setattr("klamm.testcontainers.real_engine._SOCKETS", ())  # never this machine's engine
+    named = endpoint.address if is_named else None
+    options = Options({}, named, None, {}, None, has_command=True, has_console=False, has_control=False)
+    found, _ = asyncio.run(find_engine(options, {"HOME": str(tmp_path), "DOCKER_HOST": endpoint.address}))
+    assert (found is not None) == is_named
 
 
 @pytest.mark.parametrize("file_id", [0, 7])
