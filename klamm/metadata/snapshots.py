@@ -11,6 +11,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from klamm.kproto import records
+from klamm.kproto.errors import KafkaError
 from klamm.kproto.formats.control_records import SnapshotHeaderRecord
 from klamm.log.disk.disk import remove_unless_busy
 from klamm.metadata.raft.log_index import OffsetAndEpoch
@@ -158,7 +159,10 @@ class MetadataSnapshots:
                 from klamm.metadata.raft.replica_events import SnapshotTaken
 
                 self._metadata_log.step(SnapshotTaken(snapshot_id, sizes[0]))
-                self.clean()
+                try:
+                    self.clean()
+                except (OSError, KafkaError) as cleaning_error:
+                    _logger.error("cannot delete old metadata snapshots and segments: %s", cleaning_error)
 
         # In the default lane, it could wait behind the files of thousands of deleted partitions.
         log.log_dir.flusher.submit(work, done, lane=self)

@@ -158,3 +158,47 @@ def test_a_record_that_was_read_after_a_kill_survives_a_power_cut():
             assert machine.node.log_dirs.get("t", 0).high_watermark == 1, end.__name__
 
     Scenario(steps, "1").run()
+
+
+def test_metadata_that_a_voter_acknowledges_after_a_kill_survives_a_power_cut():
+    async def steps(world):
+        world.storage.damaged.update(world.machines)
+        voters = [world.machines[node_id] for node_id in (1, 2, 3)]
+        leader, follower, absent = sorted(voters, key=lambda machine: not machine.node.metadata.is_active)
+        absent.kill()
+        await asyncio.sleep(0.1)  # in simulated time
+        topic = {"name": "t", "num_partitions": 1, "replication_factor": 1, "assignments": [], "configs": []}
+        _, create, _ = request("CreateTopics", topics=[topic], timeout_ms=9000)
+        responses = []
+        with mock.patch.object(follower.node.metadata.log, "_sync"):
+            leader.owner.call(lambda: leader.node.broker.controller.send(create).then(responses.append))
+            await asyncio.sleep(0.05)
+            follower.kill()
+        assert not responses
+        follower.start()
+        while not responses:
+            await asyncio.sleep(0.001)  # the power must fail before the follower's next sync
+        assert responses[0].topics[0].error_code == 0
+        follower.cut_power()
+        leader.kill()
+        follower.start()
+        absent.start()
+        await asyncio.sleep(15)
+        assert "t" in absent.node.metadata.image.topics.by_name
+        leader.start()
+
+    Scenario(steps, "3+2").run()
+
+
+def test_an_unreadable_old_snapshot_is_reported(caplog):
+    async def steps(world):
+        machine = world.machines[1]
+        metadata = machine.node.metadata
+        for topic in "t", "u":
+            await world.control("create_topic", topic=topic)
+            with mock.patch.object(type(metadata.log.log.log_dir.disk), "read", side_effect=OSError(5, "I/O error")):
+                machine.owner.call(lambda: metadata.snapshots.write(metadata.image))
+                await asyncio.sleep(1)  # in simulated time
+
+    Scenario(steps, "1").run()
+    assert "cannot delete old metadata snapshots and segments: [Errno 5] I/O error" in caplog.text

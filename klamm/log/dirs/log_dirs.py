@@ -328,6 +328,8 @@ class LogDirs(Directories):
             log_start_offset=directory.read_checkpoint(checkpoint.LOG_START_OFFSET).get(key, 0),
             obsolete=self._obsolete,
         )
+        if self.metadata_log.synced_offset < self.metadata_log.log_end_offset:
+            recovery.sync_records(self.metadata_log)  # a voter's first fetch acknowledges its whole log
         return self.metadata_log
 
     def remove_obsolete(self) -> None:

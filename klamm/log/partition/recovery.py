@@ -121,7 +121,7 @@ def open_log(
         gap_offset=loaded.gap_offset,
     )
     if log.log_end_offset - log.synced_offset >= config.flush_messages:
-        _sync_records(log)
+        sync_records(log)  # before a consumer can read them
     log.update_high_watermark(high_watermark)
     log.producers.prune()
     if topic_id is not None:
@@ -131,8 +131,11 @@ def open_log(
     return log
 
 
-def _sync_records(log: PartitionLog) -> None:
-    """Do the sync that `flush.messages` requires and a kill has prevented, before a consumer can read the records."""
+def sync_records(log: PartitionLog) -> None:
+    """Sync the records that a killed process has left in the page cache. Raises OSError.
+
+    `synced_offset` does not move, because it also covers the indexes and leader epochs.
+    """
     disk = log.log_dir.disk
     for segment in log.segments.from_offset(log.synced_offset):
         sync_file(disk, segment.path)

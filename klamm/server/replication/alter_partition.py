@@ -112,7 +112,7 @@ class AlterPartitionManager:
         elif isinstance(response, KafkaError):
             code = response.code
         if code:
-            # No partition has a result. After STALE_BROKER_EPOCH this broker is about to register again.
+            # No partition has a result. The retry has the broker's current epoch.
             log.info("cannot change the ISR of %d partitions, retrying: %s", len(sent), errors.name_of(code))
             self._send_after(RETRY_MS)
             return
