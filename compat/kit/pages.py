@@ -1,7 +1,7 @@
 """`python -m compat.kit.pages` generates the pages in docs/ that compare klamm with Kafka.
 
 Their sources are results of `klamm compat run` in results/: klamm.json, klamm-default.json (with the default profile),
-and kafka-itself.json (real Kafka compared with itself).
+and kafka-itself.json (real Kafka compared with itself). The command reduces the last two to their summaries.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Final
 from compat.kit import html
 from compat.kit.differential.known import KNOWN, Known, Patterns, alternatives
 from compat.kit.library_runs import SUITE_SUFFIX
-from compat.kit.report import Report, SuiteRow, Texts, response_count
+from compat.kit.report import Report, SuiteRow, Texts, Totals, response_count
 from compat.kit.text import by_api, not_passed, share, verdict
 from klamm.kproto.release import KAFKA_VERSION
 
@@ -44,7 +44,7 @@ _SECTIONS: Final = {
 }
 
 
-def compatibility(report: Report, default: Report, itself: Report) -> str:
+def compatibility(report: Report, default: Totals, itself: Totals) -> str:
     """Return the text of docs/internals/compatibility.md.
 
     It is built from three reports that compare a server with Kafka: `report` for klamm with Kafka's settings, `default`
@@ -53,7 +53,7 @@ def compatibility(report: Report, default: Report, itself: Report) -> str:
     return "\n".join(_compatibility(report, default, itself)) + "\n"
 
 
-def _scores(report: Report, default: Report, itself: Report) -> Iterator[str]:
+def _scores(report: Report, default: Totals, itself: Totals) -> Iterator[str]:
     yield from _WRAPPER.wrap(
         f"The [compatibility kit](../guides/compatibility-kit.md) ran the same {report['cases']} test cases against "
         f"Apache Kafka {KAFKA_VERSION} and against klamm with `--profile kafka`. "
@@ -86,7 +86,7 @@ def _scores(report: Report, default: Report, itself: Report) -> Iterator[str]:
     yield ""
 
 
-def _compatibility(report: Report, default: Report, itself: Report) -> Iterator[str]:
+def _compatibility(report: Report, default: Totals, itself: Totals) -> Iterator[str]:
     yield "# Compatibility"
     yield ""
     yield _NOTICE.format("compat/kit/results/")
@@ -280,7 +280,18 @@ def generated() -> dict[Path, str]:
     }
 
 
+def summary(report: Report) -> dict[str, object]:
+    """Return a report's totals, the parts that could not finish, and the names of its cases."""
+    totals = {key: value for key, value in report.items() if key in Totals.__annotations__}
+    return {**totals, "broken": report["broken"], "case_names": sorted(row["case"] for row in report["by_case"])}
+
+
 def main() -> None:
+    for path in DEFAULT, ITSELF:
+        report = json.loads(path.read_text())
+        is_whole_report = "by_case" in report
+        if is_whole_report:
+            path.write_text(json.dumps(summary(report), indent=1) + "\n")
     for path, text in generated().items():
         path.write_text(text)
         sys.stdout.write(f"{path}\n")

@@ -88,14 +88,19 @@ class Texts(TypedDict):
     """Examples of differently worded messages, by case."""
 
 
-class Score(Counts):
-    """The counts of equal and differing responses over all test cases, in total, by API version and by case."""
+class Totals(Counts):
+    """The counts of equal and differing responses over all test cases."""
 
     cases: int
     answers: int
     """The number of responses that were compared and count towards the score."""
     skipped: NotRequired[int]
     not_counted: NotRequired[int]
+
+
+class Score(Totals):
+    """The totals, with the counts by API version and by case."""
+
     api_versions: list[VersionRow]
     by_case: list[CaseRow]
     differing: dict[str, dict[str, int]]

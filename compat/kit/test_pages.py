@@ -31,7 +31,13 @@ def test_no_difference_is_unexplained() -> None:
 
 def test_kafka_equals_itself_in_cases_of_the_card() -> None:
     assert (ITSELF["unexplained"], ITSELF["explained"], ITSELF["broken"]) == (0, 0, {})
-    assert {row["case"] for row in ITSELF["by_case"]} == {row["case"] for row in REPORT["by_case"]}
+    assert set(ITSELF["case_names"]) == {row["case"] for row in REPORT["by_case"]}
+
+
+def test_a_summary_gives_the_same_page_as_its_report():
+    summary = pages.summary(REPORT)
+    assert "by_case" not in summary
+    assert pages.compatibility(REPORT, summary, summary) == pages.compatibility(REPORT, REPORT, REPORT)
 
 
 def test_every_client_suite_ran_on_both_and_lost_nothing() -> None:

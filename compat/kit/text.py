@@ -21,6 +21,7 @@ from compat.kit.report import (
     SuiteCounts,
     SuiteRow,
     Texts,
+    Totals,
     UseCell,
     VersionRow,
     response_count,
@@ -44,7 +45,7 @@ def verdict(row: Counts) -> str:
     return "unexplained" if row["unexplained"] else "explained" if row["explained"] else "equal"
 
 
-def share(report: Report) -> str:
+def share(report: Totals) -> str:
     """Return the percentage of equal responses, never rounded up to 100."""
     answers, equal = report["answers"], report["equal"]
     if not answers:
