@@ -18,10 +18,12 @@ async def alter(worker, kind, name, changes):
     ]
     resources = [{"resource_type": kind, "resource_name": name, "configs": configs}]
     node_id = int(name) if kind == BROKER_RESOURCE else worker.any_broker()
+    may_be_unregistered = kind == BROKER_RESOURCE and node_id in worker.world.unregistered
+    transient = ["BROKER_ID_NOT_REGISTERED"] if may_be_unregistered else []
     worker.note("sets", name, changes)
     with worker.model.writing({("setting", kind, name, key): value for key, value in changes.items()}):
         message = request("IncrementalAlterConfigs", resources=resources, validate_only=False)
-        await worker.ask(node_id, message, refusals=UNKNOWN_TOPIC)
+        await worker.ask(node_id, message, refusals=UNKNOWN_TOPIC, transient=transient)
 
 
 @operation("IncrementalAlterConfigs", on=existing_topics, weight=2)
