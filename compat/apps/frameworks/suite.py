@@ -13,7 +13,7 @@ from compat.apps.frameworks.environment import HERE, python_of
 from compat.clients.scripted import Outcomes, Script, steps_of
 from compat.harness import kafka_jars
 
-SPARK_JARS = "spark-kafka-4.0.0"
+SPARK_JARS = "spark-kafka-4.3.0"
 
 
 def _version(framework: str) -> str:

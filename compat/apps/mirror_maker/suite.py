@@ -20,7 +20,7 @@ from compat.harness.targets import KlammTarget
 from compat.harness.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
-VERSION = "4.3.1"
+VERSION = "4.3.2"
 PARTITIONS = 2
 FIRST, ALL = 100, 20_000
 """How many records the consumer group reads before mirroring starts, and how many are produced in all."""

@@ -9,7 +9,7 @@ from compat.clients.scripted import Outcomes, Script, steps_of
 from compat.harness import kafka_jars
 
 HERE = Path(__file__).resolve().parent
-VERSION = "4.2.0"
+VERSION = "4.2.1"
 JARS = f"spring-kafka-{VERSION}"
 _JVM_OPTIONS = (
     "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",

@@ -22,7 +22,7 @@ from compat.clients.suites import Result
 from compat.harness.kafka_jars import ROOT, cache_dir, cache_lock
 from klamm.kproto.release import KAFKA_VERSION
 
-VERSION = "3.0.12"
+VERSION = "3.0.13"
 HERE = Path(__file__).resolve().parent
 LISTS = Lists.of(HERE)
 TIMEOUT_S = 540

@@ -26,7 +26,7 @@ from compat.harness.kafka_cluster import KafkaCluster
 from compat.harness.klamm_cluster import KlammCluster
 from klamm.kproto.release import KAFKA_VERSION
 
-VERSION = "1.61.1"
+VERSION = "1.62.0"
 TOXIPROXY = "github.com/Shopify/toxiproxy/v2/cmd/server@v2.5.0"
 HERE = Path(__file__).resolve().parent
 LISTS = Lists.of(HERE)

@@ -1,16 +1,16 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Spring for Apache Kafka 4.2.0. Read by compat/harness/kafka_jars.py. -->
+<!-- Spring for Apache Kafka 4.2.1. Read by compat/harness/kafka_jars.py. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>klamm.compat</groupId>
-  <artifactId>spring-kafka-4.2.0</artifactId>
+  <artifactId>spring-kafka-4.2.1</artifactId>
   <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
     <dependency>
       <groupId>org.springframework.kafka</groupId>
       <artifactId>spring-kafka</artifactId>
-      <version>4.2.0</version>
+      <version>4.2.1</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
