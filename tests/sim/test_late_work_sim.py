@@ -202,3 +202,16 @@ def test_an_unreadable_old_snapshot_is_reported(caplog):
 
     Scenario(steps, "1").run()
     assert "cannot delete old metadata snapshots and segments: [Errno 5] I/O error" in caplog.text
+
+
+def test_a_reset_can_overtake_the_preparation_of_a_restarted_broker():
+    async def steps(world):
+        await world.create(replication_factor=1)
+        machine = world.machines[1]
+        machine.kill()
+        with mock.patch.object(world.controlled, "prepare_restarted", mock.AsyncMock()):
+            machine.start()
+            await until(lambda: machine.is_serving)
+        assert (await world.control("reset"))["deleted"]["topics"] == ["t"]
+
+    Scenario(steps, "1").run()

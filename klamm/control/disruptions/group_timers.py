@@ -10,7 +10,7 @@ from collections.abc import Hashable
 from typing import TYPE_CHECKING, Any
 
 from klamm.control.errors import NotYet
-from klamm.control.tracking.member_tracker import SILENCE_MS, MemberKey, MemberTracker
+from klamm.control.tracking.member_tracker import SILENCE_MS, MemberKey, tracker_of
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ class _Shard:
     """A snapshot of the members and timers of one group coordinator shard."""
 
     def __init__(self, context: NodeContext, active: ActiveShard[GroupShard], known: dict[MemberKey, bool]) -> None:
-        self._tracker, self._known = context.singleton(MemberTracker), known
+        self._tracker, self._known = tracker_of(context.broker), known
         self._groups, self._loaded_ms = active.shard.groups, active.loaded_ms
         self.timers = active.driver.timers
 
@@ -62,7 +62,7 @@ class _Shard:
 
 def _known_liveness(context: NodeContext) -> dict[MemberKey, bool]:
     """Map the members that wait for a response to True, and those that a fault rule has cut off to False."""
-    tracker = context.singleton(MemberTracker)
+    tracker = tracker_of(context.broker)
     return dict.fromkeys(tracker.waiting(), True) | dict.fromkeys(tracker.cut_off(), False)
 
 

@@ -12,7 +12,7 @@ from klamm.control.call import ControlCall
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import misspelling_of
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.tracking.member_tracker import MemberTracker
+from klamm.control.tracking.member_tracker import tracker_of
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -149,7 +149,7 @@ def remove_members(context: NodeContext, group_id: str, client_id: str = "*") ->
     ]
     rows = [row for row in rows if fnmatchcase(row["client_id"] or "", client_id)]
     for row in rows:
-        context.singleton(MemberTracker).expelling((group_id, row["member_id"]))
+        tracker_of(context.broker).expelling((group_id, row["member_id"]))
         context.broker.groups.runtime.run(group_id, partial(_expel, group_id, row["member_id"]))
     return rows
 

@@ -12,7 +12,8 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.errors import NotYet
-from klamm.control.rollback.commit_fence import enforce_fence, member_connections
+from klamm.control.rollback.commit_fence import enforce_fence
+from klamm.control.tracking.member_tracker import tracker_of
 from klamm.runtime.network import can_outlive_listener, kept_open
 from klamm.server.network.request_counts import is_node
 
@@ -76,7 +77,7 @@ class ClientConnections(contextlib.ExitStack):
         for listener in broker.listeners.all:
             for connection in listener.connections:
                 if connection in self._paused and (transport := connection.detach()) is not None:
-                    group_ids = member_connections(broker).groups_of(connection)
+                    group_ids = tracker_of(broker).connections.groups_of(connection)
                     self._detached.append((broker.node_id, listener.name, transport, connection, group_ids))
         # Close the others only when the nodes are back: kafka-python's poll raises if a connection is refused.
         others = [connection for _, connection in broker.listeners.connections()]
@@ -90,7 +91,7 @@ class ClientConnections(contextlib.ExitStack):
 
         The connections of group members stay fenced (see `rollback/commit_fence.py`).
         """
-        members = {broker.node_id: member_connections(broker) for broker in brokers}
+        members = {broker.node_id: tracker_of(broker).connections for broker in brokers}
         listeners = {(broker.node_id, each.name): each for broker in brokers for each in broker.listeners.all}
         detached, self._detached = self._detached, []
         for node_id, name, transport, old, group_ids in detached:

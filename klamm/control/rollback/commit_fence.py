@@ -15,7 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.node_context import per_engine
-from klamm.control.tracking.member_tracker import MemberConnections, MemberKey, MemberTracker
+from klamm.control.tracking.member_tracker import MemberConnections, MemberKey, tracker_of
 from klamm.faults.rules import Rule
 from klamm.kproto import apis
 from klamm.server.network.injected_fault import faults_of
@@ -54,13 +54,13 @@ async def fence_commits(call: ControlCall, expelled: Collection[MemberKey]) -> N
 
 @per_engine(lambda engine: engine.fence_commits)
 def _fence_commits(context: NodeContext, expelled: Collection[MemberKey]) -> None:
-    context.singleton(MemberTracker).connections.fence_all(expelled)
+    tracker_of(context.broker).connections.fence_all(expelled)
     enforce_fence(context.broker)
 
 
 def enforce_fence(broker: Broker) -> None:
     """Make a broker check commits against the fence. If no member was ever fenced, commits keep their fast path."""
-    if (connections := member_connections(broker)).may_be_fenced:
+    if (connections := tracker_of(broker).connections).may_be_fenced:
         faults_of(broker).check_requests(apis.OFFSET_COMMIT, partial(_rejection_in_broker, connections))
 
 
@@ -68,13 +68,6 @@ def _rejection_in_broker(connections: MemberConnections, connection: Connection,
     from klamm.server.handlers.api_versions import client_library
 
     return rejection_of(connections, connection, client_library(connection.greeting), commit)
-
-
-def member_connections(broker: Broker) -> MemberConnections:
-    """Return the `MemberConnections` of a broker in which `watch_members` has run."""
-    assert broker.policies is not None
-    (tracker,) = (each for each in broker.policies.observers if isinstance(each, MemberTracker))
-    return tracker.connections
 
 
 def rejection_of(connections: MemberConnections, connection: object, library: str, commit: Any) -> Rule | None:

@@ -17,7 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from klamm.client import groups
-from klamm.control.tracking.member_tracker import MemberTracker
+from klamm.control.tracking.member_tracker import tracker_of
 from klamm.kproto.errors import KafkaError
 from klamm.log.state_machine import Decision
 from klamm.server.topic_listing import INTERNAL_TOPICS
@@ -63,7 +63,7 @@ def leader_epochs(image: MetadataImage) -> dict[str, int]:
 def read_topics(context: NodeContext) -> Work[dict[str, int]]:
     """Return the partition count of each topic to which a live group member has subscribed."""
     known, counts = context.broker.metadata.image.topics.by_name, dict[str, int]()
-    live_groups = {group_id for group_id, _ in context.singleton(MemberTracker).expected()}
+    live_groups = {group_id for group_id, _ in tracker_of(context.broker).expected()}
     for group in [group for shard in context.broker.groups.runtime.shards for group in shard.groups.values()]:
         if group.group_id in live_groups:
             counts |= {name: len(topic.partitions) for name, topic in known.items() if group.is_subscribed(name)}

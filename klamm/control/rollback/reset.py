@@ -31,7 +31,7 @@ from klamm.control.rollback.transaction_fence import fenced_transactions
 from klamm.control.seed import Seed
 from klamm.control.topic_data.seeding import create_seed
 from klamm.control.topic_data.topics import DeletedTopics
-from klamm.control.tracking.member_tracker import SILENCE_MS, MemberKey, MemberTracker
+from klamm.control.tracking.member_tracker import SILENCE_MS, MemberKey, tracker_of
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
@@ -210,7 +210,7 @@ def _check_aware(context: NodeContext, held_ms: float) -> None:
 
     The reset waits for this because such members keep reading from their old positions until they notice.
     """
-    for group_id, member_id in context.singleton(MemberTracker).unaware(held_ms):
+    for group_id, member_id in tracker_of(context.broker).unaware(held_ms):
         raise NotYet(
             f"member {member_id} of group {group_id} has not joined again since it was expelled. {_HOW_TO_GO_ON}"
         )

@@ -26,7 +26,7 @@ from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.recreated_topics import continue_epochs, keep_counts, leader_epochs, read_topics
 from klamm.control.rollback.sequences import ByTopic, carry_over
 from klamm.control.topic_data.topics import DeletedTopics
-from klamm.control.tracking.member_tracker import MEMBER_APIS, SILENCE_MS, MemberKey, MemberTracker
+from klamm.control.tracking.member_tracker import MEMBER_APIS, SILENCE_MS, MemberKey, tracker_of
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import apis, errors
@@ -299,7 +299,7 @@ def _groups(context: NodeContext) -> Work[set[str]]:
 
 
 def _intervals_ms(context: NodeContext) -> dict[MemberKey, float]:
-    tracker = context.singleton(MemberTracker)
+    tracker = tracker_of(context.broker)
     return {member: tracker.interval_ms(member) for member in sorted(tracker.expected())}
 
 

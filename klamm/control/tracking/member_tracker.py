@@ -271,5 +271,19 @@ def _is_open(connection: Connection) -> bool:
     return connection.is_open and not connection.has_eof
 
 
+def tracker_of(broker: Broker) -> MemberTracker:
+    """Return the broker's tracker, and start it on first use.
+
+    A control can reach a restarted broker before `watch_members` does.
+    """
+    if broker.policies is not None:
+        for observer in broker.policies.observers:
+            if isinstance(observer, MemberTracker):
+                return observer
+    tracker = MemberTracker(broker)
+    broker.observe(tracker, True)
+    return tracker
+
+
 def watch_members(context: NodeContext) -> None:
-    context.broker.observe(context.singleton(MemberTracker), True)
+    tracker_of(context.broker)

@@ -25,7 +25,7 @@ from klamm.control.names import are_siblings, is_clear_typo, misspelling_of, par
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.consumers import former_topics, has_looked_up_end
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
-from klamm.control.tracking.member_tracker import MemberTracker
+from klamm.control.tracking.member_tracker import tracker_of
 from klamm.control.waiting.counting import committed_reader, count_records, held_back
 from klamm.control.waiting.lag import Lag, explanations, lags_of
 from klamm.kproto import errors
@@ -323,7 +323,7 @@ def _stable(
 @per_engine(lambda engine: engine.disconnected)
 def _disconnected(context: NodeContext, group: groups.Group) -> list[str]:
     """Return the ids of the members that have no open connection to this coordinator, and so may be dead."""
-    tracker = context.singleton(MemberTracker)
+    tracker = tracker_of(context.broker)
     return [each.member_id for each in group.members if not tracker.is_connected((group.group_id, each.member_id))]
 
 
@@ -360,7 +360,7 @@ def _readers(context: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Wor
     for group in [group for shard in context.broker.groups.runtime.shards for group in shard.groups.values()]:
         if group.type_name != groups.SHARE and any(each.client_id in clients for each in group.members.values()):
             for each in (yield from context.run(groups.describe_group(group.group_id, [group.type_name]))).members:
-                if context.singleton(MemberTracker).is_connected((group.group_id, each.member_id)):
+                if tracker_of(context.broker).is_connected((group.group_id, each.member_id)):
                     held = [partition for partition in each.partitions if (each.client_id, partition) in keys]
                     readers.update(PartitionReader(each.client_id, partition, group.group_id) for partition in held)
     return readers
