@@ -149,6 +149,12 @@ class MixedWorld(World):
         """Return a partition's leader and replicas, or None if it has been deleted."""
         return self.image.topics.partition(partition.topic_id, partition.index)
 
+    def is_predecessor_known(self, partition):
+        """Return whether a serving broker still takes a deleted topic for the partition's topic."""
+        brokers = [each.node_id for each in self.cluster.machines.values() if each.is_broker and each.is_serving]
+        topics = [self.image_of(node_id).topics.by_name.get(partition.topic) for node_id in brokers]
+        return any(topic is not None and topic.topic_id != partition.topic_id for topic in topics)
+
     def was_recreated(self, topic):
         return len(self._topic_ids[topic]) > 1
 

@@ -33,6 +33,8 @@ class Model:
         self.sent_by_key = defaultdict(list)
         self.commit_topics = {}
         """The id of the topic for which each offset was committed. The committed offsets are unique."""
+        self.maybe_for_predecessor = set()
+        """The offsets that were committed by name while a broker still knew a deleted topic of that name."""
         self.committed_by_id = set()
         """The offsets whose request had that id. The others may have reached a later topic of the same name."""
         self.accepted = {}

@@ -80,6 +80,8 @@ def _may_be_missing(worker, key, began):
     """Return whether an offset may have been deleted, directly or with its topic."""
     topics = worker.world.image.topics.by_id
     offsets = worker.model.register(key).values(began)
+    if worker.model.maybe_for_predecessor.intersection(offsets):
+        return True
     return any(offset is None or worker.model.commit_topics[offset] not in topics for offset in offsets)
 
 

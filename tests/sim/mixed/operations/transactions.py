@@ -130,6 +130,9 @@ async def _write_offset(worker, producer, partition):
     if not producer.has_new_protocol:
         await _ask_coordinator(worker, producer, request("AddOffsetsToTxn", 3, group_id=group, **producer.fields))
     offset, topics = new_commit(worker, partition)
+    is_by_name = not producer.has_new_protocol
+    if is_by_name and worker.world.is_predecessor_known(partition):
+        worker.model.maybe_for_predecessor.add(offset)
     worker.note(producer.name, "commits", offset, "for", group, partition)
     message = request(
         "TxnOffsetCommit", 6 if producer.has_new_protocol else 4, group_id=group, topics=topics, **producer.fields
