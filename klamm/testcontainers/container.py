@@ -172,6 +172,7 @@ class Container:
         """Run `work` until the container stops. If it raises Refused, the container exits."""
         self._tasks.add(task := spawn(self._guarded(work), f"run the container {self.name}", self._fail))
         task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(lambda _: work.close())  # a task that is cancelled before it begins never awaits `work`
         return task
 
     async def _guarded(self, work: Coroutine[Any, Any, Any]) -> Any:

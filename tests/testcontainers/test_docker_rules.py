@@ -194,3 +194,11 @@ def test_schemas_stay_with_any_of_their_brokers_data_and_with_a_running_registry
         ids.append(http(port_of(registry, 8081), f"/subjects/{names}/versions", {"schema": schema})["id"])
         registry.remove(force=True)
     assert ids == [1, 2]
+
+
+def test_a_container_stops_quietly_before_its_background_job_has_begun():
+    with running() as endpoint:
+        container = endpoint.run(entrypoint=["sh", "-c", "{ sleep 100 & } &"])
+        assert container.wait()["StatusCode"] == 0
+        container.remove()
+        assert "never awaited" not in endpoint.end()
