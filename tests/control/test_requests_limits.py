@@ -58,7 +58,9 @@ def test_a_flood_evicts_only_its_own_kind_and_is_counted(process):
         assert total(cluster, "ListGroups") == (1, 0)
         assert 0 < total(cluster, "Produce")[1] < 15_000
         if not process:
-            log = cluster.requests("Produce", since=cluster.requests("ListGroups")[0]["time"], complete=False)
+            log = cluster.requests(
+                "Produce", timeout=60, since=cluster.requests("ListGroups")[0]["time"], complete=False
+            )
             assert (written(log[0]), written(log[-1]), len(log)) == (log.dropped, 29_999, 30_000 - log.dropped)
 
 
