@@ -51,7 +51,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--rounds", type=int, help="rounds of a subject (default: 5; with --short: 3; with --published: 12 to 30)")
     add("--short", action="store_true", help="rough results from shorter rounds and a shorter warm-up")
     add("--cluster", action="store_true", help=f"clusters of three nodes, with the subjects {', '.join(cluster.NAMES)}")
-    add("--published", action="store_true", help="all subjects of the benchmarks page; takes up to an hour")
+    add("--published", action="store_true", help="all subjects of the benchmarks page; takes about an hour")
     add("--log", dest="only", action="store_const", const="log", help="the same as --only log")
     add("--protection", choices=protection.KINDS, help="over TLS, or with 1,000 ACLs")
     add("--json", metavar="FILE", type=Path, help="also write the results to FILE, and a plot next to it (.svg)")

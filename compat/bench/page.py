@@ -100,7 +100,7 @@ Unless a row says otherwise, there is one node, with data on disk and without fs
   coordinator.
 
 [benchmarks.json](benchmarks.json) has every round, and more benchmarks than this page. This command repeats them in a
-checkout, and takes up to an hour. `compat/bench/README.md` lists what it needs.
+checkout, and takes about an hour. `compat/bench/README.md` lists what it needs.
 
 ```bash
 python -m compat.bench --published --json run.json
