@@ -125,6 +125,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     options = parser.parse_args(arguments)
     if options.before:
         options.sides.append("before")
+    busy_before = measure.busy_cores()
     seconds = dict(_rows(options))
     run = separate_runs.Restarts(
         date=time.strftime("%Y-%m-%d"),
@@ -132,7 +133,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
         before_version=_version(options.before) if options.before else None,
         kafka=KAFKA_VERSION,
         cores=os.cpu_count(),
-        load=measure.load_average(),
+        busy_cores=max(busy_before, measure.busy_cores()),
         idle_s=options.idle,
         seconds=seconds,
     )

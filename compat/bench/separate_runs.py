@@ -84,7 +84,8 @@ class Restarts(TypedDict):
     before_version: str | None
     kafka: str
     cores: int | None
-    load: float
+    busy_cores: float
+    """The cores that other processes used before or after the run, whichever is more."""
     idle_s: float
     seconds: dict[str, dict[str, float]]
     """History -> measurement -> CPU time. The first history is the empty one."""
@@ -103,8 +104,9 @@ def _table(title: str, columns: Mapping[str, str], rows: Mapping[str, Mapping[st
 def restart_tables(run: Restarts) -> str:
     """Format a run's conditions and results as Markdown."""
     conditions = (
-        f"klamm {run['version']} was measured on {run['date']}, on {run['cores']} cores with a load average of "
-        f"{run['load']:.1f}. Each broker was idle for {run['idle_s']:g} s before it was killed."
+        f"klamm {run['version']} was measured on {run['date']}, on {run['cores']} cores. Other processes used "
+        f"at most {run['busy_cores']:.2f} of them just before and after the run. "
+        f"Each broker was idle for {run['idle_s']:g} s before it was killed."
     )
     before = f"klamm {run['before_version']}"
     restart_columns = {
