@@ -157,3 +157,9 @@ def test_numbers_and_times_are_compared_as_such(text: str, is_match: bool) -> No
 )
 def test_an_invalid_array_index_matches_nothing(index: str) -> None:
     assert not matches(f"value.tags{index}=a")
+
+
+def test_each_value_of_a_repeated_header_counts():
+    record = Record(0, 0, None, b"", (("try", b"1"), ("try", b"2"), ("other", b"3")))
+    terms = ["=1", "=2", "=3", "!=2", "!=3", ">1", ">2"]
+    assert [term for term in terms if matches(f"headers.try{term}", record)] == ["=1", "=2", "!=3", ">1"]

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from datetime import UTC, datetime
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from klamm.console.errors import ConsoleError
 from klamm.console.records.deserializers import ShownRecord
@@ -34,6 +34,7 @@ _NUMBER: Final = re.compile(r"-?(\d{1,300}|\d{0,300}\.\d{1,300})([eE][-+]?\d{1,3
 _DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
 
 RecordPredicate = Callable[[ShownRecord], bool]
+_Source = TypeVar("_Source")
 
 
 def parse_filter(text: str) -> RecordPredicate | None:
@@ -120,7 +121,7 @@ def _field(path: str, op: str, wanted: str) -> RecordPredicate:
     if name in ("header", "headers"):
         if op == ":":
             return _header_contains(steps[1:] or None, wanted)
-        return _compared(lambda candidate: _header(candidate, steps[1:]), op, wanted)
+        return _header_compared(steps[1:], op, wanted)
     if name in ("partition", "offset", "timestamp"):
         if steps or not re.fullmatch(r"-?\d+", wanted):
             raise ConsoleError(400, f"{name} needs a number: {path}{op}{wanted}")
@@ -136,11 +137,16 @@ def _field(path: str, op: str, wanted: str) -> RecordPredicate:
     return _compared(lambda candidate: _at(candidate.tree(part), route), op, wanted)
 
 
-def _header(candidate: ShownRecord, name: str) -> Any:
-    for header, data in candidate.record.headers:
-        if header == name:
-            return None if data is None else data.decode("utf-8", "replace")
-    return _MISSING
+def _header_compared(name: str, op: str, wanted: str) -> RecordPredicate:
+    """A repeated header matches if any of its values does. For `!=`, none may be equal."""
+    if op == "!=":
+        return _negated(_header_compared(name, "=", wanted))
+    matches = _compared(_header_text, op, wanted)
+    return lambda candidate: any(matches(data) for header, data in candidate.record.headers if header == name)
+
+
+def _header_text(data: bytes | None) -> str | None:
+    return None if data is None else data.decode("utf-8", "replace")
 
 
 def _at(value: Any, route: list[str]) -> Any:
@@ -155,7 +161,7 @@ def _at(value: Any, route: list[str]) -> Any:
     return value
 
 
-def _compared(find: Callable[[ShownRecord], Any], op: str, wanted: str) -> RecordPredicate:
+def _compared(find: Callable[[_Source], Any], op: str, wanted: str) -> Callable[[_Source], bool]:
     """Return a test that compares the field selected by `find` with `wanted`.
 
     Numbers are compared exactly, and times chronologically. An Avro date or time can also be compared as its underlying
@@ -173,7 +179,7 @@ def _compared(find: Callable[[ShownRecord], Any], op: str, wanted: str) -> Recor
     def equals(value: Any) -> bool:
         return value is not _MISSING and bool(operator.eq(*sides(value)))
 
-    def is_in_order(candidate: ShownRecord) -> bool:
+    def is_in_order(candidate: _Source) -> bool:
         if (value := find(candidate)) is _MISSING or value is None:
             return False
         own, other = sides(value)
