@@ -11,7 +11,7 @@ from klamm.console.errors import ConsoleError
 from klamm.schemas.exact_json import read_exact
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
     from klamm.http.message import Request
 
@@ -30,6 +30,11 @@ class Parameters:
 
     def get(self, name: str) -> Any:
         return self._values.get(name)
+
+    def refuse_unknown(self, known: Collection[str]) -> None:
+        for name in self._values:
+            if name not in known:
+                raise ConsoleError(400, f"unknown field {name[:100]!r}: use {', '.join(known)}")
 
     def text(self, name: str, default: str | None = None) -> str:
         """Return a string parameter, which is required unless `default` is given."""

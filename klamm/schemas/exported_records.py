@@ -7,11 +7,13 @@ base64. They are used unless the decoded form has been edited.
 from __future__ import annotations
 
 import zlib
+from collections.abc import Collection
 from typing import Any, Final
 
 from klamm.schemas.exact_json import write_exact
 from klamm.schemas.record_json import PARTS, as_base64, from_base64, read_json_line
 
+SCHEMA_KINDS: Final = {"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "json schema"}
 _LITERAL_KINDS: Final = ("text", "null")
 _WAY_OUT: Final = "edit the output of `klamm consume --json` instead"
 _OWN_FIELDS: Final = ("key_kind", "value_kind", "header_kinds", "raw")
@@ -26,8 +28,11 @@ def raw_entry(kind: str, text: str, data: bytes | None) -> dict[str, object] | N
     return {"base64": as_base64(data), "shown_crc32": _checksum(text)}
 
 
-def from_export(row: Any) -> Any:
-    """Convert a parsed line if it comes from an export, and return any other unchanged. Raises ValueError."""
+def from_export(row: Any, parts_to_encode: Collection[str] = ()) -> Any:
+    """Convert a parsed line if it comes from an export, and return any other unchanged. Raises ValueError.
+
+    The key or value stays decoded if it is among `parts_to_encode`, or if the line selects a schema for it.
+    """
     if not isinstance(row, dict) or "value_kind" not in row:
         return row
     if "transaction" in row:
@@ -35,7 +40,16 @@ def from_export(row: Any) -> Any:
     converted = {name: value for name, value in row.items() if name not in _OWN_FIELDS}
     raw = _field(row, "raw", dict)
     for part in row.keys() & PARTS:
-        converted[part] = _exact(f"the {part}", row[part], row.get(f"{part}_kind", "text"), _field(raw, part, dict))
+        kind = row.get(f"{part}_kind", "text")
+        entry = _field(raw, part, dict)
+        will_be_encoded = part in parts_to_encode or row.get(f"{part}_schema") not in (None, "none")
+        if not will_be_encoded:
+            converted[part] = _exact(f"the {part}", row[part], kind, entry)
+        elif kind in SCHEMA_KINDS.values():
+            # As in the output of `consume`, the bytes are reused if neither the content nor the schema has changed.
+            converted.setdefault(f"{part}_schema", {"base64": entry["base64"]} if "base64" in entry else {})
+        elif kind not in ("json", *_LITERAL_KINDS):
+            raise ValueError(f"the {part} ({kind}) cannot be encoded with a schema, because it is not JSON or text")
     kinds = dict(enumerate(_field(row, "header_kinds", list)))
     if kinds and len(kinds) != len(_field(row, "headers", list)):
         raise ValueError(f"a header was added or removed beside a binary one: {_WAY_OUT}")

@@ -209,3 +209,52 @@ def test_a_copy_fails_if_its_records_are_deleted_meanwhile(own):
     fill(own, "vanishing", numbered(3))
     own.fault("error", api="Fetch", topic="vanishing", error="OFFSET_OUT_OF_RANGE", times=1)
     assert "no longer has offset 0" in run(f"copy vanishing vanishing -b {own.bootstrap_servers}", status=1).err
+
+
+def test_an_export_is_encoded_again_with_another_schema(own):
+    console = console_of(own)
+    wider = SCHEMA | {"fields": [{"name": "count", "type": "int", "default": 1}, *SCHEMA["fields"]]}
+    schema_id = console.post("registry/subjects/wider-value/versions", schema=json.dumps(wider))["id"]
+    values = [b"\0\0\0\0\1\x0e", b'{"id": 8}', None, b"\xff"]
+    fill(own, "narrow", [(b"\xfe", value, []) for value in values])
+    exported = console.ask("/api/export?topic=narrow&format=jsonl&start=oldest").body
+    command = f"produce wider --json -b {own.bootstrap_servers} --registry {own.registry_url} --value-schema latest"
+    assert "line 4: the value (bytes) cannot be encoded with a schema" in run(command, exported, status=2).err
+    prefix = b"\0" + schema_id.to_bytes(4, "big")
+    assert stored(own, "wider") == [(b"\xfe", value, []) for value in (prefix + b"\2\x0e", prefix + b"\2\x10", None)]
+
+
+def test_a_group_does_not_skip_a_record_that_the_filter_cannot_decode(cluster, own):
+    fill(cluster, "undecoded", RECORDS[:1])
+    command = "consume undecoded --exit --group careful --filter value.id=7 -f %o"
+    assert "pass --registry" in run(command, status=2).err
+    assert run(f"{command} --registry {own.registry_url}").out == "0"
+
+
+def test_the_console_refuses_a_copy_that_would_send_other_records(own):
+    fill(own, "unsent", numbered(3))
+    for fields, cause in (({"filtr": "a"}, "filtr"), ({"start": "newest", "limit": 1}, "oldest")):
+        status, message = console_of(own).refusal("records/copy", topic="unsent", to="unsent", dry_run=False, **fields)
+        assert status == 400 and cause in message
+    assert stored(own, "unsent") == numbered(3)
+
+
+@pytest.mark.parametrize("setting", ["consistent_random", "murmur2", "fnv1a"])
+def test_keys_follow_the_application_after_the_topic_has_grown(own, setting, monkeypatch):
+    monkeypatch.setenv("KLAMM_BOOTSTRAP_SERVER", own.bootstrap_servers)
+    grown, expected, dead = (f"{role}-{setting}" for role in ("grown", "expected", "lost"))
+    fill(own, grown, [(key, b"old", []) for key, _, _ in numbered(60)], 4, partitioner=setting)
+    run(f"topics add-partitions {grown} --total 5")
+    fill(own, expected, numbered(60), 5, partitioner=setting)
+    fill(own, dead, numbered(60))
+    assert "if the topic once had fewer partitions" in run(f"copy {dead} {grown}").err
+    assert stored(own, grown, 4) == stored(own, expected, 4) != []
+
+
+def test_a_record_that_only_fits_compressed(cluster):
+    records = [(b"k", b"a" * 2_000_000, [])]
+    fill(cluster, "packed", records, **{"compression.type": "gzip", "message.max.bytes": 5_000_000})
+    fill(cluster, "repacked")
+    assert "--compression" in run("copy packed repacked", status=1).err
+    run("copy packed repacked --compression gzip")
+    assert stored(cluster, "repacked") == records

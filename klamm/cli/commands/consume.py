@@ -150,6 +150,8 @@ def _chooser(
             chosen = run_to_completion(selection.matching(records))
             for warning in selection.warnings[printed_count:]:
                 report(warning)
+            if selection.warnings and args.group:
+                raise ValueError(f"the group {args.group} stops before that record, because it may match the filter")
         notices.on_poll(records, len(chosen))
         return chosen
 

@@ -28,6 +28,7 @@ from klamm.client.blocking import Client
 from klamm.client.key_placement import AUTO, PARTITIONERS
 from klamm.console.records.copying import Copy, CopyPlan, CopyResult
 from klamm.console.records.deserializers import Decoders, ShownRecord
+from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import ProtocolError
 from klamm.runtime.steps import run_to_completion
 
@@ -67,6 +68,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("-n", "--max-messages", type=count, metavar="N", help="send at most N records")
     add("--partitioner", choices=PARTITIONERS, default=AUTO, help=f"{PARTITIONER_HELP} (default: auto)")
     add("--keep-timestamps", action="store_true", help="keep the timestamps, although retention may then delete sooner")
+    add("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     add("--dry-run", action="store_true", help="show what would be sent")
 
 
@@ -86,6 +88,7 @@ def _copy(client: Client, args: argparse.Namespace) -> int:
         limit=args.max_messages,
         partitioner=args.partitioner,
         keeps_timestamps=args.keep_timestamps,
+        compression=NAMES.index(args.compression),
         is_dry_run=args.dry_run,
     )
     selection = selection_of(args.filter, open_registry(args) if args.filter or args.dry_run else None)

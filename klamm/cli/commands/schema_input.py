@@ -49,7 +49,8 @@ class SchemaInput:
 
     def from_json(self, line: bytes) -> NewRecord:
         """Encode a line of --json input as a record. Raises ValueError."""
-        row = from_export(read_json_line(line, is_strict=True))
+        parts_to_encode = [part for part, form in self._chosen.items() if form is not None and part not in self._fixed]
+        row = from_export(read_json_line(line, is_strict=True), parts_to_encode)
         if not isinstance(row, dict):
             return self._encode(row, {})
         row = {name: value for name, value in row.items() if not (self._fixed and name == "key_schema")} | self._fixed

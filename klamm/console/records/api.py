@@ -38,6 +38,10 @@ _EXPORT_MAX: Final = 10_000_000
 _ROUND_MS: Final = 250.0
 _ROWS_PER_ROUND: Final = 200
 _PROGRESS_MS: Final = 100.0
+_COPY_FIELDS: Final = (
+    "topic", "to", "dry_run", "filter", "start", "ends", "partitions", "limit", "partitioner", "keep_timestamps",
+    "key_decoder", "value_decoder",
+)  # fmt: skip
 
 
 def query_from(parameters: Parameters, limit: int) -> ScanQuery:
@@ -66,6 +70,9 @@ def query_from(parameters: Parameters, limit: int) -> ScanQuery:
 
 
 def _copy_plan(parameters: Parameters) -> CopyPlan:
+    parameters.refuse_unknown(_COPY_FIELDS)
+    if parameters.get("start") == "newest" and parameters.get("limit") is not None:
+        raise ConsoleError(400, "a copy sends the oldest records first, so start=newest and limit exclude each other")
     query = query_from(parameters, 0)
     start = Position("offset", query.offset or 0) if query.time_ms is None else Position("time", query.time_ms)
     partitioner = parameters.text("partitioner", AUTO)

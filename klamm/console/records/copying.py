@@ -45,6 +45,7 @@ class CopyPlan(NamedTuple):
     limit: int | None = None
     partitioner: str = AUTO
     keeps_timestamps: bool = False
+    compression: int = 0
     is_dry_run: bool = False
 
 
@@ -98,7 +99,7 @@ class Copy:
         if permitted > 0 and not permitted & MAY_WRITE:
             raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED, f"the user lacks WRITE on {plan.target}")
         of_source = []
-        if plan.partitioner == AUTO and len(self._placement.fitting) > 1:
+        if plan.partitioner == AUTO and len(self._placement.fitting) != 1:
             of_source = (yield from self._run(find_placement(plan.source))).fitting
         self._partitioner, self._key_warning = self._placement.choose(plan.partitioner, of_source)
         highest = max(index for _, index in partitions)
@@ -119,7 +120,8 @@ class Copy:
                 partition=each[1], next_offset=starts[each], end_offset=ends[each], sent_later=0
             )
         self._reader = Reader(starts, ends, is_committed=True, reset=None)
-        self._producer = Producer(plan.target, 0, partitioner=JAVA if self._partitioner == SAME else self._partitioner)
+        hashing = JAVA if self._partitioner == SAME else self._partitioner
+        self._producer = Producer(plan.target, 0, partitioner=hashing, compression=plan.compression)
         if not plan.is_dry_run:
             yield from self._run(self._producer.make_idempotent())
 
@@ -194,9 +196,9 @@ class Copy:
     def _count(self, chosen: list[Consumed], results: Sequence[int | KafkaError]) -> None:
         first_failed: dict[int, int] = {}
         for each, result in zip(chosen, results, strict=True):
-            topic, index = each.partition
+            index = each.partition[1]
             if isinstance(result, KafkaError):
-                self.error = self.error or f"the batch from {topic}-{index}, offset {each.record.offset}: {result}"
+                self.error = self.error or self._describe_failure(each, result)
                 first_failed.setdefault(index, each.record.offset)
                 if result.code not in _REFUSALS:
                     self._unconfirmed += 1
@@ -208,6 +210,13 @@ class Copy:
                 self.examples.append((each, result))
         for (_, index), offset in self._reader.positions.items():
             self._sources[index]["next_offset"] = first_failed.get(index, offset)
+
+    def _describe_failure(self, failed: Consumed, error: KafkaError) -> str:
+        topic, index = failed.partition
+        text = f"the batch from {topic}-{index}, offset {failed.record.offset}: {error}"
+        if error.code == errors.MESSAGE_TOO_LARGE and not self._plan.compression:
+            return f"{text} (it may fit with `klamm copy --compression gzip`)"
+        return text
 
     def result(self) -> CopyResult:
         return CopyResult(

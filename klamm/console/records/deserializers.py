@@ -10,6 +10,7 @@ from uuid import UUID
 
 from klamm.kproto.record_decoders import decoder_of_topic, record_decoder
 from klamm.schemas.exact_json import is_json, json_bytes, read_exact, write_exact
+from klamm.schemas.exported_records import SCHEMA_KINDS
 from klamm.schemas.lookup import naming_header
 from klamm.schemas.record_json import PARTS, apparent_schema_id, as_base64
 from klamm.schemas.values import shown_real
@@ -34,7 +35,6 @@ CUT_CHARACTERS: Final = 4000
 NUMBERS: Final = {"short": ">h", "int": ">i", "long": ">q", "float": ">f", "double": ">d"}
 """The `struct` formats of Kafka's numeric serializers."""
 DECODERS: Final = ("auto", "text", "json", *NUMBERS, "uuid", "hex", "base64")
-SCHEMA_KINDS: Final = {"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "json schema"}
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 _OPENING: Final = re.compile(r"\s*+[{\[]")
 _BINARY: Final = (b"\0", b"\xff")

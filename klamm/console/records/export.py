@@ -9,10 +9,10 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from klamm.console.errors import ConsoleError
-from klamm.console.records.deserializers import NUMBERS, SCHEMA_KINDS
+from klamm.console.records.deserializers import NUMBERS
 from klamm.kproto.records import Record
 from klamm.schemas.exact_json import is_json
-from klamm.schemas.exported_records import raw_entry
+from klamm.schemas.exported_records import SCHEMA_KINDS, raw_entry
 from klamm.schemas.record_json import PARTS
 
 Json = dict[str, Any]

@@ -13,11 +13,12 @@ from uuid import UUID
 from klamm.client.producing import NewRecord, Producer
 from klamm.console.errors import ConsoleError
 from klamm.console.parameters import Parameters
-from klamm.console.records.deserializers import NUMBERS, SCHEMA_KINDS
+from klamm.console.records.deserializers import NUMBERS
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Pace
 from klamm.schemas.budget import Budget
 from klamm.schemas.exact_json import decimal_of, read_exact, write_exact
+from klamm.schemas.exported_records import SCHEMA_KINDS
 from klamm.schemas.lookup import NoSchemaError, naming_header
 from klamm.schemas.record_json import PARTS, as_base64
 from klamm.schemas.values import real_number
