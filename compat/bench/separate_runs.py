@@ -20,7 +20,8 @@ The benchmark writes a history to one broker with the default profile, lets it i
 measures the CPU time of the broker and its child processes, from the restart until a group has its offsets, a
 transaction has committed, and a read has returned records. The files are in the page cache. klamm's figures are the
 median of three restarts on copies of the same files. Kafka and the earlier klamm restart once, and only at the
-first scale.
+first scale. The cost depends on how much was written since the last compaction or snapshot, so a longer history can
+restart faster. This is a separate run, whose times are not comparable with those above.
 
 Offsets are committed 20 at a time. Each transaction writes one record, and the batches come from an idempotent
 producer. Topics are created and deleted 100 at a time. Committing offsets takes more CPU time than in 0.3.0, because

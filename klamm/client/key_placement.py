@@ -18,6 +18,7 @@ SAME: Final = "same"
 PARTITIONERS: Final = (AUTO, *HASHES, SAME)
 _PARTITIONS_MAX: Final = 20
 _RECORDS_PER_PARTITION: Final = 50
+_EARLIER_COUNT_MAX: Final = 128
 _KEY_BYTES_MAX: Final = 1024
 """Longer keys are ignored, because hashing them in Python would block the event loop."""
 
@@ -31,8 +32,9 @@ class KeyPlacement:
         self.is_readable = True
         self._keys: set[tuple[bytes, int]] = set()
         self._misplaced = Counter[str]()
-        self._earlier_counts: dict[str, Sequence[int]] = {name: range(1, partition_count) for name in HASHES}
-        """For each partitioner, the smaller partition counts that explain all the keys that it would put elsewhere."""
+        self._earlier_counts = range(1, min(partition_count, _EARLIER_COUNT_MAX + 1))
+        self._earlier_fits = {name: Counter[int]() for name in HASHES}
+        """Partitioner -> a smaller partition count -> how many of the misplaced keys that count explains."""
 
     def add(self, key: bytes | None, index: int) -> None:
         """Count a key. librdkafka spreads empty keys at random, so they tell nothing."""
@@ -43,17 +45,12 @@ class KeyPlacement:
             hashed = key_hash(key)
             if hashed % self.partition_count != index:
                 self._misplaced[name] += 1
-                self._earlier_counts[name] = [count for count in self._earlier_counts[name] if hashed % count == index]
+                self._earlier_fits[name].update(count for count in self._earlier_counts if hashed % count == index)
 
     @property
     def fitting(self) -> list[str]:
         """The partitioners that explain all the keys."""
         return [name for name in HASHES if not self._misplaced[name]]
-
-    @property
-    def _fitting_if_grown(self) -> list[str]:
-        """The partitioners that explain all the keys if the topic once had fewer partitions."""
-        return [name for name in HASHES if self._earlier_counts[name]]
 
     @property
     def key_count(self) -> int:
@@ -71,31 +68,29 @@ class KeyPlacement:
 
     def choose(self, wanted: str, preferred: Sequence[str] = ()) -> tuple[str, str]:
         """Return the partitioner to use for the user's choice, and a warning or "". `preferred` ones win a tie."""
-        best = self._likeliest(preferred)
+        candidates = [name for name in (*preferred, *HASHES) if name in (self.fitting or HASHES)]
+        best = min(candidates, key=self._unexplained)
         name = best if wanted == AUTO else wanted
         if name == SAME or self.partition_count == 1:
             return name, ""
         if not self.is_readable:
             return name, f"without READ on {self.topic}, klamm cannot check that the partitioner {name} fits"
+        possible = [each for each in HASHES if not self._unexplained(each)]
         if self._misplaced[name]:
             share = f"{self._misplaced[name]} of {len(self._keys)} recent keys in {self.topic}"
             other = "no partitioner of klamm fits all of them"
             if self.fitting:
                 other = f"{best} fits all of them"
-            elif self._fitting_if_grown == [best]:
+            elif possible == [best]:
                 other = f"{best} fits all of them if the topic once had fewer partitions"
             return name, f"{share} are not where the partitioner {name} puts them; {other}"
-        if wanted == AUTO and len(self.fitting) > 1:
+        if wanted == AUTO and len(possible) > 1:
             return name, f"{self.topic} has too few keys to show its partitioner; choose one if {name} is wrong"
         return name, ""
 
-    def _likeliest(self, preferred: Sequence[str]) -> str:
-        ordered = [*preferred, *HASHES]
-        if candidates := self.fitting or self._fitting_if_grown:
-            return min(candidates, key=ordered.index)
-        closest = min(ordered, key=self._misplaced.__getitem__)
-        fits_most_keys = self._misplaced[closest] < self.key_count / 2  # each partitioner fits some keys by chance
-        return closest if fits_most_keys else ordered[0]
+    def _unexplained(self, name: str) -> int:
+        """Count the keys that a partitioner would have put elsewhere, even if the topic once had fewer partitions."""
+        return self._misplaced[name] - max(self._earlier_fits[name].values(), default=0)
 
 
 def find_placement(topic: str) -> Operation[KeyPlacement]:

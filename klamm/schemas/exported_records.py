@@ -15,6 +15,7 @@ from klamm.schemas.record_json import PARTS, as_base64, from_base64, read_json_l
 
 SCHEMA_KINDS: Final = {"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "json schema"}
 _LITERAL_KINDS: Final = ("text", "null")
+_BINARY_KINDS: Final = ("bytes", "base64", "internal")
 _WAY_OUT: Final = "edit the output of `klamm consume --json` instead"
 _OWN_FIELDS: Final = ("key_kind", "value_kind", "header_kinds", "raw")
 
@@ -45,11 +46,11 @@ def from_export(row: Any, parts_to_encode: Collection[str] = ()) -> Any:
         will_be_encoded = part in parts_to_encode or row.get(f"{part}_schema") not in (None, "none")
         if not will_be_encoded:
             converted[part] = _exact(f"the {part}", row[part], kind, entry)
-        elif kind in SCHEMA_KINDS.values():
+        elif kind in SCHEMA_KINDS.values() and f"{part}_schema" not in row:
             # As in the output of `consume`, the bytes are reused if neither the content nor the schema has changed.
-            converted.setdefault(f"{part}_schema", {"base64": entry["base64"]} if "base64" in entry else {})
-        elif kind not in ("json", *_LITERAL_KINDS):
-            raise ValueError(f"the {part} ({kind}) cannot be encoded with a schema, because it is not JSON or text")
+            converted[f"{part}_schema"] = {"base64": entry["base64"]} if "base64" in entry else {}
+        elif kind in _BINARY_KINDS:
+            raise ValueError(f"the {part} ({kind}) cannot be encoded with a schema: export it with a decoder that fits")
     kinds = dict(enumerate(_field(row, "header_kinds", list)))
     if kinds and len(kinds) != len(_field(row, "headers", list)):
         raise ValueError(f"a header was added or removed beside a binary one: {_WAY_OUT}")

@@ -258,3 +258,14 @@ def test_a_record_that_only_fits_compressed(cluster):
     assert "--compression" in run("copy packed repacked", status=1).err
     run("copy packed repacked --compression gzip")
     assert stored(cluster, "repacked") == records
+
+
+def test_a_record_with_an_unknown_schema_is_skipped_only_on_request(own):
+    fill(own, "foreign", partitions=2)
+    for partition, value in ((0, b'{"id": 7}'), (0, b"\0\0\0\0\x63\x0e"), (1, b"{}"), (1, b'{"id": 7}')):
+        own.produce("foreign", value=value, partition=partition)
+    command = f"consume foreign -e -g picky -f %p/%o\\n -b {own.bootstrap_servers} -r {own.registry_url} --filter"
+    stopped = run(f"{command} value.id=7", status=2)
+    assert "foreign-0, offset 1" in stopped.err
+    resumed = klamm(*command.split(), "offset!=1 value.id=7 or partition!=0 value.id=7")
+    assert (resumed.status, sorted((stopped.out + resumed.out).split())) == (0, ["0/0", "1/1"])

@@ -151,7 +151,10 @@ def _chooser(
             for warning in selection.warnings[printed_count:]:
                 report(warning)
             if selection.warnings and args.group:
-                raise ValueError(f"the group {args.group} stops before that record, because it may match the filter")
+                raise ValueError(
+                    "that record may match, so the group has committed neither it nor the others of the same read. "
+                    "To skip offset N of partition P, use the filter 'offset!=N TERMS or partition!=P TERMS'"
+                )
         notices.on_poll(records, len(chosen))
         return chosen
 

@@ -72,7 +72,9 @@ def query_from(parameters: Parameters, limit: int) -> ScanQuery:
 def _copy_plan(parameters: Parameters) -> CopyPlan:
     parameters.refuse_unknown(_COPY_FIELDS)
     if parameters.get("start") == "newest" and parameters.get("limit") is not None:
-        raise ConsoleError(400, "a copy sends the oldest records first, so start=newest and limit exclude each other")
+        raise ConsoleError(
+            400, "a copy sends the oldest records first, so with a limit, start must be oldest, offset:N or time:T"
+        )
     query = query_from(parameters, 0)
     start = Position("offset", query.offset or 0) if query.time_ms is None else Position("time", query.time_ms)
     partitioner = parameters.text("partitioner", AUTO)

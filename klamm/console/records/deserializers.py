@@ -191,7 +191,8 @@ class ShownRecord:
         shown = yield from schemas.aside(lambda: _without_schema(data, names[part]), len(data))
         self._shown[part] = shown._replace(problem=problem or shown.problem)
         may_have_schema = self._has_header(part) or apparent_schema_id(data) is not None
-        if names[part] == "auto" and (problem or (may_have_schema and not schemas.has_registry)):
+        is_probably_a_long = schemas.has_registry and len(data) == 8  # the registry does not know the apparent id
+        if names[part] == "auto" and (problem or (may_have_schema and not is_probably_a_long)):
             self.is_undecoded = True
 
     def _parse(self, part: int, text: str) -> Work[None]:
