@@ -53,15 +53,15 @@ first row does not."""
 _COPIES: Final = """\
 ## Filters and copies
 
-kcat is 3 to 11 times faster than klamm's commands. `python -m compat.bench.copying` measured klamm 0.4.0 and kcat
+kcat is 2 to 9 times faster than klamm's commands. `python -m compat.bench.copying` measured klamm 0.4.0 and kcat
 1.7.1 against one klamm broker, on an idle machine with 2 cores. Each record has about 100 bytes of JSON. A figure is
-the median of three alternating rounds, after a warm-up round. klamm's commands used 30 to 32 MB at both sizes.
+the median of three alternating rounds, after a warm-up round. klamm's commands used 30 to 33 MB at both sizes.
 
 | Task | klamm, 100,000 records | kcat | klamm, a million records | kcat |
 | --- | ---: | ---: | ---: | ---: |
-| filter by a word (kcat with grep) | 2.41 s | 0.21 s | 17.6 s | 2.3 s |
-| filter by a field (kcat with jq) | 2.87 s | 0.87 s | 24.4 s | 7.6 s |
-| copy (a pipe of two kcats, without headers) | 4.01 s | 0.39 s | 35.3 s | 4.5 s |"""
+| filter by a word (kcat with grep) | 1.31 s | 0.16 s | 11.2 s | 2.3 s |
+| filter by a field (kcat with jq) | 1.76 s | 0.57 s | 14.8 s | 6.2 s |
+| copy (a pipe of two kcats, without headers) | 2.63 s | 0.30 s | 21.9 s | 4.2 s |"""
 _OFFLOADING: Final = """\
 ## Threads and processes
 
