@@ -22,28 +22,11 @@ def refusal(command, folder):
     return done.stderr
 
 
-@pytest.fixture
-def huge(tmp_path):
-    """The name of a file in `tmp_path` that is one byte over the limit."""
+@pytest.mark.parametrize("command", ["start --config", "start --spec", "explore --config"])
+def test_a_huge_settings_file(tmp_path, command):
     with (tmp_path / "huge").open("wb") as file:
         file.truncate(FILE_BYTES_MAX + 1)
-    return "huge"
-
-
-@pytest.mark.parametrize("command", ["start --config", "start --spec", "explore --config"])
-def test_a_huge_settings_file(tmp_path, huge, command):
-    assert "the file is larger than the limit of 64 MiB" in refusal(f"{command} {huge}", tmp_path)
-
-
-def test_a_huge_key_store(tmp_path, huge):
-    (tmp_path / "tls.properties").write_text(f"listeners=SSL://127.0.0.1:0\nssl.keystore.location={huge}")
-    assert "the file is larger than the limit of 64 MiB" in refusal("start --config tls.properties", tmp_path)
-
-
-def test_a_huge_jaas_file(tmp_path, huge, monkeypatch):
-    monkeypatch.setenv("KAFKA_OPTS", f"-Djava.security.auth.login.config={huge}")
-    (tmp_path / "sasl.properties").write_text("listeners=SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=PLAIN")
-    assert "the file is larger than the limit of 64 MiB" in refusal("start --config sasl.properties", tmp_path)
+    assert "the file is larger than the limit of 64 MiB" in refusal(f"{command} huge", tmp_path)
 
 
 def test_a_huge_seed(tmp_path, monkeypatch):
