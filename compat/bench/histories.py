@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
+from compat.bench import share_history
 from compat.harness.connection import COMMITTED, OF_GROUP, OF_TRANSACTION, TIMEOUT_S, Connection, create_topic
 from compat.harness.fitting import fit
 from compat.harness.waiting import wait_until
@@ -143,12 +144,21 @@ def _create_and_delete_topics(bootstrap: str, count: int) -> None:
     create_topic(bootstrap, f"{NAME}-last")  # waits until the broker has applied the earlier changes
 
 
+def _use_with_share_group(bootstrap: str) -> None:
+    use(bootstrap)
+    share_history.use(bootstrap)
+
+
 class History(NamedTuple):
-    """`write(bootstrap, size)` creates the history, and `label` describes it for a given size."""
+    """`write(bootstrap, size)` creates the history, and `label` describes it for a given size.
+
+    `use(bootstrap)` returns once a restarted broker has served all of the history's live state.
+    """
 
     label: str
     size: int
     write: Callable[[str, int], None]
+    use: Callable[[str], None] = use
 
 
 HISTORIES: Final = {
@@ -157,4 +167,6 @@ HISTORIES: Final = {
     "transactions": History("{:,} transactions", 30_000, _run_transactions),
     "batches": History("{:,} batches of one record", 500_000, _produce_batches),
     "topics": History("{:,} topics, created and deleted", 5000, _create_and_delete_topics),
+    "share-group": History("none, with a share group", 0, share_history.acknowledge_records, _use_with_share_group),
+    "shares": History("{:,} share acknowledgements", 400_000, share_history.acknowledge_records, _use_with_share_group),
 }

@@ -43,13 +43,13 @@ def _cpu_s(pid: int) -> float:
     return total
 
 
-def _restart_s(target: ProcessTarget, killed: Path, rounds: int) -> float:
+def _restart_s(target: ProcessTarget, history: histories.History, killed: Path, rounds: int) -> float:
     """Return the median cost of a startup. Each round begins with a copy of the directory `killed`."""
     costs = []
     for _ in range(rounds):
         subprocess.run(["cp", "-a", killed, target.data_dir], check=True)  # unlike shutil, it keeps indexes sparse
         target.start()
-        histories.use(target.bootstrap)
+        history.use(target.bootstrap)
         costs.append(_cpu_s(target.pid))
         target.kill()
         shutil.rmtree(target.data_dir)
@@ -70,6 +70,7 @@ def _write(target: ProcessTarget, history: histories.History, size: int, idle_s:
 
 
 def _measure(name: str, size: int, side: str, options: argparse.Namespace, keep: Path | None) -> dict[str, float]:
+    history = HISTORIES[name]
     target = brokers.makers(options.before)[side]()
     # The other benchmarks shorten this delay, which hides what the directories of deleted topics cost a startup.
     if isinstance(target, KafkaTarget):
@@ -80,14 +81,14 @@ def _measure(name: str, size: int, side: str, options: argparse.Namespace, keep:
         killed = (keep or target.directory) / f"{name}-{size}-idle-{options.idle:g}"
         seconds = {}
         if not killed.exists():
-            seconds = _write(target, HISTORIES[name], size, options.idle)
+            seconds = _write(target, history, size, options.idle)
             killed.parent.mkdir(parents=True, exist_ok=True)
             shutil.move(target.data_dir, killed)
-        seconds[f"{side} restart"] = _restart_s(target, killed, options.rounds if side == "klamm" else 1)
+        seconds[f"{side} restart"] = _restart_s(target, history, killed, options.rounds if side == "klamm" else 1)
         if side == "before":
             assert isinstance(target, brokers.Klamm)
             target.tree = ROOT
-            seconds["upgrade"] = _restart_s(target, killed, options.rounds)
+            seconds["upgrade"] = _restart_s(target, history, killed, options.rounds)
         return seconds
     finally:
         target.remove()
@@ -96,8 +97,10 @@ def _measure(name: str, size: int, side: str, options: argparse.Namespace, keep:
 def _rows(options: argparse.Namespace) -> Iterator[Row]:
     for scale in options.scale:
         is_first = scale == options.scale[0]
-        for name in ["none", *options.histories] if is_first else options.histories:
+        for name in ["none", *options.histories]:
             history = HISTORIES[name]
+            if not is_first and history.size == 0:
+                continue
             size = round(history.size * scale)
             row = Row(history.label.format(size), {})
             for side in options.sides if is_first else ["klamm"]:

@@ -9,11 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from compat.bench.histories import HISTORIES
 from compat.harness.waiting import wait_until
 from compat.storage.builder import GROUPS, Builder
 from compat.storage.directory import SharedDirectory
 from compat.storage.reading import differences, read_all
-from compat.storage.shared_directory import recorded_cluster
+from compat.storage.shared_directory import recorded_cluster, recorded_history
 from compat.storage.shared_directory.recorded import RECORDED, lasting, unpack
 from compat.storage.shared_directory.recorded_state import STATES, read, running
 
@@ -52,6 +53,20 @@ def test_recorded_state(name: str, tmp_path: Path) -> None:
             wait_until(
                 lambda: not differences(recorded, read(broker)), lambda: "\n".join(differences(recorded, read(broker)))
             )
+
+
+@pytest.mark.parametrize("name", _names(recorded_history.HISTORIES))
+def test_recorded_history(name: str, tmp_path: Path) -> None:
+    place = SharedDirectory(tmp_path)
+    recorded = unpack(f"history/{name}", place)
+    assert recorded_history.missing_preparations(place.data_dir) == []
+    broker = recorded_history.start(place)
+    try:
+        assert differences(recorded, recorded_history.read(place.bootstrap)) == []
+        HISTORIES["shares"].use(place.bootstrap)
+        broker.stop()
+    finally:
+        broker.kill()
 
 
 @pytest.mark.parametrize("name", _names(recorded_cluster.CLUSTERS))
