@@ -10,6 +10,9 @@ from tests.sim.world import LAYOUTS, SNAPSHOTS
 
 SASL_PORT = 9094
 USER, PASSWORD = "admin", "simulated"
+RESTRICTED_USERS = ("alice", "bob")
+"""The users that may do only what the ACLs allow."""
+_ACCOUNTS = " ".join(f'user_{name}="{PASSWORD}"' for name in (USER, *RESTRICTED_USERS))
 
 TOPIC_SETTINGS = {
     "cleanup.policy": ("delete", "compact", "compact,delete", "compact,delete"),
@@ -62,11 +65,11 @@ _SECURITY_SETTINGS = {
     "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LOGIN:SASL_PLAINTEXT",
     "sasl.enabled.mechanisms": "PLAIN",
     "listener.name.login.plain.sasl.jaas.config": (
-        f'org.apache.kafka.common.security.plain.PlainLoginModule required user_{USER}="{PASSWORD}";'
+        f"org.apache.kafka.common.security.plain.PlainLoginModule required {_ACCOUNTS};"
     ),
     "delegation.token.secret.key": "simulated",
 }
-_FAMILY_SHARES = {"cleanup": 0.7, "placement": 0.6, "security": 0.1, "nodes": 0.2, "rules": 0.2, "rollback": 0.15}
+_FAMILY_SHARES = {"cleanup": 0.7, "placement": 0.6, "security": 0.25, "nodes": 0.2, "rules": 0.2, "rollback": 0.15}
 """The share of the seeds that have a family of operations, if it is not `_USUAL_SHARE`."""
 _USUAL_SHARE = 0.4
 _ALWAYS = ("produce", "create_topic")

@@ -26,6 +26,7 @@ from tests.sim.mixed.model.partition import Partition
 TIMEOUT_MS = 1500
 OFFSETS, TRANSACTIONS, SHARE_STATE = "__consumer_offsets", "__transaction_state", "__share_group_state"
 UNKNOWN_TOPIC = ("UNKNOWN_TOPIC_OR_PARTITION", "UNKNOWN_TOPIC_ID")
+DENIALS = tuple(f"{kind}_AUTHORIZATION_FAILED" for kind in ("TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID"))
 _CONTROL_S = 4
 _CALM_CONTROL_S = 30
 
@@ -45,12 +46,14 @@ def _is_retriable(name):
 
 
 class Worker:
-    def __init__(self, world, name, login=None, port=BROKER_PORT):
+    def __init__(self, world, name, login=None, port=BROKER_PORT, refusals=()):
+        """`refusals` has the errors that any request of this client may get."""
         self.world = world
         self.name = name
         self.draw = random.Random(f"{world.seed} {name}")
         self.client = Client(world.cluster, world.history, name, login)
         self._port = port
+        self._refusals = refusals
 
     @property
     def model(self):
@@ -85,7 +88,7 @@ class Worker:
                 text = f"{api} to n{node_id}: {name} {explanation or ''}"
                 if name in expected:
                     continue
-                if name in refusals:
+                if name in refusals or name in self._refusals:
                     raise Refused(text)
                 if name in transient or _is_retriable(name):
                     raise RetriableFailure(text)

@@ -1,7 +1,7 @@
 """The mixed workload, in which any operation can meet any other and any fault.
 
 1. Workers run random operations (`operations/`) during faults (`faults.py`). Each response is checked against
-   the model (`model/`).
+   the model (`model/`). In all phases, the logs are regularly replayed and compared with the live state (`replay.py`).
 2. The faults end. Without a further write, replicas must catch up, moves must finish, and all reads must succeed.
 3. The reads are repeated with each broker as the leader of its partitions, and sometimes after a restart.
 4. Each operation of the seed runs once more. It must succeed or be refused, and all reads are repeated.
@@ -26,7 +26,7 @@ from tests.sim.clients.client import RetriableFailure
 from tests.sim.faults.restarts import end, until
 from tests.sim.machines.cluster import SimCluster
 from tests.sim.machines.controlled import take_control
-from tests.sim.mixed.choices import PASSWORD, SASL_PORT, USER, Choices
+from tests.sim.mixed.choices import PASSWORD, RESTRICTED_USERS, SASL_PORT, USER, Choices
 from tests.sim.mixed.coverage import Coverage
 from tests.sim.mixed.faults import MixedFaults, possible_kinds
 from tests.sim.mixed.model.cluster import Model, Refused
@@ -36,8 +36,9 @@ from tests.sim.mixed.operations.settings import alter, change_broker_settings
 from tests.sim.mixed.operations.table import all_operations, all_partitions, brokers
 from tests.sim.mixed.operations.topics import create_topic
 from tests.sim.mixed.operations.transactions import abort_all
+from tests.sim.mixed.replay import ReplayChecker
 from tests.sim.mixed.storage import StorageChecker
-from tests.sim.mixed.worker import Worker
+from tests.sim.mixed.worker import DENIALS, Worker
 from tests.sim.world import SETTLED_MS, STARTED_MS, World
 
 OPERATIONS = all_operations()
@@ -59,9 +60,14 @@ class MixedWorld(World):
         self.controlled = take_control(self.cluster, is_in_memory=choices.is_in_memory, logs_requests=True)
         self.coverage = Coverage()
         self.storage = StorageChecker(self)
+        self.replays = ReplayChecker(self)
         self.faults = MixedFaults(self)
         self.workers = [Worker(self, f"w{number}") for number in range(_WORKERS)]
         self.logged_in = Worker(self, "login", SaslLogin("PLAIN", USER, PASSWORD), SASL_PORT)
+        self.restricted = {
+            name: Worker(self, name, SaslLogin("PLAIN", name, PASSWORD), SASL_PORT, refusals=DENIALS)
+            for name in RESTRICTED_USERS
+        }
         self.judge = Worker(self, "judge")
         self.watch.in_sync.ignored = {*choices.topics, *INTERNAL_TOPICS}
         self.image = EMPTY
@@ -114,6 +120,10 @@ class MixedWorld(World):
                 for name in _SIZE_THRESHOLDS:
                     stack.enter_context(mock.patch(name, size))
             super().run()
+
+    def _check(self):
+        super()._check()
+        self.replays.check_regularly()
 
     # -- the metadata --
 
@@ -295,6 +305,7 @@ class MixedWorld(World):
                 await self.settle()
         await self._read_everything()
         self.watch.compare_metadata()
+        self.replays.check()
 
     async def _remove_limits(self):
         """Remove fault rules and throttles, which may delay work for any length of time."""

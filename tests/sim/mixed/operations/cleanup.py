@@ -51,4 +51,5 @@ async def advance(worker, _):
     if model.advanced_ms >= RETENTION_MS:
         model.allow_expiry("offset")
         model.allow_expiry("transactional id")
-    await worker.control("advance", by=span_ms / 1000)
+    with model.writing({("members", ...): None}):
+        await worker.control("advance", by=span_ms / 1000)

@@ -1,4 +1,4 @@
-"""Lets members of all kinds of groups join, change their subscriptions, commit, leave and die.
+"""Lets members of all kinds of groups join, change their subscriptions and settings, commit, leave and die.
 
 Members of the classic and the consumer protocol share a group, so that it is also upgraded and downgraded.
 """
@@ -15,9 +15,11 @@ from tests.sim.mixed.operations.table import operation, partitions
 from tests.sim.mixed.worker import OFFSETS, request
 
 _REFUSALS = (*GROUP_ERRORS, "INCONSISTENT_GROUP_PROTOCOL", "UNRELEASED_INSTANCE_ID", "FENCED_INSTANCE_ID")
+_REMOVAL_ERRORS = ("UNKNOWN_MEMBER_ID", "GROUP_ID_NOT_FOUND")
 _NO_MEMBERS = ("no member", "does not exist")
 _STATIC_LEAVE = -2
-_REBALANCE_MS = 60_000
+_REBALANCE_TIMEOUTS_MS = (60_000, 90_000)
+_ASSIGNOR_LISTS = (["range"], ["range"], ["range", "roundrobin"], ["roundrobin", "range"], ["roundrobin"])
 _DESCRIBED_BY = {
     "consumers": "ConsumerGroupDescribe",
     "streams": "StreamsGroupDescribe",
@@ -38,15 +40,35 @@ class Member:
         """The partitions or tasks that no other member may have."""
         self.was_missing = False
         """Whether a description of the group has lacked this member after it had joined."""
-        self.subscribe(worker)
+        self.client = None
+        """The client that sends its requests, if that is not the worker of each operation."""
+        self.began = worker.model.tick()
+        self.joined_ms = self.confirmed_ms = worker.model.time_ms
+        """When the first heartbeat was sent, and the last one that has succeeded."""
+        self.configure(worker)
 
-    def subscribe(self, worker):
-        names = [*worker.world.choices.topics, "absent"]
-        self.topics = worker.draw.sample(names, worker.draw.randint(1, 2))
+    def configure(self, worker):
+        """Choose the subscription, and the settings that a member can change."""
+        draw = worker.draw
+        self.topics = draw.sample([*worker.world.choices.topics, "absent"], draw.randint(1, 2))
+        self.rebalance_timeout_ms = draw.choice(_REBALANCE_TIMEOUTS_MS)
+        self.assignor = draw.choice((None, "uniform", "range"))
+        self.rack = draw.choice((None, "east", "west"))
+
+    def may_be_removed(self, worker):
+        """Return whether anything explains why the group no longer has this member."""
+        now_ms = worker.model.time_ms
+        return (
+            not self.epoch
+            or self.instance_id is not None  # another member may have taken its place
+            or now_ms - self.confirmed_ms >= worker.world.choices.session_ms
+            or now_ms - self.joined_ms >= min(_REBALANCE_TIMEOUTS_MS)
+            or worker.model.may_have_changed(("members", self.group), since=self.began)
+        )
 
     async def ask(self, worker, api, version=None, *, expected=(), **fields):
         message = request(api, version, group_id=self.group, member_id=self.member_id, **fields)
-        return await worker.ask_coordinator(
+        return await (self.client or worker).ask_coordinator(
             OFFSETS, self.group, message, is_read=True, refusals=_REFUSALS, expected=expected
         )
 
@@ -54,7 +76,14 @@ class Member:
         owners = worker.world.owners
         sent = worker.model.tick()
         was_missing = self.was_missing
-        assigned = await self.heartbeat(worker)
+        sent_ms = worker.model.time_ms
+        try:
+            assigned = await self.heartbeat(worker)
+        except Refused as refusal:
+            if any(error in str(refusal) for error in _REMOVAL_ERRORS) and not self.may_be_removed(worker):
+                raise Violation(f"member {self.member_id} was removed without a cause: {refusal}") from None
+            raise
+        self.confirmed_ms = sent_ms
         worker.note(self.group, self.member_id, self.topics, "epoch", self.epoch, "owns", sorted(assigned))
         if was_missing:
             raise Violation(f"group {self.group} was described without its member {self.member_id}")
@@ -85,7 +114,9 @@ class ConsumerMember(Member):
             worker,
             self.api,
             member_epoch=self.epoch,
-            rebalance_timeout_ms=_REBALANCE_MS,
+            rebalance_timeout_ms=self.rebalance_timeout_ms,
+            server_assignor=self.assignor,
+            rack_id=self.rack,
             subscribed_topic_names=self.topics[:1],
             subscribed_topic_regex=f"{self.topics[1]}.*" if has_pattern else "",
             topic_partitions=owned,
@@ -121,7 +152,8 @@ class StreamsMember(Member):
             self.api,
             member_epoch=self.epoch,
             endpoint_information_epoch=0,
-            rebalance_timeout_ms=_REBALANCE_MS,
+            rebalance_timeout_ms=self.rebalance_timeout_ms,
+            rack_id=self.rack,
             topology=None if self.epoch else {"epoch": 0, "subtopologies": [subtopology]},
             active_tasks=tasks if self.owned else [],
             standby_tasks=[],
@@ -143,7 +175,9 @@ class ShareMember(Member):
     api = "ShareGroupHeartbeat"
 
     async def heartbeat(self, worker):
-        response = await self.ask(worker, self.api, member_epoch=self.epoch, subscribed_topic_names=self.topics)
+        response = await self.ask(
+            worker, self.api, member_epoch=self.epoch, subscribed_topic_names=self.topics, rack_id=self.rack
+        )
         self.epoch = response.member_epoch
         return set()
 
@@ -155,13 +189,29 @@ class ClassicMember(Member):
         super().__init__(worker)
         self.member_id = ""
 
+    def configure(self, worker):
+        super().configure(worker)
+        self.assignors = worker.draw.choice(_ASSIGNOR_LISTS)
+        self.session_timeout_ms = worker.world.choices.session_ms + worker.draw.choice((0, 500))
+        self.rebalance_timeout_ms = worker.draw.choice((300, 1000))
+        self.must_rejoin = True
+
+    def may_be_removed(self, worker):
+        return True  # it joins again only at random times, so it can miss any rebalance
+
+    async def ask(self, worker, api, version=None, **options):
+        if api != "LeaveGroup":
+            options["group_instance_id"] = self.instance_id
+        return await super().ask(worker, api, version, **options)
+
     async def heartbeat(self, worker):
-        if self.epoch:
+        if self.epoch and not self.must_rejoin:
             response = await self.ask(worker, "Heartbeat", generation_id=self.epoch, expected=["REBALANCE_IN_PROGRESS"])
             if not response.error_code:
                 return self.owned
         self.owned = set()
         self.epoch = 0
+        self.must_rejoin = False
         known = partitions(worker.world)
         joined = await self._join(worker)
         members = [row.member_id for row in joined.members]
@@ -181,10 +231,10 @@ class ClassicMember(Member):
             response = await self.ask(
                 worker,
                 "JoinGroup",
-                session_timeout_ms=worker.world.choices.session_ms,
-                rebalance_timeout_ms=1000,
+                session_timeout_ms=self.session_timeout_ms,
+                rebalance_timeout_ms=self.rebalance_timeout_ms,
                 protocol_type="consumer",
-                protocols=[{"name": "range", "metadata": metadata}],
+                protocols=[{"name": name, "metadata": metadata} for name in self.assignors],
                 expected=["MEMBER_ID_REQUIRED"],
             )
             self.member_id = response.member_id
@@ -219,7 +269,7 @@ async def continue_member(worker, slot):
     world = worker.world
     with world.using(slot):
         if slot not in world.sessions or worker.chance(0.01):
-            world.sessions[slot] = KINDS[slot[0]](worker)
+            world.sessions[slot] = _new_member(worker, slot[0])
         member = world.sessions[slot]
         try:
             await _act(worker, slot, member)
@@ -232,6 +282,14 @@ async def continue_member(worker, slot):
             raise
 
 
+def _new_member(worker, kind):
+    member = KINDS[kind](worker)
+    # A classic member cannot share the client's connection, because its JoinGroup would block the others' requests.
+    if kind != "classic" and "security" in worker.world.choices.families and worker.chance(0.3):
+        member.client = worker.draw.choice(list(worker.world.restricted.values()))
+    return member
+
+
 async def _act(worker, slot, member):
     world = worker.world
     if member.epoch and worker.chance(0.08):
@@ -240,11 +298,16 @@ async def _act(worker, slot, member):
         worker.note(member.group, member.member_id, "has left")
         return
     if worker.chance(0.25):
-        member.subscribe(worker)
+        member.configure(worker)
     await member.step(worker)
     if member.group != "shares" and worker.chance(0.2) and (targets := partitions(world)):
         identity = {"member_id": member.member_id, "generation_id_or_member_epoch": member.epoch}
         await commit(worker, member.group, worker.draw.choice(targets), **identity)
+
+
+async def _expel(worker, group):
+    with worker.model.writing({("members", group): None}):
+        await worker.control("expel", group=group, refusals=_NO_MEMBERS)
 
 
 def owning_kinds(world):
@@ -258,7 +321,7 @@ async def take_over_group(worker, kind):
     member = KINDS[kind](worker)
     member.topics = worker.world.choices.topics[:1]
     with suppress(Refused):
-        await worker.control("expel", group=member.group, refusals=_NO_MEMBERS)
+        await _expel(worker, member.group)
     for _ in range(3):
         await member.step(worker)
         await worker.client.rest()
@@ -297,6 +360,6 @@ async def describe_group(worker, group):
 @operation("expel", "rebalance", on=member_groups, weight=0.5)
 async def disturb_group(worker, group):
     if worker.chance(0.5):
-        await worker.control("expel", group=group, refusals=_NO_MEMBERS)
+        await _expel(worker, group)
     else:  # the members send their heartbeats at random, so the group may never be stable
         await worker.control("rebalance", group=group, timeout=1, refusals=[*_NO_MEMBERS, "timed out"])

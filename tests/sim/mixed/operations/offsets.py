@@ -61,12 +61,15 @@ async def seek(worker, partition):
 
 @operation("OffsetDelete", on=partitions)
 async def delete_offset(worker, partition):
-    group = worker.draw.choice(MEMBERLESS)
+    group = worker.draw.choice([*MEMBERLESS, *worker.world.choices.groups])
+    refusals = ["GROUP_ID_NOT_FOUND"]
+    if group not in MEMBERLESS:
+        refusals.append("GROUP_SUBSCRIBED_TO_TOPIC")
     topics = [{"name": partition.topic, "partitions": [{"partition_index": partition.index}]}]
     worker.note("deletes the offset of", group, partition)
     with worker.model.writing({offset_key(group, partition): None}):
         message = request("OffsetDelete", group_id=group, topics=topics)
-        await worker.ask_coordinator(OFFSETS, group, message, refusals=["GROUP_ID_NOT_FOUND"])
+        await worker.ask_coordinator(OFFSETS, group, message, refusals=refusals)
 
 
 @operation("DeleteGroups", on=groups, weight=0.5)

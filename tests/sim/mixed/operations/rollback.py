@@ -6,7 +6,7 @@ from tests.sim.mixed.model.register import ANY
 from tests.sim.mixed.operations.table import operation
 from tests.sim.mixed.operations.transactions import abort_all
 
-_RESET = ("topic", "offset", "share offset", "security", "lowered feature")
+_RESET = ("topic", "offset", "share offset", "members", "security", "lowered feature")
 
 
 @operation("reset", weight=0.2)

@@ -1,21 +1,32 @@
-"""Changes and reads ACLs, users, quotas and delegation tokens."""
+"""Changes and reads ACLs, users, quotas and delegation tokens, and checks that the ACLs deny what they should."""
 
-from tests.sim.mixed.operations.table import operation
-from tests.sim.mixed.worker import request
+from klamm.kproto.message_summary import TopicNames, errors_in
+from klamm.kproto.records import Record, build_batch
+from tests.sim.checks.history import Violation
+from tests.sim.mixed.choices import RESTRICTED_USERS
+from tests.sim.mixed.operations.table import operation, partitions
+from tests.sim.mixed.worker import DENIALS, TIMEOUT_MS, UNKNOWN_TOPIC, request
 
-_TOPIC, _LITERAL, _READ, _ALLOW = 2, 3, 3, 3
+_TOPIC, _GROUP = 2, 3
+_LITERAL, _READ, _ALLOW = 3, 3, 3
 _SCRAM_SHA_256 = 1
 _TOKEN_ERRORS = ("DELEGATION_TOKEN_NOT_FOUND", "DELEGATION_TOKEN_EXPIRED")
 
 
 def users(world):
-    return ["alice", "bob"] if "security" in world.choices.families else []
+    return list(RESTRICTED_USERS) if "security" in world.choices.families else []
 
 
-def _acl_filter(user):
+def grants(world):
+    """Return the possible ACLs, as (user, resource type). Each allows reading topic a, or all groups."""
+    return [(user, resource_type) for user in users(world) for resource_type in (_TOPIC, _GROUP)]
+
+
+def _acl_filter(grant):
+    user, resource_type = grant
     return {
-        "resource_type_filter": _TOPIC,
-        "resource_name_filter": "a",
+        "resource_type_filter": resource_type,
+        "resource_name_filter": "a" if resource_type == _TOPIC else "*",
         "pattern_type_filter": _LITERAL,
         "principal_filter": f"User:{user}",
         "host_filter": "*",
@@ -24,25 +35,62 @@ def _acl_filter(user):
     }
 
 
-@operation("CreateAcls", on=users)
-async def create_acl(worker, user):
-    acl = {name.removesuffix("_filter"): value for name, value in _acl_filter(user).items()}
+@operation("CreateAcls", on=grants, weight=2)
+async def create_acl(worker, grant):
+    acl = {name.removesuffix("_filter"): value for name, value in _acl_filter(grant).items()}
     acl["resource_pattern_type"] = acl.pop("pattern_type")
-    with worker.model.writing({("security", "acl", user): True}):
+    with worker.model.writing({("security", "acl", *grant): True}):
         await worker.ask_any(request("CreateAcls", creations=[acl]))
 
 
-@operation("DeleteAcls", on=users)
-async def delete_acl(worker, user):
-    with worker.model.writing({("security", "acl", user): None}):
-        await worker.ask_any(request("DeleteAcls", filters=[_acl_filter(user)]))
+@operation("DeleteAcls", on=grants)
+async def delete_acl(worker, grant):
+    with worker.model.writing({("security", "acl", *grant): None}):
+        await worker.ask_any(request("DeleteAcls", filters=[_acl_filter(grant)]))
 
 
-@operation("DescribeAcls", on=users, is_read=True)
-async def describe_acl(worker, user):
+@operation("DescribeAcls", on=grants, is_read=True)
+async def describe_acl(worker, grant):
     began = worker.model.tick()
-    response = await worker.read_metadata(request("DescribeAcls", **_acl_filter(user)))
-    worker.model.check(("security", "acl", user), True if response.resources else None, began)
+    response = await worker.read_metadata(request("DescribeAcls", **_acl_filter(grant)))
+    worker.model.check(("security", "acl", *grant), True if response.resources else None, began)
+
+
+@operation("Metadata", "FindCoordinator", on=grants, is_read=True)
+async def use_acl(worker, grant):
+    """Check that a user is denied if and only if the ACL is missing."""
+    user, resource_type = grant
+    if resource_type == _TOPIC:
+        message = request("Metadata", topics=[{"name": "a"}], allow_auto_topic_creation=False)
+    else:
+        message = request("FindCoordinator", key_type=0, coordinator_keys=["plain"])
+    began = worker.model.tick()
+    expected = [*DENIALS, *UNKNOWN_TOPIC, "LEADER_NOT_AVAILABLE", "COORDINATOR_NOT_AVAILABLE"]
+    response = await worker.world.restricted[user].read_metadata(message, expected=expected)
+    is_denied = any(name in DENIALS for name, _, _ in errors_in(response, TopicNames()))
+    worker.model.check(("security", "acl", *grant), None if is_denied else True, began)
+
+
+def secured_partitions(world):
+    return partitions(world) if users(world) else []
+
+
+@operation("Produce", "DeleteRecords", "DeleteTopics", "InitProducerId", on=secured_partitions)
+async def write_without_permission(worker, partition):
+    """Try what no ACL allows. The model is not told, so it also fails if a denied request has had an effect."""
+    batch = build_batch([Record(0, worker.model.time_ms, b"denied", b"denied", (("number", b"0"),))])
+    data = [{"topic_id": partition.topic_id, "partition_data": [{"index": partition.index, "records": batch}]}]
+    deletion = [{"name": partition.topic, "partitions": [{"partition_index": partition.index, "offset": -1}]}]
+    messages = [
+        request("Produce", acks=-1, timeout_ms=TIMEOUT_MS, topic_data=data),
+        request("DeleteRecords", topics=deletion, timeout_ms=TIMEOUT_MS),
+        request("DeleteTopics", 5, topic_names=[partition.topic], timeout_ms=TIMEOUT_MS),
+        request("InitProducerId", transactional_id="denied", transaction_timeout_ms=1000),
+    ]
+    message = worker.draw.choice(messages)
+    client = worker.world.restricted[worker.draw.choice(RESTRICTED_USERS)]
+    await client.ask(worker.leader(partition), message)
+    raise Violation(f"{client.name} may send {message[0]} without an ACL")
 
 
 @operation("AlterUserScramCredentials", on=users)
