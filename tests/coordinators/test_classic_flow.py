@@ -154,3 +154,19 @@ async def test_group_survives_a_restart(harness: GroupHarness) -> None:
     assert harness.describe("g").group_state == "Stable"
     harness.advance(1)
     assert harness.describe("g").group_state == "Empty"
+
+
+async def test_a_restart_loads_what_the_members_have_changed(harness: GroupHarness) -> None:
+    member = harness.member(protocols={"range": subscription("old")})
+    harness.stable(member)
+    member.protocols = {"range": subscription("t"), "roundrobin": subscription("t")}
+    harness.stable(member)
+    member.protocols = {"roundrobin": subscription("t")}
+    member.session_timeout_ms = 20000
+    harness.stable(member)
+    harness.restart()
+    assert [each.member_metadata for each in harness.describe("g").members] == [subscription("t")]
+    assert harness.shard.groups["g"].is_subscribed("t") and not harness.shard.groups["g"].is_subscribed("old")
+    harness.advance(15000)
+    assert member.heartbeat() == errors.NONE
+    harness.stable(harness.member(protocols={"roundrobin": subscription("t")}), member)

@@ -11,7 +11,7 @@ from enum import Enum
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, Protocol
 
-from klamm.coordinators.groups.classic.classic_member import ClassicMember, Protocols
+from klamm.coordinators.groups.classic.classic_member import ClassicMember, Protocols, stored_member
 from klamm.coordinators.groups.classic.rebalance_members import RebalanceMembers
 from klamm.coordinators.groups.group import DescribedGroup, Group, Groups
 from klamm.coordinators.groups.shared_values import shared_set
@@ -113,7 +113,8 @@ class ClassicGroup(Group):
     def restore(self, value: GroupMetadataValue) -> None:
         """Set the group's state from a log record.
 
-        Members that are already in the group keep their pending requests.
+        If this coordinator has just written the record, its members stay, with their pending requests and all their
+        protocols. During a replay, a member may have changed since the previous record, and is then replaced.
         """
         self.protocol_type = value.protocol_type or None
         self.protocol_name = value.protocol
@@ -122,24 +123,17 @@ class ClassicGroup(Group):
         self.state_timestamp_ms = None if value.current_state_timestamp == -1 else value.current_state_timestamp
         before, self.members = self.members, {}
         self.static_members = _NO_STATIC_MEMBERS
+        has_other_members = len(before) != len(value.members)
         for saved in value.members:
             member = before.get(saved.member_id)
-            if member is None:
-                member = ClassicMember(
-                    saved.member_id,
-                    saved.group_instance_id,
-                    saved.client_id,
-                    saved.client_host,
-                    saved.session_timeout if saved.rebalance_timeout == -1 else saved.rebalance_timeout,
-                    saved.session_timeout,
-                    value.protocol_type,
-                    {value.protocol or "": saved.subscription},
-                )
+            if member is None or not member.is_stored_as(saved, value):
+                member = stored_member(saved, value)
+                has_other_members = True
             member.assignment = saved.assignment
             self.members[saved.member_id] = member
             if member.group_instance_id is not None:
                 self._note_static(member)
-        if before.keys() != self.members.keys():
+        if has_other_members:
             self._recount()
         self._rest()
         self.previous_state, self.state = self.state, STABLE if self.members else EMPTY

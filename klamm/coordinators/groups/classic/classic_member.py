@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from sys import intern
 
 from klamm.coordinators.groups.shared_values import shared
+from klamm.kproto.formats.group_records import GroupMetadataValue, MemberMetadata
 from klamm.kproto.messages.join_group import JoinGroupResponse
 from klamm.kproto.messages.sync_group import SyncGroupResponse
 from klamm.runtime.reply import Reply
@@ -84,6 +85,18 @@ class ClassicMember:
     def metadata(self, protocol: str | None) -> bytes:
         return b"" if protocol is None else self.protocols.get(protocol, b"")
 
+    def is_stored_as(self, saved: MemberMetadata, group: GroupMetadataValue) -> bool:
+        """Return whether `saved`, a member in the record `group`, equals this member, apart from its assignment."""
+        return (
+            self.group_instance_id == saved.group_instance_id
+            and self.client_id == saved.client_id
+            and self.client_host == saved.client_host
+            and self.rebalance_timeout_ms == _rebalance_timeout_ms(saved)
+            and self.session_timeout_ms == saved.session_timeout
+            and self.protocol_type == group.protocol_type
+            and self.protocols.get(group.protocol or "") == saved.subscription
+        )
+
     def respond_to_sync(
         self, code: int, assignment: bytes = b"", protocol_type: str | None = None, protocol_name: str | None = None
     ) -> None:
@@ -96,3 +109,23 @@ class ClassicMember:
                 error_code=code, assignment=assignment, protocol_type=protocol_type, protocol_name=protocol_name
             )
         )
+
+
+def stored_member(saved: MemberMetadata, group: GroupMetadataValue) -> ClassicMember:
+    """Build a member from its entry in the record `group`."""
+    return ClassicMember(
+        saved.member_id,
+        saved.group_instance_id,
+        saved.client_id,
+        saved.client_host,
+        _rebalance_timeout_ms(saved),
+        saved.session_timeout,
+        group.protocol_type,
+        {group.protocol or "": saved.subscription},
+        saved.assignment,
+    )
+
+
+def _rebalance_timeout_ms(saved: MemberMetadata) -> int:
+    """Return a stored member's rebalance timeout. Record version 0 has none, so its session timeout is used."""
+    return saved.session_timeout if saved.rebalance_timeout == -1 else saved.rebalance_timeout
