@@ -63,6 +63,8 @@ class PeriodicWork(Service):
                 self._preparation = RestartPreparation(broker.log_dirs)
             if not broker.config.is_set("metadata.log.max.record.bytes.between.snapshots"):
                 broker.metadata.snapshots.write_early(broker.metadata.image)
+            if broker.has_share_coordinator:
+                yield from broker.share_coordinator.shorten_logs()
             yield from self._preparation.check()
         except Exception:
             log.exception("preparing the logs for a quick restart failed")

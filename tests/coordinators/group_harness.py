@@ -73,7 +73,7 @@ class FakePartition:
         for callback in self._callbacks:
             callback(self.end)
 
-    def delete_records(self, offset: int) -> None:
+    def delete_records(self, offset: int, failed: Callable[[Exception], None]) -> None:
         assert offset <= self.high_watermark
         self.log_start_offset = offset
 

@@ -176,3 +176,46 @@ def test_batches_that_end_before_they_begin() -> None:
     harness.initialize()
     assert harness.write((9, 5, ACKNOWLEDGED, 1)) == errors.INVALID_REQUEST
     assert harness.batches() == []
+
+
+def _acknowledge_one_by_one(harness: ShareStateHarness, offsets: range) -> None:
+    for offset in offsets:
+        assert harness.write((offset + 5, offset + 5, ACKNOWLEDGED, 1), start=offset) == errors.NONE
+
+
+def _check_logs(harness: ShareStateHarness, times: int) -> None:
+    for _ in range(times):
+        list(harness.coordinator.shorten_logs())
+
+
+def test_a_long_history_is_replaced_by_snapshots_once_it_is_quiet() -> None:
+    harness = ShareStateHarness()
+    harness.initialize()
+    harness.initialize(key=OTHER, start_offset=7)
+    _acknowledge_one_by_one(harness, range(600))
+    before = harness.read(), harness.read(key=OTHER)
+    _check_logs(harness, 1)
+    assert len(harness.partition.records()) == 602
+    _check_logs(harness, 3)
+    assert harness.partition.kinds() == "SS"
+    harness.start()
+    assert (harness.read(), harness.read(key=OTHER)) == before
+
+
+def test_snapshots_that_are_not_committed_delete_nothing_and_are_not_repeated() -> None:
+    harness = ShareStateHarness()
+    harness.initialize()
+    _acknowledge_one_by_one(harness, range(600))
+    harness.partition.commits = False
+    _check_logs(harness, 5)
+    assert len(harness.partition.records()) == 602
+    harness.partition.commit()
+    assert harness.partition.kinds() == "S"
+
+
+def test_a_longer_prune_interval_keeps_the_history() -> None:
+    harness = ShareStateHarness(share_coordinator_state_topic_prune_interval_ms=3_600_000)
+    harness.initialize()
+    _acknowledge_one_by_one(harness, range(600))
+    _check_logs(harness, 3)
+    assert len(harness.partition.records()) == 601

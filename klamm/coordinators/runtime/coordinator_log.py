@@ -71,8 +71,8 @@ class CoordinatorPartition(Protocol):
 
     def on_high_watermark(self, callback: Callable[[int], None]) -> None: ...
 
-    def delete_records(self, offset: int) -> None:
-        """Delete the records below `offset`, if the topic is not compacted. Raises KafkaError."""
+    def delete_records(self, offset: int, failed: Callable[[Exception], None]) -> None:
+        """Start deleting the records below `offset`, which later ones have replaced. Call `failed` on an error."""
         ...
 
 

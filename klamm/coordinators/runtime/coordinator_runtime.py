@@ -269,6 +269,12 @@ class CoordinatorRuntime(Generic[S]):
         self._lane.do(clean_up())
         return self._lane.drained()
 
+    def write_at(self, index: int, records: Iterable[CoordinatorRecord | None]) -> Iterator[None]:
+        """Append records to the shard of partition `index`, in chunks. Do nothing if that shard is not active."""
+        led = self._led.get(index)
+        if led is not None and led.active is not None:
+            yield from self._write(led, led.active.driver, records)
+
     def _write(
         self, led: _LedPartition[S], driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]
     ) -> Iterator[None]:
@@ -297,6 +303,11 @@ class CoordinatorRuntime(Generic[S]):
     def shards(self) -> list[S]:
         """All active shards. An unused partition has none."""
         return [led.active.shard for led in self._led.values() if led.active is not None]
+
+    @property
+    def shards_by_index(self) -> dict[int, S]:
+        """All active shards, by their partition's index."""
+        return {index: led.active.shard for index, led in self._led.items() if led.active is not None}
 
     @property
     def active(self) -> list[ActiveShard[S]]:

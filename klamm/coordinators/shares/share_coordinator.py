@@ -7,13 +7,14 @@ partition leaders and group coordinators.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
 from klamm.coordinators.runtime.shard import ShardSettings
 from klamm.coordinators.shares import SHARE_STATE_TOPIC
+from klamm.coordinators.shares.share_settings import ShareSettings
 from klamm.coordinators.shares.share_shard import ShareReadResult, ShareShard, ShareStateSummary
 from klamm.coordinators.shares.share_state import SHARE_RECORD_TYPES, DeliveryProgress, SharePartitionKey
 from klamm.coordinators.shares.state_batches import StateBatch
@@ -27,7 +28,6 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
     from klamm.coordinators.runtime.coordinator_record import Entry
-    from klamm.coordinators.shares.share_settings import ShareSettings
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.runtime import Runtime
 
@@ -44,6 +44,15 @@ class ShareStateError(NamedTuple):
 Outcome: TypeAlias = R | ShareStateError
 
 log = logging.getLogger(__name__)
+
+QUIET_RECORDS: Final = 500
+"""The new records, in all shards together, after which quiet logs are shortened. Loading them takes about 20 ms."""
+BUSY_RECORDS: Final = 20_000
+"""The same threshold for busy logs. It is higher, because shortening a log syncs it."""
+_QUIET_GROWTH_RECORDS: Final = 100
+"""The most records that quiet logs get between two calls of `shorten_logs`."""
+_RECORDS_PER_SNAPSHOT: Final = 4
+"""A shard needs this many new records for each snapshot that it would write, so that the total work stays linear."""
 
 _DONE: Final = Decision[None, "Entry"](None)
 
@@ -76,6 +85,9 @@ class ShareCoordinator:
         )
         self._led: dict[int, CoordinatorPartition] = {}
         self._timer: Timer | None = None
+        self._shortened_at: dict[int, int] = {}
+        """The end offset of each log when it was last shortened. A failed attempt counts too."""
+        self._checked_records = 0
 
     def on_leadership(self, index: int, partition: CoordinatorPartition) -> None:
         """Start loading a `__share_group_state` partition that this broker now leads.
@@ -93,6 +105,7 @@ class ShareCoordinator:
         Requests for its share partitions then fail with NOT_COORDINATOR.
         """
         self._led.pop(index, None)
+        self._shortened_at.pop(index, None)
         self.runtime.on_resigned(index)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -147,13 +160,48 @@ class ShareCoordinator:
 
     # Background work
 
+    def shorten_logs(self) -> Iterator[None]:
+        """Replace a long history by new snapshots, so that the next load is quick. Call this periodically.
+
+        Kafka does that only every five minutes, so a load can take as long as five minutes of acknowledgements.
+        """
+        if self._settings.prune_interval_ms > ShareSettings().prune_interval_ms:
+            return  # the user wants to keep the history for longer
+        shards = self.runtime.shards_by_index
+        new_records = {index: self._new_records(index, shard) for index, shard in shards.items()}
+        total = sum(new_records.values())
+        is_quiet = total - self._checked_records <= _QUIET_GROWTH_RECORDS
+        self._checked_records = total
+        if total < (QUIET_RECORDS if is_quiet else BUSY_RECORDS):
+            return
+        for index, shard in shards.items():
+            if new_records[index] > _RECORDS_PER_SNAPSHOT * shard.share_partition_count:
+                yield from self._shorten(index, shard)
+                self._checked_records -= new_records[index]
+                yield
+
+    def _new_records(self, index: int, shard: ShareShard) -> int:
+        start_offset = max(self._led[index].log_start_offset, self._shortened_at.get(index, 0))
+        return max(shard.next_offset - start_offset, 0)
+
+    def _shorten(self, index: int, shard: ShareShard) -> Iterator[None]:
+        """Write the snapshots, and delete the records before them. The shard may be unloaded at any step."""
+        if self.runtime.shards_by_index.get(index) is shard:
+            yield from self.runtime.write_at(index, shard.snapshots())
+        if self.runtime.shards_by_index.get(index) is shard:
+            self._shortened_at[index] = shard.next_offset
+            self._prune_at(index)
+
+    def _prune_at(self, index: int) -> None:
+        self.runtime.execute_at(index, partial(_prune, partition=self._led[index]), lambda _: None)
+
     def _prune(self) -> None:
         """In each `__share_group_state` partition that this broker leads, delete the records before the oldest snapshot
         that is still needed.
         """
         for index, partition in self._led.items():
             if not partition.is_empty:
-                self.runtime.execute_at(index, partial(_prune, partition=partition), lambda _: None)
+                self._prune_at(index)
         self._timer = self._kafka_clock.call_later(self._settings.prune_interval_ms, self._prune)
 
 
@@ -164,9 +212,10 @@ def _prune(shard: ShareShard, partition: CoordinatorPartition) -> Decision[None,
 
     def committed(code: int) -> None:
         """Delete the records below `offset`, now that the snapshots that supersede them are committed."""
-        try:
-            partition.delete_records(offset)
-        except KafkaError as error:
-            log.warning("cannot delete obsolete records of %s: %s", SHARE_STATE_TOPIC, error)
+        partition.delete_records(offset, _warn_of_kept_records)
 
     return Decision(None, settled=committed)
+
+
+def _warn_of_kept_records(error: Exception) -> None:
+    log.warning("cannot delete obsolete records of %s: %s", SHARE_STATE_TOPIC, error)

@@ -107,8 +107,23 @@ class ShareShard:
             else:
                 yield None
 
+    def snapshots(self) -> Iterator[CoordinatorRecord | None]:
+        """Yield a new snapshot of each share partition, which makes all earlier records obsolete."""
+        for key in list(self._states):
+            state = self._states.get(key)
+            yield None if state is None else self._snapshot(key, state, state.progress, state.batches)
+
     def unloaded(self, code: int) -> None:
         pass
+
+    @property
+    def next_offset(self) -> int:
+        """The offset after the last applied record, or 0 if there is none."""
+        return self._next_offset
+
+    @property
+    def share_partition_count(self) -> int:
+        return len(self._states)
 
     @property
     def first_needed_offset(self) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from klamm.kproto.errors import KafkaError
 from klamm.kproto.schema import RecordBytes
 from klamm.log.partition import validation
 
@@ -59,6 +60,25 @@ class LocalCoordinatorPartition:
         """Call `callback(high_watermark)` whenever the high watermark advances."""
         self._partition.on_high_watermark(callback)
 
-    def delete_records(self, offset: int) -> None:
-        """Delete the records below `offset`. Raises KafkaError."""
-        self._partition.delete_records(offset)
+    def delete_records(self, offset: int, failed: Callable[[Exception], None]) -> None:
+        """Start deleting the records below `offset`, which later ones have replaced. Call `failed` on an error.
+
+        The later records are synced first, or a power cut could leave neither. The new log start offset is stored at
+        once, so that a startup after a kill does not load the deleted records.
+        """
+        partition = self._partition
+
+        def synced(error: Exception | None) -> None:
+            if partition.has_resigned:
+                return
+            if error is not None:
+                failed(error)
+                return
+            try:
+                partition.delete_records(offset)
+            except KafkaError as refusal:
+                failed(refusal)
+                return
+            partition.log.sync_log_start()
+
+        partition.log.flush().then(synced)

@@ -406,6 +406,11 @@ class Partition(Replica):
 
     # -- deleting records --
 
+    @property
+    def has_resigned(self) -> bool:
+        """Whether this broker has lost the leadership that this object stands for."""
+        return self._resigned_code != errors.NONE
+
     def delete_records(self, offset: int, *, ignores_policy: bool = False) -> int:
         """Delete the records below `offset`, and return the new log start offset. Raises KafkaError.
 

@@ -10,6 +10,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
+from klamm.coordinators.shares import SHARE_STATE_TOPIC
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
@@ -308,7 +309,12 @@ class ReplicaFetcher:
         if fetched.appended(data):
             self._changed[fetched.key] = fetched
         plog = fetched.partition.log
-        if plog.synced_start_offset < plog.log_start_offset:
+        if plog.synced_start_offset >= plog.log_start_offset:
+            return
+        if plog.topic == SHARE_STATE_TOPIC and plog.synced_offset < plog.log_end_offset:
+            # Later records have replaced the deleted ones. If they were not synced, a power cut could leave neither.
+            self._wait_for(plog.flush(), fetched, data)
+        else:
             self._wait_for(plog.sync_log_start(), fetched, data)
 
     def _apply_error(self, fetched: FetchedPartition, code: int) -> None:

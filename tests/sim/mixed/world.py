@@ -119,6 +119,9 @@ class MixedWorld(World):
             if (size := self.choices.early_work_bytes) is not None:
                 for name in _SIZE_THRESHOLDS:
                     stack.enter_context(mock.patch(name, size))
+                stack.enter_context(
+                    mock.patch("klamm.coordinators.shares.share_coordinator.QUIET_RECORDS", size // 100)
+                )
             super().run()
 
     def _check(self):
