@@ -163,6 +163,8 @@ def producer_states(live, replayed, *, may_have_expired):
         after = replayed.producers.producers.get(producer_id)
         if before is not None and after is not None:
             after = _with_deleted_parts(after, before, start_offset)
+            if may_have_expired:
+                after = _without_expired_parts(after, before)
         elif start_offset > 0 and (before or after).last_offset < start_offset:
             continue  # its records are deleted, so it survives only if their segment or a later snapshot does
         elif before is None and may_have_expired:
@@ -179,6 +181,13 @@ def _with_deleted_parts(replayed, live, start_offset):
     if start_offset > 0 and replayed.coordinator_epoch == -1:
         replayed = replayed._replace(coordinator_epoch=live.coordinator_epoch)
     return replayed
+
+
+def _without_expired_parts(replayed, live):
+    """Remove from a replayed producer what the live one has forgotten when it expired, before it wrote again."""
+    if live.coordinator_epoch == -1:
+        replayed = replayed._replace(coordinator_epoch=-1)
+    return replayed._replace(rows=replayed.rows[max(len(replayed.rows) - len(live.rows), 0) :])
 
 
 def _producer(entry, start_offset):

@@ -39,6 +39,8 @@ class Model:
         """The offsets whose request had that id. The others may have reached a later topic of the same name."""
         self.accepted = {}
         """The ticks of the ShareFetch request and of the acknowledgement, by partition and offset."""
+        self.released = {}
+        """The same ticks for each acknowledgement that has released a record."""
         self.tokens = []
         self.time_ms = 0
         self.advanced_ms = 0

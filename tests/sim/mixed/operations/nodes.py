@@ -60,9 +60,17 @@ def dynamic_voters(world):
 
 @operation("AddRaftVoter", "RemoveRaftVoter", on=dynamic_voters)
 async def change_voter(worker, node_id):
+    """Remove a voter, add one, or do both. An addition can succeed only after a removal."""
+    if worker.chance(0.5):
+        await _change_voter(worker, node_id, is_removal=True)
+        await worker.client.rest(500)
+    if worker.chance(0.8):
+        await _change_voter(worker, node_id, is_removal=False)
+
+
+async def _change_voter(worker, node_id, *, is_removal):
     machine = worker.world.cluster.machines[node_id]
     voter = {"cluster_id": CLUSTER_ID, "voter_id": node_id, "voter_directory_id": machine.directory_id}
-    is_removal = worker.chance(0.3)
     if is_removal:
         message = request("RemoveRaftVoter", **voter)
     else:

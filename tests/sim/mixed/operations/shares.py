@@ -3,6 +3,7 @@
 from klamm.kproto.records import batches, iter_records
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.image import GROUP_RESOURCE
+from tests.sim.checks.history import Violation
 from tests.sim.clients.client import RetriableFailure
 from tests.sim.mixed.operations.offsets import GROUP_ERRORS
 from tests.sim.mixed.operations.records import check_record, new_records, send
@@ -13,6 +14,7 @@ from tests.sim.mixed.worker import OFFSETS, SHARE_STATE, request
 READING, PARKED = "shares", "parked"
 """Nobody consumes with the second group, so only requests change its offsets."""
 _ACCEPT, _RELEASE, _REJECT = 1, 2, 3
+_DELIVERY_LIMIT = 5
 _UNINITIALIZED = ["UNKNOWN_SERVER_ERROR"]
 """Kafka's error for a partition whose share state is deleted or not initialized yet."""
 
@@ -83,6 +85,8 @@ async def _acquire(worker, partition, member, began):
     rows = [row for topic in response.responses for row in topic.partitions]
     acquired = [range(each.first_offset, each.last_offset + 1) for row in rows for each in row.acquired_records]
     worker.note("acquires", partition, acquired)
+    for each in (each for row in rows for each in row.acquired_records):
+        _check_delivery_count(worker, partition, each, began)
     data = [batch for row in rows for batch in batches(memoryview(row.records or b"")) if not batch.is_control]
     for record in (record for batch in data for record in iter_records(batch)):
         if not any(record.offset in each for each in acquired):
@@ -97,6 +101,22 @@ async def _acquire(worker, partition, member, began):
     return acquired
 
 
+def _check_delivery_count(worker, partition, acquired, began):
+    """Check that the count includes each acknowledged release. Other deliveries may be lost in a failover."""
+    model = worker.model
+    count = acquired.delivery_count
+    for offset in range(acquired.first_offset, acquired.last_offset + 1):
+        releases = [
+            (fetched, released)
+            for fetched, released in model.released.get((partition, offset), ())
+            if released < began and not model.may_have_changed(_offset_key(READING, partition), since=fetched)
+        ]
+        if not len(releases) < count <= _DELIVERY_LIMIT:
+            model.partition(partition).fail(
+                f"offset {offset} has delivery count {count} after {len(releases)} releases"
+            )
+
+
 async def _acknowledge(worker, partition, member, acquired, began):
     kind = worker.draw.choice((_ACCEPT, _ACCEPT, _ACCEPT, _RELEASE, _REJECT))
     rows = [{"first_offset": each[0], "last_offset": each[-1], "acknowledge_types": [kind]} for each in acquired]
@@ -108,9 +128,12 @@ async def _acknowledge(worker, partition, member, acquired, began):
         refusals.append("INVALID_REQUEST")  # as in Kafka, a leader forgets all acquisitions once it notices new offsets
     await worker.ask_leader(partition, message, refusals=refusals, transient=_UNINITIALIZED)
     worker.note("acknowledges", partition, acquired, "with type", kind)
-    if kind != _RELEASE:
-        ticks = began, worker.model.tick()
-        worker.model.accepted.update({(partition, offset): ticks for each in acquired for offset in each})
+    ticks = began, worker.model.tick()
+    for key in ((partition, offset) for each in acquired for offset in each):
+        if kind == _RELEASE:
+            worker.model.released.setdefault(key, []).append(ticks)
+        else:
+            worker.model.accepted[key] = ticks
 
 
 @operation("AlterShareGroupOffsets", on=partitions)
@@ -144,10 +167,15 @@ def shared_partitions(world):
 async def describe_share_offset(worker, partition):
     world = worker.world
     began = worker.model.tick()
+    known_end = worker.model.partition(partition).end
     is_current = all(world.is_current(machine.node_id) for machine in world.cluster.brokers if machine.is_running)
     topics = [{"topic_name": partition.topic, "partitions": [partition.index]}]
     message = request("DescribeShareGroupOffsets", groups=[{"group_id": PARKED, "topics": topics}])
     response = await worker.ask_coordinator(OFFSETS, PARKED, message, is_read=True)
-    offset = response.groups[0].topics[0].partitions[0].start_offset
+    row = response.groups[0].topics[0].partitions[0]
+    offset = row.start_offset
     if is_current and world.state(partition) is not None and not world.was_recreated(partition.topic):
         worker.model.check(_offset_key(PARKED, partition), None if offset < 0 else offset, began)
+        # Nobody consumes with this group, so its lag includes every acknowledged record from its offset on.
+        if offset >= 0 and 0 <= row.lag < known_end - offset:
+            raise Violation(f"the lag of {partition} is {row.lag}, but it has offsets {offset} to {known_end - 1}")
