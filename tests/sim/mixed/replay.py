@@ -16,7 +16,7 @@ from klamm.log.disk.log_dir import LogDir
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.disk.unsynced import FileNode
 from klamm.log.partition.recovery import open_log
-from klamm.metadata.image.snapshot_records import image_records
+from klamm.metadata.image import snapshot_records
 from klamm.metadata.log_replay import LogReplay, log_batches
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.snapshot_file import decode_snapshot, encode_snapshot, file_name, find_snapshots
@@ -99,7 +99,7 @@ class ReplayChecker:
             data = log.log_dir.disk.read(f"{log.directory}/{file_name(stored[-1])}")
             replayed = _replayed_image(_from_snapshot(stored[-1], data), log, image.offset)
             self._compare("a stored metadata snapshot", machine.name, live, replayed)
-        data = encode_snapshot(image_records(image), image.metadata_version, timestamp_ms=0)
+        data = encode_snapshot(snapshot_records.image_records(image), image.metadata_version, timestamp_ms=0)
         replay = _from_snapshot(OffsetAndEpoch(image.offset + 1, image.epoch), data)
         self._compare("a new metadata snapshot", machine.name, live, plain(replay.build()))
 
