@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TypeVar
 
-from klamm.metadata.controller.hash_order import in_hash_order
+from klamm.metadata.hash_order import in_hash_order
 from klamm.registry.records import RegistryRecord, checked_metadata, scope_of, stored_schema
 from klamm.registry.reserved_ids import ReservedIds
 from klamm.registry.stored_schema import KINDS, Json, Reference, SchemaContent, StoredSchema, subject_of

@@ -11,7 +11,7 @@ from klamm.cli.kafka_tools.options import ToolError
 from klamm.client.blocking import Client
 from klamm.client.quotas import CLIENT_ID, CLIENT_QUOTAS, IP, IP_QUOTAS, USER, Entity, alter_quotas, list_quotas
 from klamm.client.users import ITERATIONS_MAX, ITERATIONS_MIN, MECHANISMS, delete_password, list_users, set_password
-from klamm.metadata.controller.hash_order import in_hash_order
+from klamm.metadata.hash_order import in_hash_order
 from klamm.server.config.values import render
 
 _TYPES: Final = {"users": USER, "clients": CLIENT_ID, "ips": IP}

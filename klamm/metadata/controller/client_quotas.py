@@ -17,7 +17,7 @@ from klamm.kproto.formats.metadata_records import ClientQuotaRecord
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
-from klamm.metadata.controller.hash_order import in_hash_order
+from klamm.metadata.hash_order import in_hash_order
 from klamm.metadata.image.client_quotas import CLIENT_ID, ENTITY_TYPES, IP, USER
 from klamm.metadata.image.image import MetadataImage
 from klamm.runtime.steps import Work

@@ -16,9 +16,9 @@ from klamm.kproto.messages.update_features import UpdateFeaturesRequest, UpdateF
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata import features
-from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.metadata.controller.leadership import MIN_INSYNC_REPLICAS
 from klamm.metadata.features import ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, VersionRange
+from klamm.metadata.hash_order import in_hash_order
 from klamm.metadata.image.image import BROKER_RESOURCE, MetadataImage
 from klamm.runtime.steps import Work, in_parts
 from klamm.tuples import NamedTuple

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, Final
 
-from klamm.metadata.controller.hash_order import in_hash_order
+from klamm.metadata.hash_order import in_hash_order
 from klamm.schemas.json_schema.keywords import LIMITS, Change, limit_change
 from klamm.schemas.json_schema.matching import matches_all
 from klamm.schemas.json_schema.node import Node

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from klamm.metadata.controller.hash_order import in_hash_order
+from klamm.metadata.hash_order import in_hash_order
 from klamm.schemas.parsed import CHANGES_MAX
 from klamm.schemas.protobuf.names import ResolvedType, TypeResolver, joined
 from klamm.schemas.protobuf.tree import Enum, Field, Message

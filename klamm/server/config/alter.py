@@ -12,7 +12,7 @@ from typing import Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.controller.config_changes import parse_node_id
-from klamm.metadata.controller.hash_order import in_hash_order
+from klamm.metadata.hash_order import in_hash_order
 from klamm.server.config.definitions import (
     BROKER,
     BROKER_QUOTA,

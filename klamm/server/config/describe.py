@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from functools import cache
 from typing import Final
 
-from klamm.metadata.controller.hash_order import in_hash_order
+from klamm.metadata.hash_order import in_hash_order
 from klamm.server.config.definitions import (
     BROKER,
     CLIENT_METRICS,

@@ -13,7 +13,7 @@ from typing import Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.log_config import is_true
-from klamm.metadata.controller.hash_order import in_hash_order
+from klamm.metadata.hash_order import in_hash_order
 from klamm.server.config.definitions import CLIENT_METRICS, GROUP, TOPIC, definitions
 from klamm.server.config.keys import Value
 from klamm.server.config.layers import Layers, group_bounds, resource_values

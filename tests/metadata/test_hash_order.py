@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from klamm.metadata.controller.hash_order import in_hash_order, string_hash
+from klamm.metadata.hash_order import in_hash_order, string_hash
 
 
 @pytest.mark.parametrize(
