@@ -6,8 +6,10 @@ records are written.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Callable, Collection, Iterable
+from typing import Final, TypeVar
+
+K = TypeVar("K")
 
 DEFAULT_CAPACITY: Final = 16
 """The capacity of a Java HashMap that is created without an explicit initial capacity."""
@@ -32,14 +34,18 @@ def in_hash_order(names: Iterable[str], capacity: int = DEFAULT_CAPACITY) -> lis
     distinct = list(dict.fromkeys(names))
     if sum(map(len, distinct)) > _CHARACTERS_MAX:
         return distinct
+    return in_bucket_order(distinct, string_hash, capacity)
+
+
+def in_bucket_order(keys: Collection[K], hash_of: Callable[[K], int], capacity: int) -> list[K]:
+    """Order distinct keys like a Java HashMap whose initial capacity is `capacity`. `hash_of` is unsigned."""
     buckets = 1
     while buckets < capacity:
         buckets *= 2
-    while len(distinct) > buckets * 3 // 4:
+    while len(keys) > buckets * 3 // 4:
         buckets *= 2
-    return sorted(distinct, key=lambda name: _bucket(name, buckets))
+    return sorted(keys, key=lambda key: _bucket(hash_of(key), buckets))
 
 
-def _bucket(name: str, buckets: int) -> int:
-    code = string_hash(name)
+def _bucket(code: int, buckets: int) -> int:
     return (code ^ code >> 16) & (buckets - 1)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.metadata.hash_order import in_hash_order
 from klamm.metadata.image.image import IP_ENTITY, QuotaEntity
 
 if TYPE_CHECKING:
@@ -30,7 +31,10 @@ Filter = Mapping[str, tuple[int, str | None]]
 def describe(
     quotas: Mapping[QuotaEntity, Mapping[str, float]], request: DescribeClientQuotasRequest
 ) -> DescribeClientQuotasResponse:
-    """Return the matching entities with all their quotas. Raises KafkaError for an invalid filter."""
+    """Return the matching entities with all their quotas, in Kafka's order.
+
+    Raises KafkaError for an invalid filter.
+    """
     from klamm.kproto.messages.describe_client_quotas import DescribeClientQuotasResponse
 
     conditions = _filter(request.components)
@@ -41,7 +45,7 @@ def describe(
         error_message="",
         entries=[
             row(
-                entity=[row.EntityData(entity_type=kind, entity_name=name) for kind, name in entity],
+                entity=[row.EntityData(entity_type=kind, entity_name=name) for kind, name in _ordered_parts(entity)],
                 values=[row.ValueData(key=key, value=value) for key, value in quotas[entity].items()],
             )
             for entity in _matching(quotas, conditions, request.strict)
@@ -73,18 +77,33 @@ def _filter(components: Sequence[DescribeClientQuotasRequest.ComponentData]) -> 
     return conditions
 
 
-def _matching(
-    quotas: Mapping[QuotaEntity, Mapping[str, float]], conditions: Filter, is_strict: bool
-) -> Iterator[QuotaEntity]:
-    for entity in quotas:
-        names = dict(entity)
-        if is_strict and len(names) != len(conditions):
-            continue
-        if all(
-            kind in names and (match_type == MATCH_ANY or names[kind] == match)
-            for kind, (match_type, match) in conditions.items()
-        ):
+def _matching(entities: Collection[QuotaEntity], conditions: Filter, is_strict: bool) -> Iterator[QuotaEntity]:
+    for entity in _candidates(entities, conditions):
+        has_other_types = len(entity) != len(conditions)
+        if not (is_strict and has_other_types) and all(_matches(entity, kind, conditions) for kind in conditions):
             yield entity
+
+
+def _candidates(entities: Collection[QuotaEntity], conditions: Filter) -> Collection[QuotaEntity]:
+    """Return the entities that match the first condition, in the order of Kafka's copy of its index for them."""
+    from klamm.metadata.image.quota_order import entity_order
+
+    if not conditions:
+        return entities
+    with_names = [kind for kind, (match_type, _) in conditions.items() if match_type != MATCH_ANY]
+    first = in_hash_order(with_names or conditions)[0]
+    index = entity_order([entity for entity in entities if _matches(entity, first, conditions)])
+    return entity_order(index, capacity=len(index) * 4 // 3 + 1)  # as Java 17 sizes the copy of a HashMap
+
+
+def _matches(entity: QuotaEntity, kind: str, conditions: Filter) -> bool:
+    names, (match_type, match) = dict(entity), conditions[kind]
+    return kind in names and (match_type == MATCH_ANY or names[kind] == match)
+
+
+def _ordered_parts(entity: QuotaEntity) -> list[tuple[str, str | None]]:
+    names = dict(entity)
+    return [(kind, names[kind]) for kind in in_hash_order(names)]
 
 
 def _invalid(message: str) -> KafkaError:

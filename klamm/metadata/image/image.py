@@ -140,11 +140,18 @@ class MetadataDelta:
             image.topics if self.topics is None else self.topics.build(),
             image.configs if self.configs is None else _merged(image.configs, self.configs),
             image.next_producer_id if self.next_producer_id is None else self.next_producer_id,
-            image.client_quotas if self.client_quotas is None else _merged(image.client_quotas, self.client_quotas),
+            self._quotas_after(),
             self._tables.get("scram_credentials", image.scram_credentials),
             self._tables.get("acls", image.acls),
             self._tables.get("delegation_tokens", image.delegation_tokens),
         )
+
+    def _quotas_after(self) -> Mapping[QuotaEntity, Mapping[str, float]]:
+        if self.client_quotas is None:
+            return self.image.client_quotas
+        from klamm.metadata.image.quota_order import changed_quotas
+
+        return changed_quotas(self.image.client_quotas, self.client_quotas)
 
     # One method for each type of record.
 

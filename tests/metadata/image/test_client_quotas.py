@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 import pytest
 
 from klamm.kproto import errors
@@ -46,7 +48,7 @@ def test_filters(components: tuple[tuple[str, int, str | None], ...], loose: str
         response = describe(QUOTAS, request(*components, strict=is_strict))
         assert response.error_code == errors.NONE and response.entries is not None
         found = [tuple((e.entity_type, e.entity_name) for e in entry.entity) for entry in response.entries]
-        assert found == [ENTITIES[name] for name in expected.split()]
+        assert Counter(found) == Counter(ENTITIES[name] for name in expected.split())
         for entry, entity in zip(response.entries, found, strict=True):
             assert {v.key: v.value for v in entry.values} == QUOTAS[entity]
 
