@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import logging
+from collections.abc import Callable, Mapping
 from typing import Any, Final, Protocol
 
 from klamm.http.message import Request, Response
@@ -23,6 +24,8 @@ from klamm.registry.errors import (
 from klamm.registry.operations import OPERATIONS, PARSING, READING_ALL, READING_BODIES, Operations, RawText, Result
 from klamm.runtime.reply import Reply
 from klamm.schemas.json_text import compact_json
+
+log = logging.getLogger(__name__)
 
 V1: Final = "application/vnd.schemaregistry.v1+json"
 _TYPES: Final = (V1, "application/vnd.schemaregistry+json", "application/json")
@@ -103,10 +106,29 @@ class RegistryApi:
             return error_response(
                 415, f"the body of a request must be {', '.join(_TYPES)}, not {body_type}", content_type
             )
-        operation, names, parameters = route.handler, route.names, request.parameters()
+        return self._execute(request, route.handler, route.names, context, content_type)
+
+    def _execute(
+        self,
+        request: Request,
+        operation: Callable[[Operations, RegistryCall], Result],
+        names: Mapping[str, str],
+        context: str,
+        content_type: str,
+    ) -> Response | Reply[Response]:
+        parameters = request.parameters()
+        warnings: set[str] = set()  # a store may run the command several times
 
         def command(operations: Operations, now_ms: int) -> Result:
-            return operation(operations, RegistryCall(names, parameters, request.body, context, now_ms))
+            call = RegistryCall(names, parameters, request.body, context, now_ms)
+            decision = operation(operations, call)
+            warnings.update(call.warnings)
+            return decision
+
+        def succeeded(outcome: Any) -> Response:
+            for warning in sorted(warnings):
+                log.warning("%s %s: %s", request.method, request.path, warning)
+            return _response(outcome, content_type)
 
         body_bytes, reads_all = len(request.body), operation in READING_ALL
         parses = operation in PARSING or bool(parameters.get("format"))
@@ -115,14 +137,14 @@ class RegistryApi:
         except _EXPECTED as error:
             return _failed(error, content_type)
         if not isinstance(result, Reply):
-            return _response(result, content_type)
+            return succeeded(result)
         pending: Reply[Response] = Reply()
 
         def resolved(outcome: Any) -> None:
             if isinstance(outcome, _EXPECTED):
                 pending.resolve(_failed(outcome, content_type))
             else:
-                pending.resolve(outcome if isinstance(outcome, Exception) else _response(outcome, content_type))
+                pending.resolve(outcome if isinstance(outcome, Exception) else succeeded(outcome))
 
         result.then(resolved)
         return pending

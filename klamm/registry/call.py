@@ -16,16 +16,17 @@ class RegistryCall:
     """One request to the Schema Registry.
 
     `context` is the registry context that the path prefix `/contexts/.NAME` names, or the default context if the path
-    has no such prefix.
+    has no such prefix. `warnings` is where an operation notes what it has discarded.
     """
 
-    __slots__ = ("_body", "_parameters", "context", "now_ms", "path")
+    __slots__ = ("_body", "_parameters", "context", "now_ms", "path", "warnings")
 
     def __init__(
         self, path: Mapping[str, str], parameters: Mapping[str, str], body: bytes, context: str, now_ms: int
     ) -> None:
         self.path, self._parameters, self._body = path, parameters, body
         self.context, self.now_ms = context, now_ms
+        self.warnings: list[str] = []
 
     def body(self) -> Json:
         """Parse the body as a JSON object. Raises RegistryError if it is invalid."""

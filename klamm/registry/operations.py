@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
 from klamm.log.state_machine import Decision
-from klamm.registry import associations, deletion, queries, scopes
+from klamm.registry import associations, deletion, discarded_fields, queries, scopes
 from klamm.registry.avro_tags import with_tags
 from klamm.registry.call import RegistryCall
 from klamm.registry.errors import INVALID_SCHEMA, RegistryError, invalid_schema, schema_not_found, version_not_found
@@ -81,7 +81,9 @@ class Operations:
         return Decision(call.page([*queries.referencing_ids(self._state, subject, version, deleted=deleted)]))
 
     def register(self, call: RegistryCall) -> Result:
-        draft, subject = read_draft(call.body()), self._subject(call)
+        body = call.body()
+        call.warnings += discarded_fields.warnings(body, discarded_fields.IN_REGISTRATION)
+        draft, subject = read_draft(body), self._subject(call)
         decision = self._registration.register(subject, draft, call.now_ms, is_normal=call.flag("normalize"))
         if draft.content.kind == "PROTOBUF" and is_descriptor(draft.content.text):
             # Clients that send a serialized descriptor cache the response's schema, and expect it to be a descriptor
@@ -99,7 +101,9 @@ class Operations:
         stored = queries.schema_version(
             self._state, self._subject(call), queries.version_number(call.path["version"]), deleted=False
         )
-        draft = with_tags(stored, self._state.latest(stored.subject), call.body())
+        body = call.body()
+        call.warnings += discarded_fields.warnings(body, discarded_fields.IN_TAG_CHANGE)
+        draft = with_tags(stored, self._state.latest(stored.subject), body)
         return self._registration.register(stored.subject, draft, call.now_ms)
 
     def delete_subject(self, call: RegistryCall) -> Result:
@@ -214,7 +218,9 @@ class Operations:
         return Decision(scopes.get_config(self._state, call.scope, or_default=call.flag("defaultToGlobal")))
 
     def update_config(self, call: RegistryCall) -> Result:
-        return scopes.update_config(self._state, call.scope, read_config(call.body()), call.now_ms)
+        body = call.body()
+        call.warnings += discarded_fields.warnings(body, discarded_fields.IN_CONFIG)
+        return scopes.update_config(self._state, call.scope, read_config(body), call.now_ms)
 
     def delete_config(self, call: RegistryCall) -> Result:
         return scopes.delete_config(self._state, call.scope, call.now_ms)
@@ -243,7 +249,11 @@ class Operations:
         return Decision(call.page([*associations.find(self._state, self._association(call))]))
 
     def associate(self, call: RegistryCall) -> Result:
-        return associations.associate(self._state, call.body(), call.now_ms)
+        body = call.body()
+        decision = associations.associate(self._state, body, call.now_ms)
+        for row in body["associations"]:
+            call.warnings += discarded_fields.warnings(row, discarded_fields.IN_ASSOCIATION)
+        return decision
 
     def dissociate(self, call: RegistryCall) -> Result:
         return associations.dissociate(self._state, self._association(call), call.now_ms)
