@@ -11,6 +11,7 @@ from compat.clients.uses import PASSED
 from compat.kit.differential.step import ON_CONTROLLER
 from compat.kit.findings.causes import TOPIC_SETUP, WORDING
 from compat.kit.findings.grades import rank
+from compat.kit.findings.ordinary import LATER_CONNECTIONS
 from compat.kit.library_runs import AFTER_LIBRARIES, SUITE_SUFFIX
 from compat.kit.report import CaseRow, CauseInCase, Change, Changes, Options, Report, response_count
 from compat.kit.workload.results import ALL_CHECKS, CLEANUP, NOT_TESTED, SETUP
@@ -213,7 +214,7 @@ def _was_out_of_sight(
     """
     before = before or {"grade": "", "responses": 0, "steps": [], "versions": []}
     added = {(api, version) for api, version, _ in now["versions"]} - {(row[0], row[1]) for row in before["versions"]}
-    is_always_sent = old["case"] == "everyday.later_connection"  # in ApiVersions v5, advertised or not
+    is_always_sent = old["case"] in LATER_CONNECTIONS
     if added and not is_always_sent and all(_is_newly_advertised(api, version, advertised) for api, version in added):
         return True
     if "compared_steps" not in old:

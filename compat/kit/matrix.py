@@ -19,7 +19,7 @@ from compat.kit.findings.client_use import TOLERATED_BY_ALL
 from compat.kit.findings.grades import Grade
 from compat.kit.findings.judge import Finding, Verdict
 from compat.kit.findings.mismatches import Kind
-from compat.kit.findings.ordinary import SETUP, is_occasional, is_ordinary, is_sent_by_default
+from compat.kit.findings.ordinary import LATER_CONNECTIONS, SETUP, is_occasional, is_ordinary, is_sent_by_default
 from compat.kit.report import Cell, ClientRow, FeatureRow, LibraryRun, Report, UseCell, Verdicts
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
@@ -222,7 +222,6 @@ class Matrix:
         """
         client = clients()[name]
         picked = negotiated(client["versions"], advertised)
-        # The cases `api_versions.*` concern a client only if the server has to refuse its first request.
         is_refused = client["versions"]["ApiVersions"][1] > advertised.get("ApiVersions", (0, 0))[1]
         if not is_refused:
             picked["ApiVersions"] = client["versions"]["ApiVersions"][1]
@@ -234,7 +233,7 @@ class Matrix:
             for one in self._findings[feature]
             if one.grade == Grade.SERIOUS
             and one.api in picked.keys() - unused_apis
-            and (is_refused or not one.request[0].startswith("api_versions."))
+            and (is_refused or not _matters_only_after_refusal(one.request[0]))
             and is_sent_by_default(name, *one.request)
             and self._applies(one, picked[one.api])
         ]
@@ -299,6 +298,11 @@ def add_run(cell: UseCell, run: LibraryRun) -> None:
         cell["verdict"] = BROKEN
     elif run["outcome"] == TIMED_OUT and cell["verdict"] == WORKS:
         cell["verdict"] = NOT_TESTED
+
+
+def _matters_only_after_refusal(case: str) -> bool:
+    """Return whether a case concerns a client only if the server has to refuse its first ApiVersions request."""
+    return case.startswith("api_versions.") and case not in LATER_CONNECTIONS
 
 
 def _tolerates(client: Mapping[str, Any], finding: _Seen) -> bool:

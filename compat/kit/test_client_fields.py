@@ -76,7 +76,8 @@ def test_the_listed_steps_and_fields_exist(case):
 
 
 @pytest.mark.parametrize("newest", [3, 5])
-def test_a_server_that_refuses_later_connections_breaks_the_clients_that_name_it(tmp_path, monkeypatch, newest):
+@pytest.mark.parametrize("case", ["everyday.later_connection", "api_versions.expected_broker"])
+def test_a_server_that_refuses_later_connections_breaks_the_clients_that_name_it(tmp_path, monkeypatch, newest, case):
     ask = BoundedWire.ask_api_versions
 
     def close_at_a_cluster_id(wire, request, version):
@@ -87,14 +88,15 @@ def test_a_server_that_refuses_later_connections_breaks_the_clients_that_name_it
     def run():
         path = tmp_path / "report.json"
         servers = ["--bootstrap", cluster.bootstrap_servers, "--against", "recorded"]
-        main(["compat", "run", *servers, "--only", "everyday.later_connection", "--json", str(path)])
+        main(["compat", "run", *servers, "--only", case, "--json", str(path)])
         return json.loads(path.read_text())
 
     with Cluster(config={"klamm.api.versions": f"ApiVersions={newest}"}) as cluster:
         correct = run()
         monkeypatch.setattr(BoundedWire, "ask_api_versions", close_at_a_cluster_id)
         report = run()
-    assert (correct["equal"], correct["causes"]) == (1, [])
+    assert (correct["equal"], correct["causes"]) == (correct["answers"], [])
+    assert correct["answers"] > 0
     broken = {row["client"] for row in report["clients"] if row["uses"]["produce"]["verdict"] == "broken"}
     assert broken == {"java", "franz-go"}
     assert baseline.compared(correct, report)["worse"]

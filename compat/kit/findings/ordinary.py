@@ -19,11 +19,13 @@ SETUP: Final = "while preparing the case"
 """The description of the step that is recorded when one of a case's setup requests fails."""
 
 _ALL: Final = ".*"
+_LATER_CONNECTION: Final = "with the cluster id and node id from Metadata"
 NOTES: Final[Mapping[str, str]] = {
     "everyday.compacted_topic": "(?!a record without a key).*",
     "everyday.produce_and_consume": "(?!a batch that exceeds).*",  # no application sets a limit of 50 bytes
     "api_versions.advertised": _ALL,
     "api_versions.consistent": _ALL,
+    "api_versions.expected_broker": _LATER_CONNECTION,
     "api_versions.too_new": "the newest version that clients send",
     "client_batches.stored_as_kafka_stores_them": r"[^:]*(: read back)?",
     "configs.describe_some": "two keys",
@@ -89,7 +91,11 @@ _OCCASIONAL: Final[Mapping[str, str]] = {
 The format is {test case: regex for the request's label}.
 """
 
+LATER_CONNECTIONS: Final = ("api_versions.expected_broker", "everyday.later_connection")
+"""The cases that send ApiVersions v5 with the cluster id, as clients do, whether or not the server advertises v5."""
+
 FIELDS_OF_STEPS: Final[Mapping[str, Mapping[str, str]]] = {
+    "api_versions.expected_broker": {_LATER_CONNECTION: "ApiVersions.cluster_id"},
     "everyday.later_connection": {_ALL: "ApiVersions.cluster_id"},
     "everyday.known_leader": {
         "the earliest offset.*": "ListOffsets.topics.partitions.current_leader_epoch",

@@ -1,4 +1,4 @@
-"""Cases for ApiVersions: advertised versions and client software names."""
+"""Cases for ApiVersions: advertised versions, client software names, and the broker that a client expects."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from typing import Any
 from compat.harness.access import connect
 from compat.harness.bounded_wire import InvalidResponse
 from compat.kit.differential.cases import case
-from compat.kit.differential.run import Run
-from compat.kit.differential.step import failure_of
+from compat.kit.differential.run import NotServed, Run
+from compat.kit.differential.step import Sent, failure_of
+from compat.kit.guard.client import UnsuitableServer
 from klamm.kproto import errors
 from klamm.kproto.apis import API_VERSIONS, APIS
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
+from klamm.kproto.messages.metadata import MetadataRequest
 
 _NAMES = (("", "1"), ("a", ""), ("a b", "1"), ("-a", "1"), ("a-", "1"), ("a.b-c", "1.2-x"), ("é", "1"),
           ("a" * 300, "1"), ("a", "1_0"))  # fmt: skip
@@ -73,3 +75,48 @@ def software_names(run: Run) -> None:
         for name, number in _NAMES:
             values = {"client_software_name": name, "client_software_version": number}
             run.ask(ApiVersionsRequest, version, f"{name[:9]!r} {number!r}", **values)
+
+
+@case
+def expected_broker(run: Run) -> None:
+    """Name the cluster and the node that the client expects, rightly and wrongly (KIP-1242)."""
+    cluster_id, node_id = open_later_connection(run), run.target.node_id
+    software = {"client_software_name": "compat", "client_software_version": "1.0"}
+    for version in run.versions(ApiVersionsRequest, low=5):
+        for note, expected in (
+            ("another cluster", {"cluster_id": "another", "node_id": node_id}),
+            ("another node", {"cluster_id": cluster_id, "node_id": node_id + 1000}),
+            ("only the cluster id", {"cluster_id": cluster_id}),
+            ("only the node id", {"node_id": node_id}),
+        ):
+            run.ask(ApiVersionsRequest, version, note, **software, **expected)
+
+
+def open_later_connection(run: Run) -> str:
+    """Open a connection with ApiVersions v5 and the ids from Metadata, record the outcome, and return the cluster id.
+
+    A client cannot know that connection's versions yet, so a server without v5 gets this request too.
+    """
+    node_id = run.target.node_id
+    cluster_id: str | None = run.quiet(MetadataRequest, 4, topics=[], allow_auto_topic_creation=False).cluster_id
+    if not cluster_id:
+        raise NotServed("the server has no cluster id")
+    address = run.target.bootstrap
+    if run.server and run.server.brokers:
+        if node_id not in run.server.reachable():
+            raise UnsuitableServer(f"broker {node_id} cannot be reached at its advertised address")
+        address = run.server.address(node_id)
+    request = ApiVersionsRequest(
+        client_software_name="compat", client_software_version="1.0", cluster_id=cluster_id, node_id=node_id
+    )
+    note = "with the cluster id and node id from Metadata"
+    run.note_response(Sent("ApiVersions", 5, request, frozenset()), None)
+    try:
+        with connect(address, run.plan.timeout_s, "compat", run.access) as wire, run.turn("ApiVersions", 5):
+            code = wire.ask_api_versions(request, 5).error_code
+    except (OSError, InvalidResponse) as error:
+        run.record("ApiVersions", 5, note, failure_of(error), getattr(error, "detail", ""))
+    else:
+        falls_back = code == errors.UNSUPPORTED_VERSION
+        run.record("ApiVersions", 5, note, {"errorCode": errors.NONE if falls_back else code})
+    return cluster_id

@@ -10,8 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from compat.harness.access import connect
-from compat.harness.bounded_wire import InvalidResponse
+from compat.kit.differential.cases.api_versions import open_later_connection
 from compat.kit.differential.cases.application import (
     EARLIEST,
     LATEST,
@@ -22,10 +21,6 @@ from compat.kit.differential.cases.application import (
     leader_epoch,
 )
 from compat.kit.differential.run import TIMESTAMP, NotServed, batch, records_for
-from compat.kit.differential.step import Sent, failure_of
-from compat.kit.guard.client import UnsuitableServer
-from klamm.kproto import errors
-from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
@@ -176,33 +171,8 @@ def large_batch(app: App) -> None:
 
 @everyday()
 def later_connection(app: App) -> None:
-    """Once a client has metadata, it opens each connection with the cluster and node that it expects (KIP-1242).
-
-    It cannot know that connection's versions yet, so a server without ApiVersions v5 gets this request too.
-    """
-    run = app.run
-    node_id = run.target.node_id
-    cluster = run.quiet(MetadataRequest, 4, topics=[], allow_auto_topic_creation=False)
-    if not cluster.cluster_id:
-        raise NotServed("the server has no cluster id")
-    address = run.target.bootstrap
-    if run.server and run.server.brokers:
-        if node_id not in run.server.reachable():
-            raise UnsuitableServer(f"broker {node_id} cannot be reached at its advertised address")
-        address = run.server.address(node_id)
-    request = ApiVersionsRequest(
-        client_software_name="compat", client_software_version="1.0", cluster_id=cluster.cluster_id, node_id=node_id
-    )
-    note = "with the cluster id and node id from Metadata"
-    run.note_response(Sent("ApiVersions", 5, request, frozenset()), None)
-    try:
-        with connect(address, run.plan.timeout_s, "compat", run.access) as wire, run.turn("ApiVersions", 5):
-            code = wire.ask_api_versions(request, 5).error_code
-    except (OSError, InvalidResponse) as error:
-        run.record("ApiVersions", 5, note, failure_of(error), getattr(error, "detail", ""))
-        return
-    falls_back = code == errors.UNSUPPORTED_VERSION
-    run.record("ApiVersions", 5, note, {"errorCode": errors.NONE if falls_back else code})
+    """Once a client has metadata, it opens each connection with the cluster and node that it expects (KIP-1242)."""
+    open_later_connection(app.run)
 
 
 @everyday()
