@@ -138,6 +138,7 @@ soak-seeds: $(STAMP)
 	$(BIN)/python -m tests.sim.resets --seeds 1000 --from $(SEED)
 	$(BIN)/python -m tests.sim.nodes --workload steady --seeds 50 --from $(SEED) --busy --snapshots
 	$(BIN)/python -m compat.differential.sequences --count 100 --seed $(SEED)
+	$(BIN)/python -m compat.differential.sequences --count 100 --seed $(SEED) --restarts
 
 soak-mutants: $(STAMP)
 	for subject in transactions shares acls log; do $(BIN)/python -m tests.mutants $$subject || exit; done

@@ -116,7 +116,9 @@ class LogSequence(Sequence):
             for batch in read:
                 producer, offset = batch["producer_id"], batch["offsets"][1] + 1
                 own = [one for one in aborted if one["producer_id"] == producer and one["first_offset"] < offset]
-                found.append({**batch, "is_aborted": bool(own)})
+                # Kafka's recovery forgets an aborted transaction of which compaction has left only the marker.
+                is_uncertain = batch["is_marker"] and self.has_restarted
+                found.append({**batch, "is_aborted": bool(own) and not is_uncertain})
                 if batch["is_marker"]:
                     aborted = [one for one in aborted if one not in own]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from abc import ABC, abstractmethod
 from collections import defaultdict, deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -19,6 +19,19 @@ Then = Callable[[Json], object]
 
 MOVES: Final = 40
 _WAITING_APIS: Final = ("JoinGroup", "SyncGroup")
+
+
+class Restart(NamedTuple):
+    """A restart of both servers, before the move with the number `before_move`."""
+
+    before_move: int
+    is_kill: bool
+
+
+RESTARTS: Final = (Restart(14, is_kill=True), Restart(24, is_kill=False), Restart(33, is_kill=True))
+"""The same for every seed, so that many sequences can share each restart. The last one recovers from a clean stop's
+snapshots and the records that follow them.
+"""
 
 
 class Difference(Exception):
@@ -49,6 +62,7 @@ class Sequence(ABC):
         """The topics of this sequence, with their number of partitions."""
         self.sent: defaultdict[str, deque[_Sent]] = defaultdict(deque)
         """The requests of each client that have no response yet."""
+        self.has_restarted = False
         self._has_changed = False
         self._thread = ThreadPoolExecutor(1)
 
@@ -66,14 +80,24 @@ class Sequence(ABC):
     def end(self) -> None:  # noqa: B027
         """Make any final requests and comparisons, after the last random action."""
 
-    def play(self) -> None:
+    def before_restart(self, restart: Restart) -> None:  # noqa: B027
+        """Finish any work whose outcome would depend on the moment at which a server stops."""
+
+    def after_restart(self) -> None:  # noqa: B027
+        """Make the simulated clients forget what has ended with their connections."""
+
+    def play(self, restarts: tuple[Restart, ...]) -> Generator[Restart, None, None]:
         """Send all of the random requests to both servers, and then clean up.
 
-        Raises Difference if the responses differ, and Undecided if they cannot be compared any further.
+        Yields each of `restarts` when it is due. The caller carries it out before it resumes the sequence. Raises
+        Difference if the responses differ, and Undecided if they cannot be compared any further.
         """
+        restart_before = {restart.before_move: restart for restart in restarts}
         try:
             self.begin()
-            for _ in range(MOVES):
+            for number in range(MOVES):
+                if number in restart_before:
+                    yield from self._restart(restart_before[number])
                 self.move()
                 self.settle()
                 self.inspect()
@@ -81,6 +105,16 @@ class Sequence(ABC):
         finally:
             self.on_both(self._clean)
             self._thread.shutdown()
+
+    def _restart(self, restart: Restart) -> Iterator[Restart]:
+        self._await_metadata()
+        self.before_restart(restart)
+        yield restart
+        self.steps.append(f"both servers restart after {'SIGKILL' if restart.is_kill else 'SIGTERM'}")
+        self.has_restarted = True
+        self.sent.clear()
+        self.after_restart()
+        self.inspect()
 
     def _clean(self, side: Side) -> None:
         side.reset()

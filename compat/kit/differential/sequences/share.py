@@ -10,7 +10,7 @@ from typing import Any, Final
 from compat.harness.waiting import wait_until
 from compat.kit.differential.sequences.epoch_member import EpochMember
 from compat.kit.differential.sequences.logs import LogSequence, contents
-from compat.kit.differential.sequences.sequence import Move, Undecided
+from compat.kit.differential.sequences.sequence import Move, Restart, Undecided
 from compat.kit.differential.sequences.sides import LASTING, Side
 from compat.kit.differential.sequences.transactions import Producer, states
 from klamm.kproto import errors
@@ -156,8 +156,11 @@ class Sharer(EpochMember):
             for side in sequence.sides:
                 side.disconnect(self.name)  # Kafka unloads a group without sessions only after a disconnect
             sequence.await_groups()
-            self.held, self._epochs = {}, Counter()
-            sequence.has_closed_sessions = True
+            self.forget_session()
+
+    def forget_session(self) -> None:
+        self.held, self._epochs = {}, Counter()
+        self.sequence.has_closed_sessions = True
 
 
 class ShareSequence(LogSequence):
@@ -205,6 +208,16 @@ class ShareSequence(LogSequence):
             partial(self.add_partitions, self.topic): 0.7,
         }
         self.pick(moves)()
+
+    def before_restart(self, restart: Restart) -> None:
+        if not restart.is_kill:
+            # A broker that shuts down releases its clients' records, but may stop before it has stored that.
+            self._close_sessions()
+        self.on_both(self.await_states)
+
+    def after_restart(self) -> None:
+        for member in self._members:
+            member.forget_session()
 
     def _write(self, partition: int) -> None:
         if self.chance(0.7):

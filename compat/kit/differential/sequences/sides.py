@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import select
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from compat.harness.targets import KafkaTarget, KlammTarget, ProcessTarget, log4j_settings
+from compat.harness.providers import PlainKlamm, klamm_defaults
+from compat.harness.targets import KafkaTarget, ProcessTarget, log4j_settings
 from compat.harness.waiting import wait_until
 from compat.kit.differential.run import fit
 from klamm.client.wire_client import WireClient
@@ -47,9 +48,18 @@ SETTINGS: Final = {
     "log.index.size.max.bytes": 4096,
     "group.initial.rebalance.delay.ms": 0,
     "group.streams.initial.rebalance.delay.ms": 0,
-    "group.share.record.lock.duration.ms": 60_000,
+    "group.share.record.lock.duration.ms": LONG_MS,
+    "group.share.max.record.lock.duration.ms": LONG_MS,
     **{f"group.{kind}.assignment.interval.ms": 0 for kind in ("consumer", "share", "streams")},
-    **{f"group.{kind}.session.timeout.ms": 60_000 for kind in ("consumer", "share", "streams")},
+    **{f"group.{kind}.session.timeout.ms": LONG_MS for kind in ("consumer", "share", "streams")},
+    **{f"group.{kind}.max.session.timeout.ms": LONG_MS for kind in ("consumer", "share", "streams")},
+}
+_KAFKA_SETTINGS_FOR_RESTARTS: Final = {
+    # A killed broker can register again only after its previous session has expired.
+    "broker.session.timeout.ms": 6000,
+    # See `_Kafka._await_checkpoint`.
+    "log.initial.task.delay.ms": 0,
+    "log.flush.start.offset.checkpoint.interval.ms": 200,
 }
 _KAFKA_SETTINGS: Final = {
     # Make Kafka handle requests in the order of their arrival, and without delay.
@@ -120,11 +130,14 @@ class Side:
     def disconnect(self, client: str) -> None:
         self._connections.pop(client).close()
 
+    def disconnect_all(self) -> None:
+        for client in list(self._connections):
+            self.disconnect(client)
+
     def reset(self) -> None:
         """Close all connections and forget the generated ids, after a sequence has ended."""
-        for connection in self._connections.values():
-            connection.close()
-        self._connections, self._generated, self._names, self._counts = {}, {}, {}, Counter()
+        self.disconnect_all()
+        self._generated, self._names, self._counts = {}, {}, Counter()
 
     # Names
 
@@ -181,11 +194,13 @@ class Side:
         self._create_lasting()
         for key_type, key in enumerate(("g", "t", "g:AAAAAAAAAAAAAAAAAAAAAQ:0")):
             self.call("FindCoordinator", 6, coordinator_keys=[key], key_type=key_type)
+        self.await_coordinators()
+
+    def await_coordinators(self) -> None:
         state = [{"topic_id": next(iter(LASTING)), "partitions": [{"partition": 0, "leader_epoch": 0}]}]
         wait_until(lambda: not self.call("OffsetFetch", 5, group_id="g", topics=None)["error_code"])
-        wait_until(
-            lambda: not self.call("InitProducerId", 1, transactional_id="t", transaction_timeout_ms=1000)["error_code"]
-        )
+        wait_until(lambda: self._gets_producer_id("t"))
+        wait_until(lambda: self._gets_producer_id(None))  # after a restart, "t" has one, but the broker has no new ids
         wait_until(
             lambda: (
                 not self.call("ReadShareGroupStateSummary", 0, group_id="g", topics=state)["results"][0]["partitions"][
@@ -193,6 +208,10 @@ class Side:
                 ]["error_code"]
             )
         )
+
+    def _gets_producer_id(self, transactional_id: str | None) -> bool:
+        response = self.call("InitProducerId", 1, transactional_id=transactional_id, transaction_timeout_ms=1000)
+        return not response["error_code"]
 
     def _create_lasting(self) -> None:
         ids: list[bytes] = []
@@ -246,10 +265,22 @@ class Side:
 class _Kafka(KafkaTarget):
     log4j = log4j_settings("SYSTEM_OUT", "warn")
 
+    def restart(self, kill: bool = False) -> None:
+        if kill:
+            self._await_checkpoint()
+        super().restart(kill)
 
-class _Klamm(KlammTarget):
-    def __init__(self, command: str | None) -> None:
-        super().__init__({name: str(value) for name, value in SETTINGS.items()})
+    def _await_checkpoint(self) -> None:
+        """Wait until the log start offsets are stored, because SIGKILL would otherwise undo recent DeleteRecords."""
+        path = self.data_dir / "log-start-offset-checkpoint"
+        for _ in range(2):  # the first checkpoint may have been under way
+            written_ns = path.stat().st_mtime_ns
+            wait_until(lambda: path.stat().st_mtime_ns != written_ns)  # noqa: B023
+
+
+class _Klamm(PlainKlamm):
+    def __init__(self, settings: Mapping[str, str], command: str | None) -> None:
+        super().__init__({**klamm_defaults(), **settings})
         self._program = command
 
     def _command(self) -> Sequence[str]:
@@ -257,26 +288,58 @@ class _Klamm(KlammTarget):
         return [self._program, *command[command.index("start") :]] if self._program else command
 
 
-@contextmanager
-def started(jobs: int = 1, klamm: str | None = None) -> Iterator[list[tuple[Side, Side]]]:
-    """Start klamm and Kafka, and yield one (klamm, Kafka) pair of `Side` objects for each parallel job.
+class Servers(NamedTuple):
+    """The running klamm and Kafka. Each item of `pairs` has connections to both, and serves one sequence at a time."""
 
-    To test another klamm installation, pass its command as `klamm`.
+    targets: list[ProcessTarget]
+    pairs: list[tuple[Side, Side]]
+
+    def restart(self, *, kill: bool) -> None:
+        """Restart both servers with SIGTERM or SIGKILL, and wait until they have loaded their state."""
+
+        def restart(target: ProcessTarget, sides: Sequence[Side]) -> None:
+            target.restart(kill)
+            # Disconnecting any earlier would let the server release what its clients hold.
+            for side in sides:
+                side.disconnect_all()
+            sides[0].await_coordinators()
+            sides[0].await_metadata()
+
+        with ThreadPoolExecutor(2) as pool:
+            list(pool.map(restart, self.targets, zip(*self.pairs, strict=True)))
+
+
+def _as_strings(settings: Mapping[str, object]) -> dict[str, str]:
+    return {name: str(value) for name, value in settings.items()}
+
+
+@contextmanager
+def started(
+    pair_count: int = 1,
+    klamm: str | None = None,
+    *,
+    has_restarts: bool = False,
+    more_settings: Mapping[str, str] | None = None,
+) -> Iterator[Servers]:
+    """Start klamm and Kafka, with `pair_count` independent pairs of connections.
+
+    To test another klamm installation, pass its command as `klamm`. `Servers.restart` needs `has_restarts`.
     """
-    settings = {name: str(value) for name, value in {**SETTINGS, **_KAFKA_SETTINGS}.items()}
-    targets: list[ProcessTarget] = [_Klamm(klamm), _Kafka(settings, heap="1g")]
+    settings = {**SETTINGS, **(more_settings or {})}
+    for_kafka = {**settings, **_KAFKA_SETTINGS, **(_KAFKA_SETTINGS_FOR_RESTARTS if has_restarts else {})}
+    targets: list[ProcessTarget] = [_Klamm(_as_strings(settings), klamm), _Kafka(_as_strings(for_kafka), heap="1g")]
 
     def start(target: ProcessTarget) -> list[Side]:
         target.start()
         side = Side(target.name, target.bootstrap)
         side.start_coordinators()
         side.reset()
-        return [side.for_job(number) for number in range(jobs)]
+        return [side.for_job(number) for number in range(pair_count)]
 
     try:
         with ThreadPoolExecutor(2) as pool:
             left, right = pool.map(start, targets)
-        yield list(zip(left, right, strict=True))
+        yield Servers(targets, list(zip(left, right, strict=True)))
         for side in (*left, *right):
             side.reset()
     finally:

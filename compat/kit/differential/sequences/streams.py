@@ -82,7 +82,6 @@ class StreamsSequence(GroupSequence):
         if any(thread.instance for thread in self._threads):
             # With warm-up replicas, Kafka revokes a static member's tasks when it rejects a duplicate instance id.
             self.configure_group({"streams.num.warmup.replicas": 0})
-        self._sent_tasks: dict[str, Json] = {}
 
     def _set_standbys(self) -> None:
         self.configure_group({"streams.num.standby.replicas": self.random.randrange(3)})
@@ -102,15 +101,6 @@ class StreamsSequence(GroupSequence):
                 for topic in part["state_changelog_topics"]:
                     del topic["partitions"]  # Kafka reports this count only after any group has written another record
         return response
-
-    def compare(self, step: str, left: Json, right: Json) -> Json:
-        if step.endswith(Thread.api) and isinstance(left, dict) and isinstance(right, dict):
-            if right["active_tasks"] is not None:
-                self._sent_tasks[right["member_id"]] = [right[role] for role in _ROLES]
-            elif [left[role] for role in _ROLES] == self._sent_tasks.get(right["member_id"]):
-                # klamm resends the tasks to a member that reports different ones (docs/reference/differences.md).
-                left = {**left, **dict.fromkeys(_ROLES)}
-        return super().compare(step, left, right)
 
     def inspect(self) -> None:
         self.ask("StreamsGroupDescribe", 1, group_ids=[self.name])
