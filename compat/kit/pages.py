@@ -227,7 +227,8 @@ def differences(report: Report) -> str:
             "[compatibility kit](../guides/compatibility-kit.md) sends the same requests to Kafka and to klamm with "
             "`--profile kafka`. It compares the responses field by field, including the wording of error messages. "
             "Apart from the differences below, [all fields are equal](../internals/compatibility.md) in every API "
-            "version that klamm advertises."
+            "version that klamm advertises. Random request sequences find the differences that depend on a history, "
+            "such as a restart."
         ),
         _WRAPPER.fill(
             "Most entries include a table of evidence, and a difference only counts as known if both values match that "

@@ -102,6 +102,7 @@ def _other_topic(note: Patterns, state: str) -> tuple[Place, ...]:
 _ON_CONTROLLER = "controller_listener.quotas_and_features"
 _REPEATED = "{'errorCode': 42, 'errorMessage': '<text>', 'resourceType': 2, 'resourceName': '*'}"
 _BOTH_FAIL = "No: the request fails on both servers."
+_SCENARIOS = "compat/kit/differential/sequences/test_documented_differences.py"
 _LOGGER = "'readOnly': False, 'configSource': 6, 'isSensitive': False, ...}"
 _LOGGERS = (
     (".results[].configs.*", "{'name': 'klamm*', 'value': 'INFO', " + _LOGGER, ABSENT),
@@ -671,6 +672,121 @@ KNOWN: Sequence[Known] = (
         "If you cancel instead, the replicas that only the first reassignment has added stay.",
         test="tests/sim/test_combinations_sim.py",
         hides="Only in a tool that replaces a reassignment without cancelling it first.",
+    ),
+    Known(
+        57,
+        "After a restart, a retry of any of a producer's last five batches succeeds",
+        "While they run, both servers recognize a retry of a producer's last five batches. Kafka stores only the "
+        "newest one in its producer snapshots. After a restart, it refuses a retry of the other four with "
+        "OUT_OF_ORDER_SEQUENCE_NUMBER. klamm stores all five, and acknowledges the retry without writing it again.",
+        test=_SCENARIOS,
+        hides="Yes, also with `--profile kafka`. An application with several batches in flight can survive a broker's "
+        "restart on klamm, and get this error on Kafka. Test that on Kafka, or inject the error with a fault rule.",
+    ),
+    Known(
+        58,
+        "After a restart, klamm knows more producers of deleted records",
+        "If all of a producer's records in a partition are deleted, a restart can make either server forget that "
+        "producer. Kafka does so in more cases, for example after a crash that follows DeleteRecords up to the last "
+        "segment. DescribeProducers then lists the producer only on klamm.",
+        test=_SCENARIOS,
+        hides="Only if an application relies on the broker to remember a producer whose records are all deleted, for "
+        "example to recognize a retry.",
+    ),
+    Known(
+        59,
+        "After a restart, the uniform assignor can break a tie differently",
+        "If several assignments are equally balanced, klamm normally picks the same one as Kafka. After a restart, "
+        "the two servers can pick different ones.",
+        test="tests/coordinators/consumer/test_recorded_results.py",
+        hides="Only in a test that expects a member to get particular partitions.",
+    ),
+    Known(
+        60,
+        "After a restart, a re-created topic keeps its own settings",
+        "If a topic is deleted and created again, a restart can give it its predecessor's settings on Kafka. That is "
+        "a bug in Kafka. For example, if the predecessor was compacted, Kafka then refuses records without a key with "
+        "INVALID_RECORD. On klamm, a restart changes no settings.",
+        test=_SCENARIOS,
+        hides="It can hide that an application which re-creates a topic with other settings meets this bug on Kafka.",
+    ),
+    Known(
+        61,
+        "The timestamp in the response to a retry",
+        "The response to a retried batch has a timestamp in `log_append_time_ms`. After a restart, or after the "
+        "partition has moved, it can differ between the servers. For example, if a transaction marker follows the "
+        "batch and the broker crashes, klamm returns the batch's timestamp and Kafka a later one. The stored records "
+        "are the same.",
+        test=_SCENARIOS,
+        hides="Only in a test that compares an acknowledgement's timestamp with the record's.",
+    ),
+    Known(
+        62,
+        "A fetch session with a denied or deleted topic",
+        "This applies if an authorizer is configured. Kafka keeps the session, and reports the error for that topic's "
+        "partitions. klamm ends the session with FETCH_SESSION_ID_NOT_FOUND. The client then names all its topics "
+        "again, and gets the error for that topic.",
+        test=_SCENARIOS,
+        hides="No: clients open a new session by themselves, and cannot read the topic on either server.",
+    ),
+    Known(
+        63,
+        "ConsumerGroupHeartbeat with an unauthorized subscription",
+        "Both servers return TOPIC_AUTHORIZATION_FAILED. Kafka sends no error message, and klamm sends one.",
+        test=_SCENARIOS,
+        hides="Only in a test that compares this message; the error codes are equal.",
+    ),
+    Known(
+        64,
+        "Aborted transactions that concern none of the fetched records",
+        "A `read_committed` fetch lists the aborted transactions among its records, and both servers may list more. "
+        "If the size limit leaves no room for a partition's records, klamm's list is empty. Kafka's is null, or names "
+        "transactions all the same, even beyond the last stable offset. After a crash, Kafka also stops listing a "
+        "transaction of which compaction has left only the marker.",
+        test=_SCENARIOS,
+        hides="No: consumers get the same records either way.",
+    ),
+    Known(
+        65,
+        "A share acknowledgement for a deleted topic",
+        "Kafka fails the whole request with UNKNOWN_SERVER_ERROR. klamm returns UNKNOWN_TOPIC_ID for the topic's "
+        "partitions.",
+        test=_SCENARIOS,
+        hides=_BOTH_FAIL,
+    ),
+    Known(
+        66,
+        "When a share group's start offset and lag move",
+        "Both servers move a share partition's start offset past finished records, but at different moments in two "
+        "situations. Kafka passes offsets that have no record, as after compaction, later than klamm, and sometimes "
+        "never. After it has loaded such a state, it can deliver fewer records than klamm. And if DeleteRecords "
+        "removes records that a member has acquired, Kafka drops them later than klamm.",
+        test="tests/server/shares/test_share_gaps.py",
+        hides="Yes. A test that waits for a certain start offset, or for a lag of 0, may pass only on klamm.",
+    ),
+    Known(
+        67,
+        "DeleteShareGroupOffsets for a group that never had offsets",
+        "Kafka's response names no topic. klamm's has UNKNOWN_TOPIC_OR_PARTITION for each requested topic.",
+        test=_SCENARIOS,
+        hides="No: klamm is stricter than Kafka here.",
+    ),
+    Known(
+        68,
+        "Converting a classic group that is changing its assignor",
+        "A consumer with the new group protocol converts the classic group that it joins. That fails during a "
+        "rebalance in which a member no longer supports the group's current assignor. Kafka returns "
+        "UNKNOWN_SERVER_ERROR, and klamm returns GROUP_ID_NOT_FOUND with a message.",
+        test=_SCENARIOS,
+        hides=_BOTH_FAIL,
+    ),
+    Known(
+        69,
+        "The documentation of settings",
+        "With `include_documentation`, DescribeConfigs returns a description of each setting. klamm's are the "
+        "sentences of its [settings reference](settings.md), not Kafka's texts.",
+        test=_SCENARIOS,
+        hides="Only in a test that compares these texts.",
     ),
 )
 
