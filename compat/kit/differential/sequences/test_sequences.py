@@ -24,7 +24,7 @@ SEEDS_WITH_RESTARTS = {
     "consumer": [0, 1, 2],
     "share": [0, 1, 2],
     "streams": [0, 1, 2],
-    "transactions": [1, 16, 37],  # DeleteRecords before a kill; a compacted abort
+    "transactions": [1, 3, 16, 37],  # DeleteRecords before a kill; a forgotten producer; a compacted abort
 }
 
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from compat.harness.waiting import wait_until
 from compat.kit.differential.sequences.logs import LogSequence
-from compat.kit.differential.sequences.sequence import Move
+from compat.kit.differential.sequences.sequence import Move, Undecided
 from compat.kit.differential.sequences.sides import LONG_MS, Side
 from klamm.kproto import errors
 from klamm.proxy.normalize import Json
@@ -139,6 +139,7 @@ class TransactionSequence(LogSequence):
         }
         self._states: list[Json] = []
         self._member_epoch = -1
+        self._has_deleted = False
         if self.chance(0.5):
             self._join_group()
 
@@ -194,6 +195,7 @@ class TransactionSequence(LogSequence):
         self.ask("OffsetCommit", 9, group_id=self.name, topics=[{"name": self.topic, "partitions": rows}], **member)
 
     def _delete_records(self, partition: int) -> None:
+        self._has_deleted = True
         offsets = self.offsets(partition)
         self.delete_records(partition, self.random.randint(offsets.start, offsets.stop))
 
@@ -211,6 +213,12 @@ class TransactionSequence(LogSequence):
         self.await_groups()
         self.produce("admin", partition, self.keys())
 
+    def compare(self, step: str, left: Json, right: Json) -> Json:
+        may_have_forgotten = self.has_restarted and self._has_deleted
+        if may_have_forgotten and step.startswith("DescribeProducers") and _producers(left) > _producers(right):
+            raise Undecided("Kafka forgets more producers of deleted records in a restart")
+        return super().compare(step, left, right)
+
     def inspect(self) -> None:
         self._states = self.both("DescribeTransactions", lambda side: states(side, self._ids))
         partitions = list(range(self.topics[self.topic]))
@@ -221,3 +229,9 @@ class TransactionSequence(LogSequence):
     def end(self) -> None:
         for partition in range(self.topics[self.topic]):
             self._read(partition)
+
+
+def _producers(response: Json) -> set[tuple[int, str]]:
+    """Return (partition, producer) for each producer in a DescribeProducers response."""
+    rows = response["topics"][0]["partitions"]
+    return {(row["partition_index"], one["producer_id"]) for row in rows for one in row["active_producers"]}
