@@ -788,6 +788,14 @@ KNOWN: Sequence[Known] = (
         test=_SCENARIOS,
         hides="Only in a test that compares these texts.",
     ),
+    Known(
+        70,
+        "Acknowledging a record that another share group member holds",
+        "Both servers return INVALID_RECORD_STATE. klamm's message always says that the member is not the owner of the "
+        "batch record. Kafka's can say offset instead, for example if the batch was acknowledged in parts.",
+        test="compat/kit/differential/sequences/test_sequences.py",
+        hides="Only in a test that compares this message; the error codes are equal.",
+    ),
 )
 
 

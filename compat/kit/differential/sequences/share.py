@@ -298,6 +298,8 @@ class ShareSequence(LogSequence):
         if api in ("ShareAcknowledge", "ShareFetch") and isinstance(response, dict):
             for row in (response, *(row for topic in response["responses"] for row in topic["partitions"])):
                 row.pop("records", None)
+                if row["error_message"] == "Member is not the owner of offset":  # see docs/reference/differences.md
+                    row["error_message"] = "Member is not the owner of batch record"
         if api == "ShareGroupDescribe":
             for member in response["groups"][0]["members"]:
                 member["assignment"] = bool(member["assignment"]["topic_partitions"])

@@ -15,7 +15,8 @@ pytestmark = pytest.mark.not_in_ci("starts real Kafka")
 SEEDS = {
     "classic": [2, 3, 6],  # requests behind a waiting one
     "consumer": [0, 1, 15, 24],  # refused joins; classic members that sync while an assignment waits
-    "share": [4, 12, 13, 15, 19, 22],  # gaps, a request behind a waiting fetch, an added partition, an old epoch
+    # gaps, a request behind a waiting fetch, an added partition, an old epoch, another member's record
+    "share": [4, 12, 13, 15, 19, 22, 312],
     "streams": [5, 9, 17, 59, 77],  # static members that come back; two requests for a shutdown
     "transactions": [2, 3],  # a request behind a waiting Fetch
 }
