@@ -58,11 +58,16 @@ class SystemClock(_SystemTime):
         return self._loop.call_later(delay_ms / 1000, callback)
 
 
+class _NoTimer:
+    def cancel(self) -> None:
+        pass
+
+
 class StoppedClock(_SystemTime):
-    """The system's clocks without timers, for commands that have no event loop."""
+    """The system's clocks for commands that have no event loop. Its timers never fire."""
 
     def call_soon(self, callback: Callable[[], None]) -> Timer:
-        raise RuntimeError("this clock has no event loop")
+        return _NoTimer()
 
     def call_later(self, delay_ms: float, callback: Callable[[], None]) -> Timer:
-        raise RuntimeError("this clock has no event loop")
+        return _NoTimer()
