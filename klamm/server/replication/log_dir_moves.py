@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR
-from klamm.log.dirs import future_log
 from klamm.log.disk.log_dir import TryLater
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -117,6 +117,9 @@ class LogDirMoves:
         return self._begin(key, topic_id, current, target)
 
     def _begin(self, key: TopicPartition, topic_id: bytes, current: PartitionLog, target: LogDir) -> int:
+        with importing():  # most brokers never move a replica
+            from klamm.log.dirs import future_log
+
         try:
             future = future_log.create(self._log_dirs, current, target)
         except KafkaError as error:
@@ -222,6 +225,8 @@ class LogDirMoves:
 
     def _move_some(self, key: TopicPartition, move: Move, current: PartitionLog) -> bool:
         """Copy a chunk, or take the next step of the move. Returns whether there is more to copy."""
+        from klamm.log.dirs import future_log
+
         future = move.future
         if future.has_pending_writes or current.truncation.cuts:
             return False
@@ -251,6 +256,8 @@ class LogDirMoves:
         return False
 
     def _end(self, key: TopicPartition, move: Move, current: PartitionLog) -> None:
+        from klamm.log.dirs import future_log
+
         if current.has_pending_writes or move.future.has_pending_writes:
             self._quota.record(future_log.catch_up(current, move.future, _CHUNK_BYTES))
         replaced = future_log.take_place(self._log_dirs, current, move.future)
