@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from klamm.system.addresses import CURRENT, real_address
 from klamm.system.shared_process import keep_from_forks
-from klamm.system.tcp import BACKLOG, TcpListening, bind, not_a_host
+from klamm.system.tcp import BACKLOG, LOOPBACK_HOSTS, TcpListening, bind, not_a_host
 
 if TYPE_CHECKING:
     import ssl
@@ -70,6 +70,13 @@ class Network(Protocol):
     async def connect(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> None:
         """Connect to an address; `connection_made` is called before this returns. Raises OSError."""
         ...
+
+
+async def check_port(network: Network, host: str, port: int) -> None:
+    """Raise the OSError with which listening on the address would fail. Port 0 is checked only for its host."""
+    if port or host not in LOOPBACK_HOSTS:
+        listening = await network.listen(asyncio.Protocol, host, port, is_serving=False)
+        await listening.close()
 
 
 class TcpNetwork:

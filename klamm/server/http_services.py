@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, ClassVar
 
 from klamm.http.message import Handler, Request, Response, Step, pipeline, text_response, with_headers
 from klamm.http.server import HttpServer
+from klamm.runtime.network import check_port
 from klamm.runtime.reply import Reply, mapped
 from klamm.runtime.steps import Work, waited
 from klamm.server.config.sources.client_listener import advertised_host
@@ -118,7 +119,7 @@ class HttpPort(Service):
     ) -> None:
         """Create the port without opening it. `access` is None if the services need neither TLS nor authentication."""
         self._address, self._services, self._access = address, services, access
-        self._option = option
+        self._network, self._option = network, option
         handlers = [
             _held(broker, service, pipeline([service.intercept], _measured(service, broker.clock, access)))
             for service in services
@@ -137,6 +138,10 @@ class HttpPort(Service):
         self.is_protected = access is not None
         self.url = ""
         """The base URL for clients, without a trailing slash. It is set when the port opens."""
+
+    async def check_address(self) -> None:
+        with port_chosen_by(self._option):
+            await check_port(self._network, *self._address)
 
     async def open(self) -> None:
         host, port = self._address

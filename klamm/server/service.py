@@ -15,6 +15,9 @@ class Service:
     The node starts its services in list order, and stops them in reverse order.
     """
 
+    async def check_address(self) -> None:
+        """Raise OSError if the service could not open its port. The node has not changed its directories yet."""
+
     async def start(self, image: MetadataImage) -> None:
         """Start the service. The logs are loaded by now, and a broker is registered but still fenced."""
 

@@ -12,6 +12,7 @@ from klamm.kproto.request import LOCALHOST
 from klamm.log.disk.disk import RealDisk
 from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import BROKER_RESOURCE
+from klamm.runtime.network import check_port
 from klamm.runtime.steps import Scope
 from klamm.runtime.tasks import spawn
 from klamm.server.config.listeners import LISTENERS, PLAINTEXT, PROTOCOL_MAP, SECURITY_PROTOCOLS, parse_listeners
@@ -77,6 +78,8 @@ class NodeListeners:
         self._controllers: list[Listener] = []
         self._brokers: dict[ConfiguredEndpoint, Listener] = {}
         self._guards: dict[str, ListenerGuard | None] = {}
+        self._checked_guards: dict[ConfiguredEndpoint, ListenerGuard] = {}
+        self._checked_texts: Mapping[str, str] = {}
         self._is_admitting = False
         self._changing: asyncio.Task[None] | None = None
         self._configured: tuple[ConfiguredEndpoint, ...] = config.listeners.broker
@@ -102,9 +105,7 @@ class NodeListeners:
         server: RequestServer = Dispatcher(self._broker, endpoint.name, kind, self._steps, reached, hint)
         guard = None
         if endpoint.security_protocol != PLAINTEXT:
-            from klamm.server.security.guarded_listener import guard_of
-
-            guard = guard_of(self._broker, endpoint)
+            guard = self._guard(endpoint, self._broker.setting_texts())
             server = guard.around(server)
         self._guards[endpoint.name] = guard
         listener = Listener(
@@ -121,6 +122,15 @@ class NodeListeners:
         if is_for_clients and self.recorder is not None:
             listener.new_connection = self.recorder.new_connection
         return listener
+
+    def _guard(self, endpoint: ConfiguredEndpoint, texts: Mapping[str, str]) -> ListenerGuard:
+        """Create a listener's guard, or take the one that `check_security` has created from the same settings."""
+        from klamm.server.security.guarded_listener import guard_of
+
+        checked = self._checked_guards.pop(endpoint, None)
+        if checked is not None and texts == self._checked_texts:
+            return checked
+        return guard_of(self._broker, endpoint, texts)
 
     def _host_to_bind(self, endpoint: ConfiguredEndpoint) -> str:
         """Return the host to bind for a listener.
@@ -148,6 +158,23 @@ class NodeListeners:
         return {listener.name: self._guards[listener.name] for listener in self.all}
 
     # -- startup --
+
+    def _to_open(self) -> list[ConfiguredEndpoint]:
+        configured = self._broker.config.listeners
+        return [*(each for each in configured.controller if not self._would_bypass_security(each)), *configured.broker]
+
+    def check_security(self) -> None:
+        """Raise ConfigError if a listener's TLS or SASL settings are invalid. Call this before the quorum starts."""
+        if secured := [each for each in self._to_open() if each.security_protocol != PLAINTEXT]:
+            # The end of the log counts too, because a dynamic key store may have replaced a missing static one.
+            texts = self._checked_texts = self._broker.settings.texts(self._broker.metadata.latest_image())
+            self._checked_guards = {each: self._guard(each, texts) for each in secured}
+
+    async def check_ports(self) -> None:
+        """Raise OSError if a listener could not be opened."""
+        for endpoint in self._to_open():
+            with port_chosen_by(self._port_option(endpoint)):
+                await check_port(self._network, self._host_to_bind(endpoint), endpoint.port)
 
     async def open_for_controllers(self, *, with_fixed_ports: bool) -> dict[str, int]:
         """Open some of the controller listeners, and return their ports by listener name. Raises OSError.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from klamm.server.config.listener_settings import ListenerSettings
@@ -59,9 +60,9 @@ class ListenerGuard:
         return CertificateServer(server, self.mapping_rules, self._broker.request_counts.rejected)
 
 
-def guard_of(broker: Broker, endpoint: Endpoint) -> ListenerGuard:
-    """Create the guard for a listener that is opening, from the current dynamic settings. Raises ConfigError."""
-    settings = ListenerSettings(broker.setting_texts(), endpoint.name, endpoint.security_protocol)
+def guard_of(broker: Broker, endpoint: Endpoint, texts: Mapping[str, str] | None = None) -> ListenerGuard:
+    """Create a listener's guard from `texts`, by default the current dynamic settings. Raises ConfigError."""
+    settings = ListenerSettings(texts or broker.setting_texts(), endpoint.name, endpoint.security_protocol)
     try:
         return ListenerGuard(broker, settings)
     except ConfigError as error:
