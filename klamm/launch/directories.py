@@ -26,7 +26,9 @@ from klamm.launch.settings_sources import read_properties
 from klamm.log.dirs import meta_properties
 from klamm.log.disk.disk import LockedError, ReadOnlyDisk, RealDisk
 from klamm.log.disk.log_dir import LOCK
+from klamm.log.disk.staged_disk import StagedDisk
 from klamm.log.log_config import is_true
+from klamm.metadata.image.image import EMPTY
 from klamm.metadata.raft.history import QuorumHistory, quorum_records
 from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterSet
 from klamm.metadata.snapshot_file import decode_snapshot, file_name, find_snapshots
@@ -251,41 +253,69 @@ class ClusterDirectory:
 
     @contextlib.contextmanager
     def open(
-        self, nodes: Mapping[int, NewNode], initial_voters: str, feature_levels: Mapping[str, int]
+        self,
+        nodes: Mapping[int, NewNode],
+        initial_voters: str,
+        feature_levels: Mapping[str, int],
+        *,
+        has_security: bool,
     ) -> Iterator[None]:
-        """Lock the directory, write each node's settings, and format the new nodes. The lock is held inside the block.
+        """Lock the directory, check all nodes, and only then write their settings and format the new ones.
 
-        Raises StorageError, LogDirError or OSError.
+        The lock is held inside the block. `has_security` says that the user has given TLS or SASL settings. Raises one
+        of `runner.START_ERRORS`.
         """
-        os.makedirs(self.path, exist_ok=True)
-        disk, state_file = RealDisk(), os.path.join(self.path, STATE_FILE)
-        try:
-            lock = disk.lock(os.path.join(self.path, LOCK))
-        except LockedError:
-            raise self._in_use() from None
-        try:
+        staged, state_file = StagedDisk(RealDisk()), os.path.join(self.path, STATE_FILE)
+        with contextlib.ExitStack() as cleanup:
+            cleanup.callback(staged.discard)
+            staged.make_directory(self.path)
+            try:
+                cleanup.callback(staged.lock(f"{self.path}/{LOCK}").release)
+            except LockedError:
+                raise self._in_use() from None
+            # Without data and such settings, formatting finds every refusal. That saves importing the server.
+            if self._nodes or has_security:
+                self._check_nodes(nodes, initial_voters, feature_levels)
+            self._stage_formatting(staged, nodes, initial_voters, feature_levels)
+            staged.commit()
+            cleanup.callback(_remove, state_file)
             _remove(state_file)  # left by a killed process
-            formatting = os.path.join(self.path, _FORMATTING_FILE)
-            if self.is_new:
-                cluster_id = next(iter(nodes.values())).config.cluster_id
-                disk.write_atomic(formatting, f"{cluster_id}\n{initial_voters}".encode())
-            voters = parse_initial_controllers(initial_voters) if initial_voters else None
-            for node_id, (properties, config) in nodes.items():
-                _write_settings(self.settings_file(node_id), properties)
-                if node_id not in self._formatted:
-                    format_directories(
-                        config,
-                        disk,
-                        cluster_id=config.cluster_id,
-                        is_standalone=False,
-                        initial_voters=voters,
-                        feature_levels=feature_levels,
-                    )
-            _remove(formatting)
+            for node_id, node in nodes.items():
+                _write_settings(self.settings_file(node_id), node.properties)
+            _remove(os.path.join(self.path, _FORMATTING_FILE))
             yield
-        finally:
-            _remove(state_file)
-            lock.release()
+
+    def _check_nodes(
+        self, nodes: Mapping[int, NewNode], initial_voters: str, feature_levels: Mapping[str, int]
+    ) -> None:
+        """Run each node's own checks now, because one node would already be writing while another one refuses."""
+        from klamm.server.node import Node
+
+        # The most complete log comes first, so that all nodes are compared with it.
+        ends = {node_id: node.end for node_id, node in self._nodes.items()}
+        has_all_voters, newest = all(map(self._is_own, self.voters.voters)), EMPTY
+        for node_id in sorted(nodes, key=lambda node_id: ends.get(node_id) or (), reverse=True):
+            config = nodes[node_id].config
+            node = Node(config, disk=RealDisk(), feature_levels=feature_levels, initial_voters=initial_voters)
+            newest = node.check(newest if has_all_voters else None)
+
+    def _stage_formatting(
+        self, staged: StagedDisk, nodes: Mapping[int, NewNode], initial_voters: str, feature_levels: Mapping[str, int]
+    ) -> None:
+        if self.is_new:
+            cluster_id = next(iter(nodes.values())).config.cluster_id
+            staged.write_atomic(f"{self.path}/{_FORMATTING_FILE}", f"{cluster_id}\n{initial_voters}".encode())
+        voters = parse_initial_controllers(initial_voters) if initial_voters else None
+        for node_id, (_, config) in nodes.items():
+            if node_id not in self._formatted:
+                format_directories(
+                    config,
+                    staged,
+                    cluster_id=config.cluster_id,
+                    is_standalone=False,
+                    initial_voters=voters,
+                    feature_levels=feature_levels,
+                )
 
 
 def is_in_use(directory: str) -> bool:

@@ -150,10 +150,6 @@ class NodeInProcess:
             from klamm.launch.services import HttpServices
 
             services = HttpServices(config, plan)
-        if config.scram_users or plan.feature_levels or plan.initial_voters:
-            from klamm.server.formatting import format_new_node
-
-            format_new_node(config, self.disk, plan.feature_levels, plan.initial_voters)
 
         def new_services(broker: Broker, network: Network) -> list[Service]:
             if plan.logs_requests:
@@ -178,6 +174,8 @@ class NodeInProcess:
             kafka_clock=SystemClock(asyncio.get_running_loop()),
             network=network,
             optional_services=new_services,
+            feature_levels=plan.feature_levels,
+            initial_voters=plan.initial_voters,
         )
         await node.start(self._progress)
         try:

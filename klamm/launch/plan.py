@@ -156,6 +156,10 @@ def plan_cluster(
     - `placed` has the nodes' addresses if the caller has already chosen them.
     """
     spec.check()
+    if (control := spec.control_address) is not None and control.port:
+        from klamm.launch.ports import Ports
+
+        Ports().take(control.host, control.port, "--control")  # it opens only after the nodes have started
     if spec.skip_unsupported:
         from klamm.launch.skipped_settings import supported_settings
 
@@ -331,7 +335,10 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
         plans.append(plan)
     if directory is None:
         return ClusterPlan(spec, plans, preset)
-    open_directory = partial(directory.open, new_nodes, common.initial_voters, common.feature_levels)
+    has_security = any("ssl." in name or "sasl." in name for name in texts)
+    open_directory = partial(
+        directory.open, new_nodes, common.initial_voters, common.feature_levels, has_security=has_security
+    )
     return ClusterPlan(spec, plans, preset, open_directory)
 
 

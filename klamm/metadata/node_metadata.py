@@ -23,13 +23,14 @@ from klamm.metadata.controller.leadership import MIN_INSYNC_REPLICAS
 from klamm.metadata.image.cluster import ControllerRegistration, Endpoint
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.loader import MetadataLoader, Publisher
-from klamm.metadata.log_replay import ReplayedLog
+from klamm.metadata.log_replay import LogReplay, ReplayedLog, log_batches
 from klamm.metadata.metadata_log import MetadataLog
 from klamm.metadata.node_start import (
     MetadataSettings,
     check_metadata_version,
     create_raft,
     read_bootstrap_records,
+    read_election,
     read_log,
 )
 from klamm.metadata.raft.events import RoleChanged, Started
@@ -123,18 +124,42 @@ class MetadataNode:
         return {each.name: each.port for each in self._history.voters.endpoints(self.storage.node_id)}
 
     def replay(self) -> None:
-        """Read the log without writing anything. `image` then has the metadata that is known to be committed.
+        """Recover and read the log. `image` then has the metadata that is known to be committed.
 
         Raises StorageError, ProtocolError or OSError.
         """
         self._history = QuorumHistory(VoterSet.of(self._settings.static_voters))
         self._replayed = read_log(self.storage, self._settings, self._log_dirs, self._history)
+        assert self._log_dirs.metadata_log is not None
+        self._election = read_election(self._log_dirs.metadata_log)
         try:
             self._loader.start(self._replayed.replay)
         except ProtocolError as error:
             raise StorageError(str(error)) from None
         if self.is_alone:
             check_metadata_version(self.image, read_bootstrap_records(self._log_dirs, self._settings))
+
+    def latest_image(self) -> MetadataImage:
+        """Return the metadata at the end of this node's log, committed or not. Call this between `replay` and `start`.
+
+        Raises ProtocolError or KafkaError.
+        """
+        log, replay = self._log_dirs.metadata_log, LogReplay(self.image)
+        assert log is not None
+        if self.is_alone:
+            return self.image
+        for batch in log_batches(log, replay.offset + 1):
+            replay.add_batch(batch)
+        return replay.build()
+
+    def assume(self, image: MetadataImage) -> None:
+        """Treat `image` as committed, for the checks of a node that will not be started. Raises StorageError."""
+        try:
+            self._loader.start(LogReplay(image))
+        except ProtocolError as error:
+            raise StorageError(str(error)) from None
+        if image.features:
+            check_metadata_version(image, ())
 
     def announce(self, controller_endpoints: tuple[Endpoint, ...]) -> None:
         """Set the controller listeners. This is needed if their ports were not known when this object was created.
@@ -153,8 +178,9 @@ class MetadataNode:
         replayed, self._replayed = self._replayed, None
         log = self._log_dirs.metadata_log
         assert replayed is not None and log is not None
-        self._log_dirs.remove_obsolete()
-        raft = create_raft(self.storage, self._settings, log, self._history, replayed.snapshots, self._entropy)
+        raft = create_raft(
+            self.storage, self._settings, log, self._history, replayed.snapshots, self._election, self._entropy
+        )
         self.log = MetadataLog(log, raft, self._clock, self._fail)
         self._has_started_alone = self.is_alone
         if not self.is_alone:

@@ -78,8 +78,8 @@ class MetadataSettings(NamedTuple):
 def read_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, history: QuorumHistory) -> ReplayedLog:
     """Open and replay the metadata log, and add its voters to `history`. Raises StorageError or ProtocolError."""
     directory = metadata_directory(log_dirs, settings.metadata_dir)
-    if not has_metadata(directory):
-        _check_empty_log(storage, settings, log_dirs, directory)
+    if not has_metadata(directory) and (refusal := _empty_log_refusal(storage, settings, log_dirs, directory)):
+        raise StorageError(_from_zookeeper(directory, refusal) if storage.is_from_zookeeper else refusal)
     log = log_dirs.open_metadata_log(metadata_log_config(settings.segment_bytes, settings.segment_ms), directory)
     try:
         replayed = replay_log(log, log_dirs.disk, history, storage.node_id, storage.directory_id)
@@ -91,31 +91,42 @@ def read_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, hi
     return replayed
 
 
-def _check_empty_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, directory: LogDir) -> None:
-    """Raise StorageError if starting with an empty metadata log is unsafe. Runs before the log is created."""
+def _empty_log_refusal(
+    storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, directory: LogDir
+) -> str | None:
+    """Return why the node must not start with an empty metadata log, or None. Runs before the log is created."""
     path = f"{directory.path}/{METADATA_PARTITION_DIR}"
     voter_ids = [voter.node_id for voter in settings.static_voters]
     if voter_ids != [storage.node_id] and (voter_ids or _has_other_servers(settings)):
         # Other controllers can refill the log. But if it is only misplaced, a new one would shadow it for good.
         known, accept = directory.read_checkpoint(checkpoint.RECOVERY_POINT), f"{directory.path}/{ACCEPT_LOSS}"
         if known and (METADATA_TOPIC, 0) not in known and not any(map(log_dirs.disk.exists, (path, accept))):
-            raise StorageError(
+            return (
                 f"{directory.path} has partitions, but did not have the metadata log at the last start: set "
                 "metadata.log.dir and log.dirs as before. To fetch the log from the other controllers instead, create "
                 f"the empty file {accept} and start again"
             )
-        return
+        return None
     for other in log_dirs.healthy:
         # Kafka creates empty checkpoints before it has metadata.
         recovery_points = f"{other.path}/{checkpoint.RECOVERY_POINT}"
         if partitions_in(other) or (other.disk.exists(recovery_points) and other.disk.size(recovery_points)):
-            raise StorageError(
+            return (
                 f"the metadata log {path} is missing or empty, but {other.path} has data of an earlier start. If the "
                 "log is in another directory, set metadata.log.dir and log.dirs as before; otherwise restore it. To "
                 "begin again without the data, move all log.dirs elsewhere"
             )
     if not voter_ids and not log_dirs.disk.exists(path):
-        raise StorageError(_no_voters(storage, directory))
+        return _no_voters(storage, directory)
+    return None
+
+
+def _from_zookeeper(directory: LogDir, reason: str) -> str:
+    return (
+        f"{directory.path} is from a Kafka in ZooKeeper mode (its meta.properties has version 0), and klamm cannot "
+        "read the topics from ZooKeeper. Use another directory, or first migrate the cluster to KRaft with Kafka 3.9. "
+        f"If it has been migrated: {reason}"
+    )
 
 
 def _no_voters(storage: Storage, directory: LogDir) -> str:
@@ -144,23 +155,27 @@ def _is_at(server: tuple[str, int], own: Endpoint) -> bool:
     return port == own.port and (host == own.host or is_here)
 
 
+def read_election(log: PartitionLog) -> ElectionState:
+    """Read the quorum-state file. Raises StorageError."""
+    path = f"{log.directory}/{election_state.FILE}"
+    try:
+        return election_state.decode(log.log_dir.disk.read(path), path)
+    except FileNotFoundError:
+        return ElectionState(0)
+    except election_state.InvalidQuorumState as error:
+        raise StorageError(f"{error}. Restore that file, or run `klamm log repair`") from None
+
+
 def create_raft(
     storage: Storage,
     settings: MetadataSettings,
     log: PartitionLog,
     history: QuorumHistory,
     snapshots: Mapping[OffsetAndEpoch, int],
+    election: ElectionState,
     entropy: Entropy,
 ) -> Raft:
-    """Create the Raft core from the log and the quorum-state file. Raises StorageError."""
-    path = f"{log.directory}/{election_state.FILE}"
-    election = ElectionState(0)
-    try:
-        election = election_state.decode(log.log_dir.disk.read(path), path)
-    except FileNotFoundError:
-        pass
-    except election_state.InvalidQuorumState as error:
-        raise StorageError(str(error)) from None
+    """Create the Raft core from the log and the content of the quorum-state file."""
     return Raft(
         storage.node_id,
         storage.directory_id,
@@ -188,9 +203,12 @@ def read_bootstrap_records(log_dirs: LogDirs, settings: MetadataSettings) -> Seq
 
 
 def check_metadata_version(image: MetadataImage, bootstrap: Sequence[Message]) -> None:
-    """Raise StorageError if klamm cannot write records at the cluster's metadata.version."""
+    """Raise StorageError if klamm cannot write records at the cluster's metadata.version.
+
+    `bootstrap` counts only for a new cluster, whose image has no features yet.
+    """
     level = image.metadata_version
-    for record in bootstrap:
+    for record in () if image.features else bootstrap:
         if isinstance(record, FeatureLevelRecord) and record.name == features.METADATA_VERSION:
             level = record.feature_level
     if (reason := features.reason_not_writable(level)) is not None:

@@ -15,7 +15,7 @@ from klamm.kproto.uuids import METADATA_TOPIC_ID, uuid_text
 from klamm.log.dirs.directories import write_identity
 from klamm.log.dirs.leftovers import parse_name
 from klamm.log.dirs.log_dirs import LogDirs
-from klamm.log.dirs.meta_properties import MetaProperties
+from klamm.log.dirs.meta_properties import ZOOKEEPER_VERSION, MetaProperties
 from klamm.log.dirs.scan import has_records
 from klamm.log.disk.log_dir import LogDir
 from klamm.log.partition import partition_metadata
@@ -54,6 +54,8 @@ class Storage(NamedTuple):
     directory_id: bytes
     was_formatted: bool
     """Whether the directories were new."""
+    is_from_zookeeper: bool = False
+    """Whether a broker in ZooKeeper mode has formatted them. Its cluster may have been migrated since."""
 
 
 class FormatOptions(NamedTuple):
@@ -125,20 +127,12 @@ def bootstrap_snapshot(metadata_dir: str) -> str:
 def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options: FormatOptions) -> Storage:
     metadata_dir = metadata_directory(log_dirs, options.metadata_dir)
     if metadata_dir.failure is not None:
-        reason = metadata_dir.reason
-        raise StorageError(f"{metadata_dir.path}, the directory of the metadata log, cannot be used: {reason}")
+        raise StorageError(
+            f"{metadata_dir.path}, the directory of the metadata log, cannot be used: {metadata_dir.reason}. Repair "
+            "that, or use another directory"
+        )
     if existing is not None:
-        if log_dirs.disk.exists(mark := f"{metadata_dir.path}/{HANDED_OVER}"):
-            raise StorageError(
-                f"node {existing.node_id} has left cluster {existing.cluster_id} in a hand-over: the new nodes have "
-                f"its data. For a new cluster, use another data directory. To join the same one again, delete {mark}"
-            )
-        if existing.node_id != options.node_id:
-            raise StorageError(
-                f"log.dirs belong to node {existing.node_id}, but node.id={options.node_id} is configured"
-            )
-        if options.cluster_id not in (None, existing.cluster_id):
-            raise StorageError(f"log.dirs belong to cluster {existing.cluster_id}, not to {options.cluster_id}")
+        _check_owner(metadata_dir, existing, options)
     for directory in log_dirs.healthy:
         misplaced = f"{directory.path}/{METADATA_PARTITION_DIR}"
         if directory is metadata_dir or not log_dirs.disk.exists(misplaced):
@@ -181,7 +175,27 @@ def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options:
         if (directory_id := new_ids.get(directory.path)) is not None:
             write_identity(directory, MetaProperties(cluster_id, options.node_id, directory_id))
             ids[directory.path] = directory_id
-    return Storage(cluster_id, options.node_id, ids[metadata_dir.path], existing is None)
+    is_from_zookeeper = existing is not None and existing.version == ZOOKEEPER_VERSION
+    return Storage(cluster_id, options.node_id, ids[metadata_dir.path], existing is None, is_from_zookeeper)
+
+
+def _check_owner(metadata_dir: LogDir, existing: MetaProperties, options: FormatOptions) -> None:
+    """Raise StorageError unless the formatted directories belong to the node that `options` describes."""
+    if metadata_dir.disk.exists(mark := f"{metadata_dir.path}/{HANDED_OVER}"):
+        raise StorageError(
+            f"node {existing.node_id} has left cluster {existing.cluster_id} in a hand-over: the new nodes have "
+            f"its data. For a new cluster, use another data directory. To join the same one again, delete {mark}"
+        )
+    if existing.node_id != options.node_id:
+        raise StorageError(
+            f"log.dirs belong to node {existing.node_id}, but node.id={options.node_id} is configured: set "
+            f"node.id={existing.node_id}, or use another directory"
+        )
+    if options.cluster_id not in (None, existing.cluster_id):
+        raise StorageError(
+            f"log.dirs belong to cluster {existing.cluster_id}, not to {options.cluster_id}: use that cluster id, or "
+            "another directory"
+        )
 
 
 def _not_formatted(directory: LogDir, names: list[str]) -> str:

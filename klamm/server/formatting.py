@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from klamm.kproto.uuids import uuid_bytes
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.dirs.meta_properties import FILE as META_PROPERTIES
+from klamm.log.disk.staged_disk import StagedDisk
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 from klamm.metadata.scram_arguments import credential_of
 from klamm.metadata.storage_format import FormatOptions, Storage, open_storage
@@ -15,7 +16,6 @@ from klamm.runtime.clock import StoppedClock
 from klamm.runtime.entropy import Entropy, SystemEntropy
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.runtime import Runtime
-from klamm.server.config.node_settings import is_standalone
 from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.system.addresses import parse_address
 from klamm.tuples import NamedTuple
@@ -46,13 +46,15 @@ def format_directories(
 ) -> Formatted:
     """Format the node's log directories and unlock them again. Formatted directories do not change.
 
-    Raises LogDirError, StorageError, InvalidMetaProperties, OSError.
+    If `disk` is a `StagedDisk`, the caller commits it. Raises LogDirError, StorageError, InvalidMetaProperties,
+    OSError.
     """
     io, entropy = InlineIo(), entropy or SystemEntropy()
-    users = [credential_of(*user, password, entropy.uuid()) for user, password in config.scram_users.items()]
+    users = _scram_users(config, entropy)
+    staged = disk if isinstance(disk, StagedDisk) else StagedDisk(disk)
     log_dirs = LogDirs(
         config.log_dirs,
-        disk=disk,
+        disk=staged,
         runtime=Runtime(StoppedClock()),
         entropy=entropy,
         writer=io,
@@ -69,29 +71,43 @@ def format_directories(
         initial_voters=initial_voters or VoterSet(()),
         more_records=(*users, *more_records),
     )
-    storage = open_storage(log_dirs, options)
-    log_dirs.release()
+    try:
+        storage = open_storage(log_dirs, options)
+        if staged is not disk:
+            staged.commit()
+    except BaseException:
+        staged.discard()
+        raise
+    finally:
+        log_dirs.release()
     failures = [(d.path, d.reason) for d in log_dirs.directories if d.failure is not None]
     return Formatted(storage, failures)
 
 
-def format_new_node(
-    config: BrokerConfig, disk: Disk, feature_levels: Mapping[str, int] | None = None, initial_voters: str = ""
-) -> None:
-    """Format the directories of a new node, as its first startup does. Do nothing if any is already formatted.
+def with_first_state(
+    options: FormatOptions,
+    config: BrokerConfig,
+    disk: Disk,
+    entropy: Entropy,
+    feature_levels: Mapping[str, int],
+    initial_voters: str,
+) -> FormatOptions:
+    """Add a new node's feature levels, voters and SCRAM users to `options`, unless a directory is already formatted.
 
     The SCRAM users from the settings are created only here, so that a restart does not bring back a deleted user or an
-    old password. Raises the same errors as `format_directories`.
+    old password. Raises ValueError or OSError.
     """
-    if not any(disk.exists(f"{path}/{META_PROPERTIES}") for path in (*config.log_dirs, config.metadata_log_dir)):
-        format_directories(
-            config,
-            disk,
-            cluster_id=config.cluster_id,
-            is_standalone=is_standalone(config),
-            initial_voters=parse_initial_controllers(initial_voters) if initial_voters else None,
-            feature_levels=feature_levels,
-        )
+    if any(disk.exists(f"{path}/{META_PROPERTIES}") for path in (*config.log_dirs, config.metadata_log_dir)):
+        return options
+    return options._replace(
+        feature_levels=feature_levels,
+        initial_voters=parse_initial_controllers(initial_voters) if initial_voters else VoterSet(()),
+        more_records=_scram_users(config, entropy),
+    )
+
+
+def _scram_users(config: BrokerConfig, entropy: Entropy) -> tuple[Message, ...]:
+    return tuple(credential_of(*user, password, entropy.uuid()) for user, password in config.scram_users.items())
 
 
 def parse_initial_controllers(text: str, listener_name: str = CONTROLLER) -> VoterSet:

@@ -1,7 +1,9 @@
 """Starts and stops a node, which is a broker, a controller or both. Clock, network, disk and entropy are injected here.
 
-At startup a node locks and reads its directories, joins the metadata quorum, recovers the logs, registers, and starts
-its services. It shuts down in reverse order. Each subsystem is a `Service` listed in `Node._new_services`.
+At startup a node first decides whether it can start: it locks and reads its directories, and checks its settings and
+ports. Until then it works on a `StagedDisk`, so a refusal changes no file. Then it joins the metadata quorum, recovers
+the logs, registers, and starts its services. It shuts down in reverse order. Each subsystem is a `Service` listed in
+`Node._new_services`.
 """
 
 from __future__ import annotations
@@ -9,17 +11,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING
 
 from klamm.kproto.errors import KafkaError
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.disk import RealDisk
-from klamm.metadata.features import leaving_ids
+from klamm.log.disk.staged_disk import StagedDisk
+from klamm.metadata.features import leaving_ids, unsupported_level
 from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.node_metadata import MetadataNode
 from klamm.metadata.storage_format import HANDED_OVER, FormatOptions, StorageError, metadata_directory, open_storage
-from klamm.runtime.clock import Clock, SystemClock
+from klamm.runtime.clock import Clock, StoppedClock, SystemClock
 from klamm.runtime.entropy import Entropy, SystemEntropy
 from klamm.runtime.io_thread import InlineIo, IoThread, NewIo, new_thread_io
 from klamm.runtime.network import Network, TcpNetwork
@@ -53,6 +57,7 @@ from klamm.system.descriptors import importing
 if TYPE_CHECKING:
     from klamm.log.cleaner.child import CleanerChild
     from klamm.log.dirs.loading import Progress
+    from klamm.log.dirs.scan import DirectoryScan
     from klamm.log.disk.disk import Disk
     from klamm.log.log_config import LogConfig
     from klamm.server.broker import Broker
@@ -84,11 +89,14 @@ class Node:
         entropy: Entropy | None = None,
         new_io: NewIo | None = None,
         optional_services: Callable[[Broker, Network], list[Service]] | None = None,
+        feature_levels: Mapping[str, int] | None = None,
+        initial_voters: str = "",
     ) -> None:
         """Create a node without starting it. The docstring of `Runtime` explains why there are two clocks.
 
         If `new_io` is None, disk I/O runs on threads, or on the event loop for an in-memory disk. `optional_services`
-        returns the enabled extra services, such as the Schema Registry, and is used only on brokers.
+        returns the enabled extra services, such as the Schema Registry, and is used only on brokers. `feature_levels`
+        and `initial_voters` apply only if the directories are new.
         """
         self.config = config
         self.node_id = config.node_id
@@ -103,9 +111,11 @@ class Node:
         self._entropy = entropy or SystemEntropy()
         self._new_io = new_io
         self._optional_services = optional_services
+        self._feature_levels, self._initial_voters = feature_levels or {}, initial_voters
         self._listeners: NodeListeners | None = None
         self._is_broker, self._is_controller = config.is_broker, config.is_controller
-        self._is_open = self._is_writing = self._has_metadata = self._has_left = False
+        self._has_metadata = self._has_left = False
+        self._lost: LostData | None = None
         self._services: list[Service] = []
         self._started: list[Service] = []
         self._registrar: ControllerRegistrar | None = None
@@ -143,12 +153,11 @@ class Node:
         started_ms = self.clock.monotonic_ms()
         for warning in self.config.warnings:
             log.warning("%s", warning)
-        self.log_dirs = self._open_log_dirs()
-        self.log_dirs.set_producer_id_expiration(self.config.int("producer.id.expiration.ms"))
+        self._create_log_dirs()
         watch = StartupWatch(self.clock, self._delay_reason)
         self._starting = asyncio.current_task()
         try:
-            await self._start_on(self.log_dirs)
+            await self._start_on(await self._decide())
         except BaseException as error:
             task, self._starting = self._starting, None
             await self._stop_services()
@@ -156,10 +165,10 @@ class Node:
             if self._has_metadata:
                 self._leave_cluster()
                 self.metadata.close()
-            if self._is_writing:
+            if self._staged.is_committed:
                 self.log_dirs.close()
-            elif self._is_open:
-                self.log_dirs.close_unused()
+            else:
+                self._leave_unchanged()
             if self._is_interrupted and isinstance(error, asyncio.CancelledError):
                 assert task is not None
                 if task.uncancel() == 0:  # otherwise the caller has cancelled startup too
@@ -171,6 +180,26 @@ class Node:
         self._check_leaving(self.metadata.image)
         took_ms = self.clock.monotonic_ms() - started_ms
         log.info("started node %d on %s in %.0f ms", self.node_id, self.bootstrap_servers, took_ms)
+
+    def check(self, newest: MetadataImage | None) -> MetadataImage:
+        """Raise the error with which `start` would refuse the node's directories or settings. Nothing is changed.
+
+        Call this instead of `start`. It needs no event loop, and does not check the ports.
+
+        `newest` is the newest metadata in the logs of the cluster's other nodes, which must all be stopped. It is None
+        if the cluster has voters whose logs are unknown. Returns the newest metadata including this node's log.
+        """
+        self.runtime = Runtime(StoppedClock(), new_io=lambda _name, _threads: InlineIo())
+        self._create_log_dirs()
+        try:
+            self._open()
+            own = self.metadata.latest_image()
+            if newest is not None:
+                self.metadata.assume(max(own, newest, key=lambda image: (image.epoch, image.offset)))
+            self._check(has_all_metadata=newest is not None or self.metadata.is_alone)
+            return self.metadata.image
+        finally:
+            self._leave_unchanged()
 
     def _delay_reason(self) -> str:
         """Return why startup is taking long, or "" if that is unknown."""
@@ -186,10 +215,13 @@ class Node:
     def _disk_io(self, name: str, threads: int) -> IoThread:
         return InlineIo() if self._disk.is_memory and self._new_io is None else self.runtime.new_io(name, threads)
 
-    def _open_log_dirs(self) -> LogDirs:
-        return LogDirs(
+    # --- deciding whether to start
+
+    def _create_log_dirs(self) -> None:
+        self._staged = StagedDisk(self._disk)
+        self.log_dirs = LogDirs(
             self.config.log_dirs,
-            disk=self._disk,
+            disk=self._staged,
             runtime=self.runtime,
             entropy=self._entropy,
             writer=self._disk_io("klamm-writer", 1),
@@ -198,8 +230,30 @@ class Node:
             recovery_threads_per_directory=self.config.int("num.recovery.threads.per.data.dir"),
             metadata_path=self.config.metadata_log_dir,
         )
+        self.log_dirs.set_producer_id_expiration(self.config.int("producer.id.expiration.ms"))
 
-    async def _start_on(self, log_dirs: LogDirs) -> None:
+    async def _decide(self) -> DirectoryScan | None:
+        """Run every check that needs no other node, and only then change the directories.
+
+        Returns the result of `_check`. A new reason to refuse startup belongs before the commit.
+        """
+        listeners = self._open()
+        scan = self._check(has_all_metadata=self.metadata.is_alone)  # a sole voter's own log is complete
+        await listeners.check_ports()
+        for service in self._services:
+            await service.check_address()
+        if self._is_controller:
+            ports = await self._open_for_controllers(with_fixed_ports=False)
+            machine = await listeners.machine_name() if needs_machine_name(self.config) else ""
+            self.metadata.announce(controller_endpoints(self.config, ports, machine))
+        self.log_dirs.commit(self._staged, metadata_directory(self.log_dirs, self.config.metadata_log_dir))
+        return scan
+
+    def _leave_unchanged(self) -> None:
+        self.log_dirs.release()
+        self._staged.discard()
+
+    def _format_options(self) -> FormatOptions:
         config = self.config
         options = FormatOptions(
             config.node_id,
@@ -210,8 +264,16 @@ class Node:
             has_static_voters=bool(config.quorum_voters),
             is_adding_later=self._is_broker,
         )
-        storage = open_storage(log_dirs, options)
-        self._is_open = True
+        if not (config.scram_users or self._feature_levels or self._initial_voters):
+            return options
+        from klamm.server.formatting import with_first_state
+
+        return with_first_state(options, config, self._disk, self._entropy, self._feature_levels, self._initial_voters)
+
+    def _open(self) -> NodeListeners:
+        """Lock the directories, read the metadata log, and create the node's parts without starting them."""
+        config, log_dirs = self.config, self.log_dirs
+        storage = open_storage(log_dirs, self._format_options())
         channels = self._to_controllers = channels_to_controllers(config, self._network, self.runtime)
         self.metadata = MetadataNode(
             storage,
@@ -231,17 +293,52 @@ class Node:
         read_done = self.broker.replicas.read_done if self._is_broker else _nothing
         self._listeners = self.broker.listeners = NodeListeners(self.broker, self._network, read_done)
         self._services = self._new_services(self._listeners)
-        if self._is_controller:
-            ports = await self._open_for_controllers(with_fixed_ports=False)
-            machine = await self._listeners.machine_name() if needs_machine_name(config) else ""
-            self.metadata.announce(controller_endpoints(config, ports, machine))
-        lost = LostData(self.broker) if self._is_broker else None
-        is_alone = self.metadata.is_alone  # a sole voter's own log has the complete metadata
-        if lost is not None and is_alone:
-            await self._load(log_dirs, lost)
-        elif lost is not None:
-            lost.accept_if_new()
-        self._is_writing = True
+        self._lost = LostData(self.broker) if self._is_broker else None
+        return self._listeners
+
+    def _check(self, *, has_all_metadata: bool) -> DirectoryScan | None:
+        """Check the listeners' settings and the directories. Return the scan of the partitions, if one was possible.
+
+        Without the complete metadata, a broker can check its partitions only after it has caught up.
+        """
+        assert self._listeners is not None
+        self._listeners.check_security()
+        if self._lost is None:
+            return None
+        if not self.metadata.is_alone:
+            self._lost.accept_if_new()
+        if not has_all_metadata:
+            self.log_dirs.check_names()
+            return None
+        if (reason := unsupported_level(self.metadata.image.features)) is not None:
+            raise StorageError(f"{reason}. Use the release that has written the data, or another directory")
+        return self._check_partitions(self._lost)
+
+    def _check_partitions(self, lost: LostData) -> DirectoryScan:
+        """Compare the partition directories with the complete metadata. If they pass, format the added directories."""
+        image, node_id = self.metadata.image, self.node_id
+
+        def belongs(topic: str, index: int, topic_id: bytes | None) -> bytes | None:
+            # A log without a topic id is matched by name. Kafka would treat it as a stray log, but klamm may
+            # acknowledge the first records before the id is written to disk.
+            known = image.topics.by_name.get(topic) if topic_id is None else image.topics.by_id.get(topic_id)
+            registration = None if known is None or known.name != topic else known.partitions.get(index)
+            if registration is None or node_id not in registration.replicas:
+                return None
+            return registration.directory(node_id)
+
+        scan = self.log_dirs.scan_directories(belongs)
+        lost.check(scan)
+        self.log_dirs.check_duplicates(scan, partial(self.broker.settings.log_config, image))
+        self.log_dirs.format(self.broker.cluster_id, node_id)
+        return scan
+
+    # --- starting
+
+    async def _start_on(self, scan: DirectoryScan | None) -> None:
+        lost, self._lost = self._lost, None
+        if scan is not None:
+            await self._load(scan)
         await self.metadata.start()
         self._has_metadata = True
         if self._is_controller:
@@ -250,9 +347,9 @@ class Node:
                 from klamm.server.controller_registrar import ControllerRegistrar
 
                 self._registrar = ControllerRegistrar(self.metadata, self.broker.controller, self.clock)
-        if lost is not None and not is_alone:
+        if lost is not None and scan is None:
             await self.metadata.caught_up()
-            await self._load(log_dirs, lost)
+            await self._load(self._check_partitions(lost))
         if lost is not None:
             await self._register(lost)
         await self._start_services()
@@ -304,9 +401,9 @@ class Node:
         lost.settle()
         self.bootstrap_servers = address_text(addresses[0].host, addresses[0].port)
 
-    async def _load(self, log_dirs: LogDirs, lost: LostData) -> None:
+    async def _load(self, scan: DirectoryScan) -> None:
         """Open all partition logs off the event loop, so that a long recovery can be interrupted."""
-        image, node_id = self.metadata.image, self.node_id
+        image, log_dirs = self.metadata.image, self.log_dirs
         configs: dict[str, LogConfig] = {}
 
         def config_of(topic: str) -> LogConfig:
@@ -314,19 +411,6 @@ class Node:
                 configs[topic] = self.broker.settings.log_config(image, topic)
             return configs[topic]
 
-        def belongs(topic: str, index: int, topic_id: bytes | None) -> bytes | None:
-            # A log without a topic id is matched by name. Kafka would treat it as a stray log, but klamm may
-            # acknowledge the first records before the id is written to disk.
-            known = image.topics.by_name.get(topic) if topic_id is None else image.topics.by_id.get(topic_id)
-            registration = None if known is None or known.name != topic else known.partitions.get(index)
-            if registration is None or node_id not in registration.replicas:
-                return None
-            return registration.directory(node_id)
-
-        scan = log_dirs.scan_directories(belongs)
-        lost.check(scan)
-        self._is_writing = True
-        log_dirs.format(self.broker.cluster_id, node_id)
         loading = log_dirs.begin_load(scan, config_of, self._progress)
         io = self._disk_io("klamm-recovery", loading.threads)
         try:

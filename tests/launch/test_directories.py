@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from klamm.launch import directories
 from klamm.launch.directories import ClusterDirectory
 from klamm.launch.plan import plan_cluster
 from klamm.launch.ports import Ports, is_free
@@ -187,19 +186,18 @@ def test_ports_that_are_taken_are_refused(tmp_path, first):
 
 def test_formatting_that_was_interrupted_goes_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """If formatting is interrupted, the next start continues with the same voters."""
-    formatted = directories.format_directories
-    calls = []
+    write_atomic = RealDisk.write_atomic
 
-    def once(*arguments, **keywords):
-        if calls:
+    def until_node_2(disk, path, data):
+        if "node-2" in path:
             raise OSError("the lights went out")
-        calls.append(1)
-        return formatted(*arguments, **keywords)
+        write_atomic(disk, path, data)
 
-    monkeypatch.setattr(directories, "format_directories", once)
+    monkeypatch.setattr(RealDisk, "write_atomic", until_node_2)
     with pytest.raises(OSError, match="lights"):
         prepare(tmp_path, 3)
     monkeypatch.undo()
+    assert (tmp_path / "node-1/data/meta.properties").exists()
     nodes = prepare(tmp_path, 3)
     initial = voters(nodes[0])
     assert [v.directory_id for v in initial.voters] == [identity(one).directory_id for one in nodes]

@@ -54,7 +54,7 @@ class Directories:
             self.known_ids = [self.directory_ids[d.path] for d in self.online if d.path in self.directory_ids]
             if not self.online:
                 reasons = "; ".join(f"{directory.path}: {directory.reason}" for directory in self.failed)
-                raise LogDirError(f"no log directory can be used: {reasons}")
+                raise LogDirError(f"no log directory can be used: {reasons}. Repair that, or use another directory")
         except BaseException:
             for directory in opened:
                 directory.release()
@@ -165,7 +165,7 @@ def _open_all(directories: Sequence[LogDir]) -> list[LogDir]:
         for directory in directories:
             path = directory.path.rstrip("/")
             if path in seen:
-                raise LogDirError(f"log.dirs contains {directory.path} twice")
+                raise LogDirError(f"log.dirs contains {directory.path} twice: remove one of the entries")
             seen.add(path)
             directory.open()
             if directory.failure is None:
@@ -180,7 +180,8 @@ def _open_all(directories: Sequence[LogDir]) -> list[LogDir]:
 def _identify(opened: Sequence[LogDir], entropy: Entropy) -> tuple[MetaProperties | None, dict[str, bytes]]:
     """Read every `meta.properties`. Return the node's identity, and the id of each formatted directory by path.
 
-    If a file has no directory id because it is in an old format, an id is added to it. Raises LogDirError.
+    If a file is too old to have a directory id, an id is added. As in Kafka, the file keeps its version. Raises
+    LogDirError.
     """
     identity: MetaProperties | None = None
     first = ""
@@ -195,7 +196,7 @@ def _identify(opened: Sequence[LogDir], entropy: Entropy) -> tuple[MetaPropertie
                 directory_id = entropy.uuid()
                 write_identity(directory, properties._replace(directory_id=directory_id))
         except MissingIdentity as error:
-            raise LogDirError(str(error)) from None
+            raise LogDirError(f"{error}. Restore that file, or use another directory") from None
         except (InvalidMetaProperties, OSError) as error:
             directory.failure = error if isinstance(error, OSError) else OSError(str(error))
             directory.release()
@@ -206,10 +207,13 @@ def _identify(opened: Sequence[LogDir], entropy: Entropy) -> tuple[MetaPropertie
         ):
             raise LogDirError(
                 f"{directory.path} belongs to node {properties.node_id} of cluster {properties.cluster_id}, "
-                f"{first} to node {identity.node_id} of cluster {identity.cluster_id}"
+                f"{first} to node {identity.node_id} of cluster {identity.cluster_id}: remove one of them from log.dirs"
             )
         if directory_id in ids.values():
-            raise LogDirError(f"{directory.path} has the directory id of another log directory")
+            raise LogDirError(
+                f"{directory.path} has the directory id of another log directory, so one is a copy of the other: "
+                "remove the copy from log.dirs"
+            )
         ids[directory.path] = directory_id
         if identity is None:
             identity, first = properties, directory.path

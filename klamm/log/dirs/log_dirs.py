@@ -17,13 +17,12 @@ from typing import TYPE_CHECKING, Final, Protocol
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR, UNASSIGNED_DIR
-from klamm.log.dirs import future_log
 from klamm.log.dirs.deleted_partitions import DeletedPartitions
 from klamm.log.dirs.directories import Directories
 from klamm.log.dirs.leftovers import begin_delete, leave_alone, make_stray
 from klamm.log.dirs.loading import LogLoader, Progress
 from klamm.log.dirs.meta_properties import MetaProperties
-from klamm.log.dirs.scan import REFILLING, AssignedDirectory, DirectoryScan, take_offline
+from klamm.log.dirs.scan import REFILLING, AssignedDirectory, DirectoryScan, check_names, take_offline
 from klamm.log.disk import checkpoint
 from klamm.log.disk.checkpoint import METADATA_TOPIC
 from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, FileInUse, LogDir, LogDirError, TryLater
@@ -39,6 +38,7 @@ if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
     from klamm.log.disk.disk import Disk
     from klamm.log.disk.log_ages import LogAges
+    from klamm.log.disk.staged_disk import StagedDisk
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.entropy import Entropy
     from klamm.runtime.runtime import Runtime
@@ -149,7 +149,6 @@ class LogDirs(Directories):
         """
         self._running_rounds: set[str] = set()
         self.metadata_log: PartitionLog | None = None
-        self._obsolete: set[str] = set()
         self.cleaner: Cleaner | None = None
         """The log cleaner, which is closed together with the logs."""
         self.on_offline: Callable[[LogDir, bytes | None, list[PartitionLog]], None] | None = None
@@ -182,7 +181,9 @@ class LogDirs(Directories):
 
         Raises LogDirError.
         """
-        loading = self.begin_load(self.scan_directories(assigned_directory), config_of, progress)
+        scan = self.scan_directories(assigned_directory)
+        self.check_duplicates(scan, config_of)
+        loading = self.begin_load(scan, config_of, progress)
         run_to_completion(loading.run(InlineIo()))
         self.finish_load(loading)
 
@@ -193,6 +194,66 @@ class LogDirs(Directories):
             directory: is_clean[directory.path] for directory in self.directories if directory.holds_partitions
         }
         return DirectoryScan(directories, assigned_directory)
+
+    def check_names(self) -> None:
+        """Raise LogDirError if a log directory has a subdirectory that is not a partition, as a scan does too."""
+        for directory in self.online:
+            try:
+                check_names(directory)
+            except OSError as error:
+                take_offline(directory, error)
+
+    def check_duplicates(self, scan: DirectoryScan, config_of: Callable[[str], LogConfig] | None = None) -> None:
+        """Raise LogDirError if a partition is in several directories, and nothing tells which copy to use.
+
+        The copies are opened and closed again, because the decision depends on their records.
+        """
+        if not (plans := scan.plans_of_duplicates()):
+            return
+        from klamm.log.dirs.copies import choose, is_rival
+
+        loading = LogLoader(
+            plans,
+            config_of or (lambda _: self.default_config),
+            scan.assigned_directory,
+            self.runtime.clock,
+            moved=scan.moved,
+            threads_per_directory=1,
+            progress=None,
+        )
+        run_to_completion(loading.run(InlineIo()))
+        for log in loading.logs:
+            log.close_files()
+        for copies in _by_partition(loading.logs):
+            topic, partition = copies[0].topic, copies[0].partition
+            assigned_id = loading.assigned_directory_of(copies[0])
+            assigned = self.online_directory(assigned_id)
+            is_assigned = any(log.log_dir is assigned for log in copies)
+            is_explained = is_assigned or assigned_id == LOST_DIR or (topic, partition) in scan.moved
+            chosen = choose(copies, assigned)
+            rivals = [log.log_dir.path for log in copies if is_rival(log, chosen)]
+            if len(rivals) > 1 and not is_explained and not self._is_in_doubt(copies, assigned_id):
+                raise LogDirError(
+                    f"{topic}-{partition} is in {' and in '.join(rivals)}: "
+                    "delete the one in the directory that failed last"
+                )
+
+    def commit(self, staged: StagedDisk, metadata_directory: LogDir) -> None:
+        """Apply the changes that startup has made on `staged`, and use the real disk from now on.
+
+        A directory whose changes fail goes offline. Raises OSError if that is `metadata_directory`, or LogDirError.
+        """
+        self.writer.drain()
+        self.flusher.drain()
+        if self.metadata_log is not None:
+            self.metadata_log.segments.close()  # they reopen the real files when needed
+        self.disk = staged.disk
+        for directory in self.directories:
+            directory.disk = staged.disk
+        others = {each.path: each for each in self.directories if each is not metadata_directory}
+        for path, error in staged.commit(dispensable=others).items():
+            self.previous_broker_epoch = UNKNOWN_BROKER_EPOCH
+            take_offline(others[path], error)
 
     def begin_load(
         self,
@@ -251,35 +312,32 @@ class LogDirs(Directories):
                 self._recovery_point_lowered(plan.directory)  # the old checkpoint must not cover new records
 
     def _add_loaded(self, copies: list[PartitionLog], loading: LogLoader) -> None:
-        """Serve one of a partition's loaded logs, and make the others strays. Raises LogDirError."""
+        """Serve one of a partition's loaded logs, and make the others strays."""
         chosen = copies[0]
         key = chosen.topic, chosen.partition
         assigned_id = None
         if len(copies) > 1 or self.has_offline:
             assigned_id = loading.assigned_directory_of(chosen)
-        assigned = self.online_directory(assigned_id)
-        is_assigned = any(log.log_dir is assigned for log in copies)
-        names_directory = assigned_id not in (None, UNASSIGNED_DIR, MIGRATING_DIR, LOST_DIR)
-        if self.has_offline and names_directory and not is_assigned:
+        if self._is_in_doubt(copies, assigned_id):
             self.in_doubt.add(key)
             for log in copies:
                 self.logs_in[log.log_dir][key] = log  # keeps its entries in the checkpoints
             return
         if len(copies) > 1:
-            from klamm.log.dirs.copies import choose, is_rival
+            from klamm.log.dirs.copies import choose
 
-            chosen = choose(copies, assigned)
-            rivals = [log.log_dir.path for log in copies if is_rival(log, chosen)]
-            is_explained = is_assigned or assigned_id == LOST_DIR or key in loading.moved
-            if len(rivals) > 1 and not is_explained:
-                raise LogDirError(
-                    f"{chosen.topic}-{chosen.partition} is in {' and in '.join(rivals)}: "
-                    "delete the one in the directory that failed last"
-                )
+            chosen = choose(copies, self.online_directory(assigned_id))
         for log in copies:
             if log is not chosen:
                 self._set_aside(log)
         self.add(chosen)
+
+    def _is_in_doubt(self, copies: list[PartitionLog], assigned_id: bytes | None) -> bool:
+        """Return whether an offline directory may have a newer copy of a partition than these `copies`."""
+        if not self.has_offline or assigned_id in (None, UNASSIGNED_DIR, MIGRATING_DIR, LOST_DIR):
+            return False
+        assigned = self.online_directory(assigned_id)
+        return not any(log.log_dir is assigned for log in copies)
 
     def _set_aside(self, log: PartitionLog) -> None:
         log.close_files()
@@ -294,6 +352,7 @@ class LogDirs(Directories):
 
     def _add_loaded_futures(self, futures: list[PartitionLog], loading: LogLoader) -> None:
         """Keep one of a partition's future logs, so that its move can resume. Raises KafkaError."""
+        from klamm.log.dirs import future_log
         from klamm.log.dirs.copies import choose
 
         key = futures[0].topic, futures[0].partition
@@ -326,19 +385,10 @@ class LogDirs(Directories):
             is_clean=self.take_clean_shutdowns()[directory.path],
             recovery_point=directory.read_checkpoint(checkpoint.RECOVERY_POINT).get(key, 0),
             log_start_offset=directory.read_checkpoint(checkpoint.LOG_START_OFFSET).get(key, 0),
-            obsolete=self._obsolete,
         )
         if self.metadata_log.synced_offset < self.metadata_log.log_end_offset:
             recovery.sync_records(self.metadata_log)  # a voter's first fetch acknowledges its whole log
         return self.metadata_log
-
-    def remove_obsolete(self) -> None:
-        """Delete the obsolete files that `open_metadata_log` found. Raises OSError.
-
-        The deletion is a separate step so that no file is changed if the node refuses to start.
-        """
-        for path in sorted(self._obsolete):
-            self.disk.remove(path)
 
     # -- partitions --
 
@@ -393,6 +443,8 @@ class LogDirs(Directories):
         candidates = self._candidates(topic, partition, directory_id)
         if (future := self.futures.get((topic, partition))) is not None:
             if future.topic_id == topic_id and not is_refill:
+                from klamm.log.dirs import future_log  # whatever created the future log has imported it
+
                 _logger.warning("%s replaces a missing log, and may lack its last records", future.directory)
                 return future_log.promote(self, future)
             self.delete_copies(topic, partition)
@@ -684,16 +736,6 @@ class LogDirs(Directories):
         return LogDirDescription(directory.path, errors.KAFKA_STORAGE_ERROR, -1, -1, {})
 
     # -- shutdown --
-
-    def close_unused(self) -> None:
-        """Close the directories after a failed startup that has appended nothing.
-
-        Unlike `close`, this writes no index files.
-        """
-        if self.metadata_log is not None:
-            self.metadata_log.close_files()
-            self.metadata_log = None
-        self.close()
 
     def close(self, broker_epoch: int = UNKNOWN_BROKER_EPOCH) -> None:
         """Shut down cleanly: wait for the threads, close all logs, write the checkpoints and release the locks.

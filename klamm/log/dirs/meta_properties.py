@@ -1,6 +1,7 @@
 """Reads and writes `meta.properties`, which holds a log directory's cluster id, node id and directory id.
 
-The file is in Java properties format, version 1. Every log directory has its own directory id (KIP-858).
+The file is in Java properties format. Every log directory has its own directory id (KIP-858). New files have version 1.
+Version 0 was written by a broker in ZooKeeper mode, and stays after a migration to KRaft.
 """
 
 from __future__ import annotations
@@ -15,6 +16,9 @@ if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
 
 FILE: Final = "meta.properties"
+ZOOKEEPER_VERSION: Final = 0
+_NODE_ID_KEYS: Final = {ZOOKEEPER_VERSION: "broker.id", 1: "node.id"}
+"""The key of the node id, for each version of the file."""
 
 
 class InvalidMetaProperties(InvalidFile):
@@ -40,6 +44,7 @@ class MetaProperties(NamedTuple):
     cluster_id: str
     node_id: int
     directory_id: bytes | None
+    version: int = 1
 
 
 def read(disk: Disk, path: str) -> MetaProperties | None:
@@ -61,8 +66,9 @@ def read(disk: Disk, path: str) -> MetaProperties | None:
     try:
         return MetaProperties(
             values["cluster.id"],
-            int(values["broker.id" if version == "0" else "node.id"]),
+            int(values[_NODE_ID_KEYS[int(version)]]),
             None if directory_id is None else uuid_bytes(directory_id),
+            int(version),
         )
     except KeyError as error:
         kind = MissingIdentity if version == "0" else InvalidMetaProperties
@@ -79,7 +85,7 @@ def write(disk: Disk, path: str, properties: MetaProperties) -> None:
         "#",
         f"cluster.id={cluster_id}",
         f"directory.id={uuid_text(properties.directory_id)}",
-        f"node.id={properties.node_id}",
-        "version=1",
+        f"{_NODE_ID_KEYS[properties.version]}={properties.node_id}",
+        f"version={properties.version}",
     )
     disk.write_atomic(path, "".join(f"{line}\n" for line in lines).encode("latin-1"))

@@ -6,6 +6,7 @@ The scan changes no files, so the node can still refuse to start afterwards and 
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Callable, Container, Mapping
 from itertools import chain
 from typing import TYPE_CHECKING, Final
@@ -130,6 +131,16 @@ class DirectoryScan:
         keys = {parsed[:2] for plan in self.plans for _, parsed in plan.names if not parsed.suffix}
         return keys | {entry.key for entry in self._returning}
 
+    def plans_of_duplicates(self) -> list[DirectoryPlan]:
+        """Return the plans for only those partitions that have a directory in several log directories."""
+        if len(self.plans) < 2:
+            return []
+        counts = Counter(parsed for plan in self.plans for _, parsed in plan.names if not parsed.suffix)
+        for entry in self._returning:
+            del counts[PartitionName(*entry.key)]  # the stray replaces them all
+        plans = [plan._replace(names=[each for each in plan.names if counts[each[1]] > 1]) for plan in self.plans]
+        return [plan for plan in plans if plan.names]
+
     def _read(self, directory: LogDir, is_clean: bool) -> None:
         disk = directory.disk
         plan = DirectoryPlan(
@@ -152,9 +163,7 @@ class DirectoryScan:
                 continue
             parsed = parse_name(name)
             if parsed is None:
-                raise LogDirError(
-                    f"{path} is not a partition directory: move it elsewhere, a log directory must have no others"
-                )
+                raise _not_a_partition(path)
             key = parsed[:2]
             if parsed.suffix:
                 self._add_suffixed(_PartitionDir(plan, name, parsed))
@@ -280,6 +289,18 @@ class DirectoryScan:
             entry.plan.names.append(old)
         except OSError as error:
             take_offline(entry.plan.directory, error)
+
+
+def check_names(directory: LogDir) -> None:
+    """Raise LogDirError if a subdirectory is not a partition. Unlike a scan, this needs no metadata. Raises OSError."""
+    for name in directory.disk.list_directory(directory.path):
+        path = f"{directory.path}/{name}"
+        if name not in _NOT_OURS and parse_name(name) is None and directory.disk.is_directory(path):
+            raise _not_a_partition(path)
+
+
+def _not_a_partition(path: str) -> LogDirError:
+    return LogDirError(f"{path} is not a partition directory: move it elsewhere, a log directory must have no others")
 
 
 def has_lost_segments(disk: Disk, path: str, log_start_offset: int, recovery_point: int) -> bool:

@@ -368,7 +368,7 @@ class RealDisk:
             raise LockedError(errno.EWOULDBLOCK, "already locked by this process", path)
         fd = DESCRIPTORS.open(path, os.O_RDWR | os.O_CREAT)
         try:
-            if not SYSTEM.lock_file(fd):
+            if not SYSTEM.lock_file(fd) or not _is_named(fd, path):
                 raise LockedError(errno.EWOULDBLOCK, "locked by another process", path)
         except OSError:
             DESCRIPTORS.close(fd)
@@ -382,6 +382,18 @@ class RealDisk:
             from klamm.system.trees import disk_space
 
         return disk_space(_native(path))
+
+
+def _is_named(fd: int, path: str) -> bool:
+    """Return whether an open file still has the name `path`.
+
+    A refused startup removes its new lock file. A lock on that file would exclude nobody.
+    """
+    try:
+        # Inode numbers are not compared, because those of shared folders and FAT can change.
+        return os.stat(_native(path)).st_nlink == os.fstat(fd).st_nlink
+    except FileNotFoundError:
+        return False
 
 
 def _change(call: Callable[[], None], path: str, removed: str, *, wait: bool) -> None:

@@ -13,7 +13,6 @@ import logging
 import posixpath
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
@@ -22,6 +21,7 @@ from klamm.kproto.request import TopicPartition
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import LockedError, is_busy
 from klamm.log.disk.log_ages import LogAges
+from klamm.log.disk.staged_disk import missing_directories
 from klamm.runtime.reply import Reply
 from klamm.system.descriptors import is_out_of_descriptors
 
@@ -93,8 +93,6 @@ class LogDir:
         """The time after a producer's last record at which the producer is forgotten (`producer.id.expiration.ms`)."""
         self.ages = LogAges()
         self._lock: Lock | None = None
-        self._made: list[str] = []
-        """The paths that `open` has created: the directory itself and any missing parents."""
         self._timers: dict[object, Timer] = {}
         self._is_released = False
         self._refusals: Counter[str] = Counter()
@@ -120,7 +118,8 @@ class LogDir:
             self.ignores_case = LOCK.upper() not in names and self.disk.exists(f"{self.path}/{LOCK.upper()}")
         except LockedError as error:
             raise LogDirError(
-                f"{self.path} is in use by another Kafka or klamm node ({LOCK}: {error.strerror})"
+                f"{self.path} is in use by another Kafka or klamm node ({LOCK}: {error.strerror}): stop that node, or "
+                "use another directory"
             ) from None
         except OSError as error:
             self.failure = error
@@ -130,11 +129,7 @@ class LogDir:
 
         Without that sync, a power cut could lose the directory together with the synced files in it.
         """
-        missing = self._made = []
-        path = self.path.rstrip("/")
-        while path.strip("/") and not path.endswith(":") and not self.disk.exists(path):  # up to a root or a drive
-            missing.append(path)
-            path = posixpath.dirname(path)
+        missing = missing_directories(self.disk, self.path)
         self.disk.make_directory(self.path)
         for created in missing:
             self.disk.fsync_directory(posixpath.dirname(created) or ".")
@@ -150,18 +145,7 @@ class LogDir:
         self._timers.clear()
         lock, self._lock = self._lock, None
         if lock is not None:
-            with suppress(OSError):
-                self._remove_if_unused()
             lock.release()
-
-    def _remove_if_unused(self) -> None:
-        """Remove the directories that `open` created if they are still empty, so that a node that refuses to start
-        leaves nothing behind.
-        """
-        for path in self._made:
-            if self.disk.list_directory(path) != ([LOCK] if path == self._made[0] else []):
-                return
-            self.disk.remove_tree(path)
 
     def other_case_of(self, name: str) -> str | None:
         """Return the name of an existing entry that collides with `name` because the two differ only in case, or None.
