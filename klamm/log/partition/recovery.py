@@ -74,7 +74,6 @@ def open_log(
     log_start_offset: int = 0,
     high_watermark: int = 0,
     cleaned_offset: int = 0,
-    obsolete: set[str] | None = None,
 ) -> PartitionLog:
     """Open the log at the path `directory`, creating it if it is missing. Raises OSError or InconsistentTopicId.
 
@@ -83,7 +82,6 @@ def open_log(
     - Records below `cleaned_offset` were compacted.
     - `topic_id` must match `partition.metadata`. If that file is missing, it is written with this id.
     - `stored_topic_id` is the id in that file, if the caller has already read it.
-    - If `obsolete` is given, obsolete producer snapshots are not removed. Their paths are added to it instead.
     """
     disk = log_dir.disk
     if stored_topic_id is None:
@@ -95,7 +93,7 @@ def open_log(
     if names and names != [partition_metadata.FILE]:
         forget_before_ms = now_ms - log_dir.producer_id_expiration_ms
         offsets = recovery_point, log_start_offset, cleaned_offset
-        loaded = _load(disk, directory, names, config, is_clean, *offsets, now_ms, forget_before_ms, obsolete)
+        loaded = _load(disk, directory, names, config, is_clean, *offsets, now_ms, forget_before_ms)
     else:
         loaded = _create(disk, directory, config, log_start_offset, now_ms, had_records=high_watermark > 0)
     segments = loaded.segments
@@ -199,11 +197,10 @@ def _load(
     cleaned_offset: int,
     now_ms: int,
     forget_before_ms: int,
-    obsolete: set[str] | None,
 ) -> _LoadedLog:
     names = _clear(disk, directory, names)
     segments = _find_segments(disk, directory, names, config, now_ms)
-    snapshots = ProducerSnapshots(disk, directory, names, forget_before_ms, obsolete)
+    snapshots = ProducerSnapshots(disk, directory, names, forget_before_ms)
     producers = ProducerState()
     unread = len(segments) if is_clean else _first_to_read(segments, recovery_point)
     is_read = was_unclean = unread < len(segments)

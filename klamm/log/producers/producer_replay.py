@@ -31,15 +31,11 @@ _SEQUENCE_MAX: Final = 0x7FFFFFFF
 class ProducerSnapshots:
     """The producer snapshot files in a partition's directory, by offset.
 
-    A producer is loaded only if its last record is newer than `forget_before_ms` or it has an open transaction. If the
-    set `obsolete` is given, obsolete files are not removed. Their paths are added to that set instead.
+    A producer is loaded only if its last record is newer than `forget_before_ms` or it has an open transaction.
     """
 
-    def __init__(
-        self, disk: Disk, directory: str, names: Iterable[str], forget_before_ms: int, obsolete: set[str] | None = None
-    ) -> None:
+    def __init__(self, disk: Disk, directory: str, names: Iterable[str], forget_before_ms: int) -> None:
         self._disk = disk
-        self._obsolete = obsolete
         self._directory = directory
         self._forget_before_ms = forget_before_ms
         self._names = {
@@ -56,8 +52,7 @@ class ProducerSnapshots:
         return max(self._names, default=default)
 
     def _remove(self, offset: int) -> None:
-        remove = self._disk.remove if self._obsolete is None else self._obsolete.add
-        remove(f"{self._directory}/{self._names.pop(offset)}")
+        self._disk.remove(f"{self._directory}/{self._names.pop(offset)}")
 
     def keep_between(self, start: int, end: int) -> None:
         """Remove the snapshots at or below the log start offset `start`, and those above `end`."""
@@ -101,8 +96,6 @@ class ProducerSnapshots:
     def write(self, offset: int, producers: ProducerState) -> None:
         """Write and sync the state at `offset`."""
         self._names[offset] = name = file_stem(offset) + SNAPSHOT_SUFFIX
-        if self._obsolete:
-            self._obsolete.discard(f"{self._directory}/{name}")
         self._disk.write_atomic(f"{self._directory}/{name}", producer_snapshot.encode(producers.producers.values()))
 
 
