@@ -97,7 +97,13 @@ class Files:
         return next((mount for mount in self._mounts if self.real(path).is_relative_to(self.real(mount))), None)
 
     def writable(self, path: str) -> Path:
-        """Return where a file is on this machine, and create its folder. Raises OSError if it must not be written.
+        """Return where a file is on this machine, and create its folder. Raises OSError if it must not be written."""
+        real = self._checked_for_writing(path)
+        real.parent.mkdir(parents=True, exist_ok=True)
+        return real
+
+    def _checked_for_writing(self, path: str) -> Path:
+        """Return where a file is on this machine. Raises OSError if it must not be written.
 
         Every write goes through this method. With its links resolved, the path must stay inside the writable mount in
         which it begins, or else inside the container's own folder.
@@ -111,12 +117,14 @@ class Files:
             raise PermissionError(errno.EACCES, f"a link leads {path} out of {mount or 'the container'}")
         if resolved.exists() and not (resolved.is_file() or resolved.is_dir()):
             raise PermissionError(errno.EACCES, f"{path} is not a file or a directory")
-        real.parent.mkdir(parents=True, exist_ok=True)
         return real
 
     def writable_tree(self, folder: str) -> Path:
-        """Return `writable(folder)` for a program that may write anywhere below it, such as a broker."""
-        real = self.writable(folder)
+        """Like `writable`, for a broker, which may write anywhere below `folder`.
+
+        Nothing is created, because the broker may still refuse to start.
+        """
+        real = self._checked_for_writing(folder)
         visited = set()
         for parent, folders, names in os.walk(real, followlinks=True):
             resolved = os.path.realpath(parent)
@@ -127,7 +135,7 @@ class Files:
             for name in [*folders, *names]:
                 entry = Path(parent, name)
                 if entry.is_symlink():
-                    self.writable(f"/{entry.relative_to(self.root)}")
+                    self._checked_for_writing(f"/{entry.relative_to(self.root)}")
         return real
 
     def extract(self, folder: str, archive: bytes) -> None:

@@ -9,9 +9,11 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka.admin import AdminClient, ConfigResource
+from docker.errors import APIError
 
 from klamm.client.wire_client import WireClient
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from tests.launch.test_refused_startup import make_zookeeper_folder, unchanged
 from tests.testcontainers.conftest import port_of, running
 from tests.testcontainers.test_containers import deliver, kafka, settings_for, wait_for_log, why_it_fails
 
@@ -162,3 +164,10 @@ def test_a_broker_can_start_before_its_controllers_and_stop_after_them(endpoint,
     broker.stop()
     assert b"this node is stopping" in broker.logs()  # and not a timeout
     assert b"stopped node 3" in broker.logs()
+
+
+def test_a_refused_broker_leaves_a_mounted_folder_as_it_was(endpoint, tmp_path):
+    make_zookeeper_folder(tmp_path / "old")
+    variables = {"KAFKA_BROKER_ID": "1", "KAFKA_LOG_DIRS": "/data/old,/data/new/logs"}
+    with unchanged(tmp_path), pytest.raises(APIError, match="from a Kafka in ZooKeeper mode"):
+        endpoint.run(environment=variables, volumes=[f"{tmp_path}:/data"])
