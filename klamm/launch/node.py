@@ -80,7 +80,12 @@ class NodeRunner(Protocol):
         """Run a control's function inside the node, and return its result. See `klamm.control`."""
 
     async def leave(self) -> None:
-        """Make the node give up its leaderships. Call this when all nodes are about to stop."""
+        """Prepare the node for a stop of the whole cluster.
+
+        A node with a data directory gives up its leaderships. An in-memory node keeps them, because a new leader would
+        have a higher leader epoch. The next cluster at this address starts at epoch 0 again, and a running librdkafka
+        client ignores a leader whose epoch is lower than one that it has seen.
+        """
 
     async def stop(self) -> None:
         """Stop the node cleanly: other nodes take over its leaderships before its connections close."""
@@ -230,7 +235,7 @@ class NodeInProcess:
     async def leave(self) -> None:
         if self.is_ready:
             self._stops_with_others = True
-            await self.node.leave()
+            await self.node.leave(moves_leaders=not self.plan.in_memory)
 
     async def stop(self) -> None:
         await self._await_end(is_clean=True)

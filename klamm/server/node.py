@@ -486,17 +486,18 @@ class Node:
 
     # --- stopping
 
-    async def leave(self) -> None:
+    async def leave(self, *, moves_leaders: bool = True) -> None:
         """Transfer partition leadership to other brokers. This is the first part of `stop`.
 
         To stop several nodes together, call `leave` on all of them before stopping any. Leaving needs the active
-        controller, which may be the first node to stop.
+        controller, which may be the first node to stop. With `moves_leaders=False`, neither this call nor `stop`
+        changes any leader or leader epoch.
         """
         lifecycle = self.broker.lifecycle
         if lifecycle is None or self._has_left:
             return
         self._has_left = True
-        if not self.config.bool("controlled.shutdown.enable"):
+        if not moves_leaders or not self.config.bool("controlled.shutdown.enable"):
             return  # its partitions stay leaderless until its session expires
         try:
             await lifecycle.controlled_shutdown()
