@@ -43,6 +43,9 @@ ARGUMENTS: Final = ("-P", "-m", "klamm.launch.child")
 -P keeps modules in the user's working directory from shadowing Python's own.
 """
 _OUTPUT_LINES: Final = 40
+_PARENT_EXITED: Final = b"parent exited"
+"""The line that the child adds to its own commands when the parent's pipe closes."""
+_LAST_LINES: Final = (b"stop", _PARENT_EXITED)
 
 
 class NodeProcess:
@@ -234,12 +237,14 @@ async def main() -> int:
 
     async def follow_commands() -> None:
         # Commands are not awaited, so that `stop` cannot get stuck behind one that waits for a lost quorum.
-        while (line := await lines.get()) != b"stop":
+        while (line := await lines.get()) not in _LAST_LINES:
             if line == b"leave":
                 spawn(node.leave(), "leave the cluster").add_done_callback(lambda _: respond("left"))
             else:
                 number, function, arguments = _read_call(line.removeprefix(b"call "))
                 asyncio.ensure_future(node.call(function, arguments)).add_done_callback(partial(called, number))
+        if line == _PARENT_EXITED and plan.in_memory:
+            await node.leave()  # all nodes stop with their parent, which could not tell them so if it was killed
 
     def called(number: int, call: asyncio.Future[Any]) -> None:
         respond("result", number=number, value=_outcome(call))
@@ -250,8 +255,8 @@ async def main() -> int:
 
     processes.on_stop(stopping.set)
     processes.on_user_signal(lambda: None)  # meant for the parent, which restarts the nodes
-    processes.watch_parent(lines.put_nowait, lambda: lines.put_nowait(b"stop"), line_bytes_max=None)
-    if (first := await lines.get()) == b"stop":
+    processes.watch_parent(lines.put_nowait, lambda: lines.put_nowait(_PARENT_EXITED), line_bytes_max=None)
+    if (first := await lines.get()) in _LAST_LINES:
         return 0
     message = json.loads(first)
     configure(*message["logs"])

@@ -11,6 +11,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.launch.node import NodeInProcess, NodeRunner
 from klamm.log.dirs.meta_properties import InvalidMetaProperties
 from klamm.log.disk.log_dir import LogDirError
 from klamm.metadata.storage_format import StorageError
@@ -20,7 +21,6 @@ from klamm.system.collector import collect_periodically, collector_paused
 if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster
     from klamm.http.message import Request, Response
-    from klamm.launch.node import NodeRunner
     from klamm.launch.plan import ClusterPlan
 
 _LEAVE_TIMEOUT_S: Final = 10.0
@@ -142,15 +142,23 @@ class Runner:
         await self._port.aclose()
         async with self._resources:
             brokers = [node for node in self.nodes if node.plan.is_broker]
-            # Combined nodes give up their leaderships while all are still running. Otherwise the last one would wait
-            # forever for a quorum.
-            leaving = [node for node in self.nodes if node.is_ready and node.plan.is_controller]
-            if len(leaving) > 1:
+            if leaving := self._leaving_together():
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(_LEAVE_TIMEOUT_S):
                         await asyncio.gather(*(node.leave() for node in leaving))
             await asyncio.gather(*(node.stop() for node in brokers))
             await asyncio.gather(*(node.stop() for node in self.nodes))
+
+    def _leaving_together(self) -> list[NodeRunner]:
+        """Return the nodes that must be told, before any of them stops, that the whole cluster is stopping."""
+        running = [node for node in self.nodes if node.is_ready]
+        if self.plan.spec.memory:
+            # A single node may belong to a cluster that continues without it, and then needs new leaders.
+            return [node for node in running if self.plan.spec.brokers is not None or _is_only_voter(node)]
+        # Combined nodes give up their leaderships while all are still running. Otherwise the last one would wait
+        # forever for a quorum.
+        controllers = [node for node in running if node.plan.is_controller]
+        return controllers if len(controllers) > 1 else []
 
     async def kill(self) -> None:
         await self._port.aclose()
@@ -235,6 +243,10 @@ def run_main(main: Coroutine[Any, Any, int]) -> int:
     except START_ERRORS as error:
         print(f"klamm: {error_text(error)}", file=sys.stderr)
         return 1
+
+
+def _is_only_voter(node: NodeRunner) -> bool:
+    return isinstance(node, NodeInProcess) and node.node.metadata.is_alone
 
 
 async def _first_of(*futures: asyncio.Future[Any]) -> None:
