@@ -253,6 +253,8 @@ async def _run(args: argparse.Namespace) -> int:
     if args.memory and args.data_dir:
         log.warning("--data-dir is ignored with --memory: all data is lost when klamm stops")
         spec = spec._replace(data_dir=None)
+    if spec.memory:  # clients that are still running have producer ids and member epochs from the previous run
+        spec = spec._replace(settings={"klamm.replaces.cluster": "true", **spec.settings})
     if spec.faults and spec.control is False:
         from klamm.faults.rules import broker_rules
 

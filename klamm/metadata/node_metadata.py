@@ -338,6 +338,7 @@ class MetadataNode:
             settings.elections,
             tuple(voter.node_id for voter in settings.static_voters),
             settings.tokens,
+            settings.replaces_cluster,
         )
         self.active = ActiveController(
             self.log,

@@ -73,6 +73,7 @@ class MetadataSettings(NamedTuple):
     segment_bytes: int = 1 << 30
     segment_ms: int = 604_800_000
     snapshots: SnapshotSettings = SnapshotSettings()
+    replaces_cluster: bool = False
 
 
 def read_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, history: QuorumHistory) -> ReplayedLog:

@@ -41,7 +41,8 @@ class ControllerSettings(NamedTuple):
     """The controller's static settings.
 
     `static_configs` has the node's values of min.insync.replicas and unclean.leader.election.enable. `local_broker_id`
-    is the broker in this process if this node is the quorum's only voter, and None otherwise.
+    is the broker in this process if this node is the quorum's only voter, and None otherwise. `replaces_cluster` is
+    the setting `klamm.replaces.cluster`.
     """
 
     node_id: int
@@ -53,6 +54,7 @@ class ControllerSettings(NamedTuple):
     elections: ElectionSettings = ElectionSettings()
     static_voters: tuple[int, ...] = ()
     tokens: TokenSettings = TokenSettings()
+    replaces_cluster: bool = False
 
 
 class Controller:
@@ -83,7 +85,9 @@ class Controller:
         self.controllers = ControllerRegistrations(self.state, settings.node_id)
         self.configs = ConfigControl(self.state, rules)
         self.topics = TopicControl(self.state, self.configs, rules, settings.topic_defaults, settings.node_id, entropy)
-        self.producer_ids = ProducerIdControl(self.state, self.brokers)
+        self.producer_ids = ProducerIdControl(
+            self.state, self.brokers, entropy, starts_at_random=settings.replaces_cluster
+        )
         self.tokens = TokenControl(self.state, settings.tokens, entropy)
         self._settings, self._entropy, self._quorum = settings, entropy, quorum
 

@@ -104,6 +104,7 @@ def metadata_settings(config: BrokerConfig) -> MetadataSettings:
         # Port 0 means this node, see sources/profiles.py, so there is no address to contact.
         bootstrap_servers=tuple((s.host, s.port) for s in config.quorum_bootstrap_servers if s.port),
         is_broker=config.is_broker,
+        replaces_cluster=config.bool("klamm.replaces.cluster"),
         quorum=RaftSettings(
             listener_name=listener_name,
             election_timeout_ms=config.int("controller.quorum.election.timeout.ms"),

@@ -179,6 +179,8 @@ BROKER_ROWS: Final = table(
             "Limits the API versions offered to clients, by release (2.8) or by API (Fetch=11).",
         "klamm.fetch.max.wait.ms": "Upper limit for the time that a consumer's Fetch or ShareFetch waits for records.",
         "klamm.lenient": "Whether klamm skips some of the delays and retries that Kafka imposes.",
+        "klamm.replaces.cluster":
+            "Whether to expect clients of an earlier cluster at this address. klamm start --memory turns this on.",
         "leader.imbalance.check.interval.seconds":
             "Interval of checks for partitions that are not led by their preferred leader.",
         "listener.security.protocol.map": "Security protocol of each listener, as NAME:PROTOCOL pairs.",

@@ -205,6 +205,7 @@ BROKER_KEYS: Final[tuple[ConfigKey, ...]] = (
     ConfigKey("klamm.api.versions", LIST, (), None, LOW, internal=True),
     ConfigKey("klamm.fetch.max.wait.ms", INT, 2147483647, at_least(1), LOW, internal=True),
     ConfigKey("klamm.lenient", BOOLEAN, False, None, LOW, internal=True),
+    ConfigKey("klamm.replaces.cluster", BOOLEAN, False, None, LOW, internal=True),
     ConfigKey("leader.imbalance.check.interval.seconds", LONG, 300, at_least(1), HIGH),
     ConfigKey(
         "listener.security.protocol.map",
