@@ -135,7 +135,7 @@ async def test_settings_are_read_by_kafkas_names() -> None:
             }[name]
 
         def bool(self, name):
-            return {"klamm.lenient": True}[name]
+            return {"klamm.lenient": True, "klamm.replaces.cluster": True}[name]
 
         def string(self, name: str) -> str:
             return {"group.consumer.migration.policy": "Upgrade"}[name]
@@ -149,5 +149,5 @@ async def test_settings_are_read_by_kafkas_names() -> None:
     consumer = ConsumerSettings(False, 10, ("range", "uniform"), True, False, 11, 0)
     share, streams = ShareGroupSettings(12, 13), StreamsSettings(False, 14, True)
     assert group_settings(Config()) == GroupSettings(
-        1, 2, 3, 4, 300000, 5, 360000, 7, 0, 8, 9, consumer, share, streams
+        1, 2, 3, 4, 300000, 5, 360000, 7, 0, 8, 9, consumer, share, streams, True
     )

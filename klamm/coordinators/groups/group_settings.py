@@ -90,6 +90,11 @@ class GroupSettings(NamedTuple):
     consumer: ConsumerSettings = ConsumerSettings()
     share: ShareGroupSettings = ShareGroupSettings()
     streams: StreamsSettings = StreamsSettings()
+    expects_former_members: bool = False
+    """Whether any missing group may have members from an earlier cluster at this address, which should rejoin.
+
+    This needs both `klamm.replaces.cluster` and `klamm.lenient`.
+    """
 
 
 def group_settings(config: GroupConfig) -> GroupSettings:
@@ -124,6 +129,7 @@ def group_settings(config: GroupConfig) -> GroupSettings:
             max_size=config.int("group.streams.max.size"),
             repeats_tasks=config.bool("klamm.lenient"),
         ),
+        expects_former_members=config.bool("klamm.replaces.cluster") and config.bool("klamm.lenient"),
     )
 
 

@@ -293,7 +293,7 @@ class GroupShard:
     ) -> Decision[OffsetCommitResponse, Entry]:
         """Handle OffsetCommit. Raises KafkaError if the group rejects it."""
         group = self.groups.get(request.group_id)
-        if self.dissolved:
+        if self.dissolved or self.settings.expects_former_members:
             self.check_dissolved(request.group_id, request.generation_id_or_member_epoch)
         if group is not None:
             group.validate_offset_commit(api_version, request)
@@ -322,9 +322,10 @@ class GroupShard:
         """Check that a request does not come from a former member of a force-deleted group, and return this shard.
 
         Raises UNKNOWN_MEMBER_ID for such a member. That error makes clients rejoin, whereas GROUP_ID_NOT_FOUND would be
-        fatal for them.
+        fatal for them. A group that was lost with an earlier cluster counts as force-deleted.
         """
-        if epoch > 0 and group_id in self.dissolved and (group_id not in self.groups or self.groups[group_id].is_empty):
+        may_be_dissolved = self.settings.expects_former_members or group_id in self.dissolved
+        if epoch > 0 and may_be_dissolved and (group_id not in self.groups or self.groups[group_id].is_empty):
             raise KafkaError(errors.UNKNOWN_MEMBER_ID)
         return self
 
