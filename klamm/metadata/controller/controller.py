@@ -84,7 +84,15 @@ class Controller:
         self.elections = ElectionControl(self.state, self.leadership, settings.elections)
         self.controllers = ControllerRegistrations(self.state, settings.node_id)
         self.configs = ConfigControl(self.state, rules)
-        self.topics = TopicControl(self.state, self.configs, rules, settings.topic_defaults, settings.node_id, entropy)
+        self.topics = TopicControl(
+            self.state,
+            self.configs,
+            rules,
+            settings.topic_defaults,
+            settings.node_id,
+            entropy,
+            places_by_name=settings.replaces_cluster,
+        )
         self.producer_ids = ProducerIdControl(
             self.state, self.brokers, entropy, starts_at_random=settings.replaces_cluster
         )

@@ -8,6 +8,7 @@ processed in steps, so that they do not block the event loop.
 
 from __future__ import annotations
 
+import zlib
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
@@ -30,7 +31,7 @@ from klamm.metadata.controller.topic_names import (
 )
 from klamm.metadata.image.image import BROKER_RESOURCE, TOPIC_RESOURCE, MetadataImage
 from klamm.metadata.image.partition import RECOVERED, PartitionRegistration
-from klamm.runtime.entropy import Entropy
+from klamm.runtime.entropy import Entropy, SeededEntropy
 from klamm.runtime.steps import Work, in_parts
 from klamm.tuples import NamedTuple
 
@@ -53,7 +54,11 @@ class TopicDefaults(NamedTuple):
 
 
 class TopicControl:
-    """Handles CreateTopics, CreatePartitions and DeleteTopics. `node_id` is the controller's own."""
+    """Handles CreateTopics, CreatePartitions and DeleteTopics. `node_id` is the controller's own.
+
+    With `places_by_name`, a topic's name decides where its replicas go, instead of chance. A cluster that replaces
+    another then has the leaders that running clients know. KafkaJS loses records if a leader has changed.
+    """
 
     def __init__(
         self,
@@ -63,6 +68,8 @@ class TopicControl:
         defaults: TopicDefaults,
         node_id: int,
         entropy: Entropy,
+        *,
+        places_by_name: bool = False,
     ) -> None:
         self._state = state
         self._configs = configs
@@ -70,6 +77,7 @@ class TopicControl:
         self._defaults = defaults
         self._node_id = node_id
         self._entropy = entropy
+        self._places_by_name = places_by_name
 
     def create_topics(self, request: CreateTopicsRequest) -> Work[Decision[CreateTopicsResponse, Message]]:
         """Create the valid topics, or only report what would be created if the request has `validate_only`.
@@ -249,10 +257,10 @@ class TopicControl:
             raise KafkaError(errors.INVALID_PARTITIONS, message)
         count = self._defaults.num_partitions if topic.num_partitions == -1 else topic.num_partitions
         factor = self._defaults.replication_factor if topic.replication_factor == -1 else topic.replication_factor
-        return (yield from self._place(count, factor, is_new_topic=True))
+        return (yield from self._place(topic.name, count, factor, is_new_topic=True))
 
     def _place(
-        self, count: int, replication_factor: int, *, is_new_topic: bool = False
+        self, name: str, count: int, replication_factor: int, *, is_new_topic: bool = False
     ) -> Work[list[PartitionRegistration]]:
         brokers = [
             UsableBroker(b.broker_id, b.rack, b.fenced)
@@ -260,8 +268,9 @@ class TopicControl:
             if b.takes_replicas
         ]
         prefix = f"Unable to replicate the partition {replication_factor} time(s): "
+        entropy = SeededEntropy(zlib.crc32(name.encode())) if self._places_by_name else self._entropy
         try:
-            placements = place(count, replication_factor, brokers, self._entropy.randrange)
+            placements = place(count, replication_factor, brokers, entropy.randrange)
         except KafkaError as error:  # Kafka adds the prefix in CreateTopics, but not in CreatePartitions
             raise KafkaError(error.code, prefix * is_new_topic + error.message) from None
         partitions = []
@@ -316,7 +325,7 @@ class TopicControl:
                 if not len(new) % _PARTITIONS_PER_STEP:
                     yield
         else:
-            new = yield from self._place(additional, replication_factor)
+            new = yield from self._place(topic.name, additional, replication_factor)
         return (yield from _to_records(new, image.topic_id, count))
 
 

@@ -150,3 +150,28 @@ def test_added_partitions_keep_the_replication_factor(control: Any) -> None:
     rows = partitions(control(state).create_partitions(request))
     assert [r.partition_id for r in rows] == [1, 2, 3]
     assert all(len(r.replicas) == 2 and r.isr == r.replicas and r.topic_id == b"t" * 16 for r in rows)
+
+
+def test_placing_by_name_gives_each_new_cluster_the_same_leaders(harness: Any) -> None:
+    state = image(broker(1), broker(2), broker(3))
+    topics = [
+        Topic(name=f"t{n}", num_partitions=1, replication_factor=1, assignments=[], configs=[]) for n in range(20)
+    ]
+
+    def leaders(seed: int, *, places_by_name: bool) -> list[int]:
+        configs = ConfigControl(lambda: state, harness.rules)
+        control = AtOnce(
+            lambda: state,
+            configs,
+            harness.rules,
+            TopicDefaults(),
+            1,
+            SeededEntropy(seed),
+            places_by_name=places_by_name,
+        )
+        records = control.create_topics(CreateTopicsRequest(topics=topics)).records
+        return [record.leader for record in records if isinstance(record, m.PartitionRecord)]
+
+    assert leaders(1, places_by_name=True) == leaders(2, places_by_name=True)
+    assert set(leaders(1, places_by_name=True)) == {1, 2, 3}
+    assert leaders(1, places_by_name=False) != leaders(2, places_by_name=False)
