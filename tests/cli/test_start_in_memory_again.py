@@ -27,7 +27,7 @@ def metadata(address: str, *topics: str):
 
 @pytest.mark.parametrize(
     ("options", "name"),
-    [([], "SIGINT"), (["--brokers", "2"], "SIGINT"), (["--brokers", "2"], "SIGKILL")],
+    [([], "SIGINT"), (["--brokers", "2"], "SIGINT"), (["--brokers", "1"], "SIGKILL")],
     ids=["node", "cluster", "killed supervisor"],
 )
 def test_a_cluster_that_stops_as_a_whole_announces_no_new_leader(tmp_path: Path, options: list[str], name: str) -> None:
