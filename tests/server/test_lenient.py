@@ -52,6 +52,14 @@ def test_first_requests():
     assert both(scenario) == [(retried, [0, 0, 0]), ([0, 0, 0], [0, 0, 0])]
 
 
+def test_the_brokers_that_the_last_broker_lists_while_it_shuts_down():
+    async def scenario(world):
+        await world.node(1).leave()
+        return [broker.node_id for broker in (await world.ask(fit(MetadataRequest, 12, topics=[]), 12)).brokers]
+
+    assert both(scenario) == [[], [1]]
+
+
 def test_the_end_of_a_fetch():
     async def scenario(world):
         await world.create_topic("t")

@@ -127,10 +127,16 @@ def _respond(
             topics.append(topic)
         if number % TOPICS_PER_STEP == 0:
             yield
+    addresses = broker_addresses(cluster, listener, context.reached)
+    if not addresses and broker.is_lenient:
+        # The last broker is fenced while it shuts down. librdkafka forgets each broker that a response does not list,
+        # and never connects again if none is left.
+        registered = broker_addresses(cluster, listener, context.reached, include_fenced=True)
+        addresses = [address for address in registered if address.broker_id == broker.node_id]
     response = MetadataResponse(
         brokers=[
             MetadataResponse.MetadataResponseBroker(node_id=b.broker_id, host=b.host, port=b.port, rack=b.rack)
-            for b in broker_addresses(cluster, listener, context.reached)
+            for b in addresses
         ],
         cluster_id=broker.cluster_id,
         controller_id=controller_for_clients(cluster, listener, broker.metadata.controller_id, broker.node_id),
