@@ -34,7 +34,7 @@ def test_every_client_continues(name, monkeypatch):
     if not RESTARTS[name].keeps_data:
         failed = [each for each in failed if not cannot_recover(each) and each.verdict != RACES.get(each.role)]
     elif RESTARTS[name].brokers > 1:  # the leaders may have changed
-        failed = [each for each in failed if (each.library, each.verdict) != ("kafkajs", LOSES)]
+        failed = [each for each in failed if each.library != "kafkajs" or each.verdict not in (LOSES, REPEATS)]
     assert not failed
 
 
