@@ -219,3 +219,17 @@ def test_a_longer_prune_interval_keeps_the_history() -> None:
     _acknowledge_one_by_one(harness, range(600))
     _check_logs(harness, 3)
     assert len(harness.partition.records()) == 601
+
+
+def test_a_log_that_starts_inside_a_batch_of_snapshots() -> None:
+    harness = ShareStateHarness(
+        share_coordinator_snapshot_update_records_per_snapshot=0, share_coordinator_state_topic_prune_interval_ms=1000
+    )
+    harness.initialize()
+    harness.initialize(key=OTHER)
+    _acknowledge_one_by_one(harness, range(600))
+    _check_logs(harness, 2)
+    _acknowledge_one_by_one(harness, range(600, 601))
+    harness.clock.advance(1000)
+    assert harness.partition.log_start_offset == 603  # the second snapshot of the batch at offset 602
+    assert harness.start().runtime.shards[0].first_needed_offset == 603

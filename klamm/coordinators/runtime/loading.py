@@ -36,7 +36,7 @@ def load(shard: Shard, partition: CoordinatorPartition, settings: ShardSettings)
 
             data = without_overwritten(bytes(data), shard.overwritten_type, partition.high_watermark)
         for batch in read_batches(data, offset, settings.record_types):
-            shard.begin_batch(batch.base_offset, batch.next_offset)
+            shard.begin_batch(max(batch.base_offset, offset), batch.next_offset)  # the log may start inside a batch
             for entry in batch.entries:
                 shard.apply(entry)
                 count += 1
