@@ -796,6 +796,33 @@ KNOWN: Sequence[Known] = (
         test="compat/kit/differential/sequences/test_sequences.py",
         hides="Only in a test that compares this message; the error codes are equal.",
     ),
+    Known(
+        71,
+        "The last broker lists itself while it shuts down",
+        "A broker is fenced while it shuts down. If it is the last one, Kafka's Metadata response then lists no "
+        "broker, and librdkafka may never connect again. klamm's response lists the broker itself.",
+        test="tests/server/test_lenient.py",
+        is_lenient=True,
+    ),
+    Known(
+        72,
+        "Members of a group that an in-memory restart has lost can rejoin",
+        "After a restart of `klamm start --memory`, a running consumer names a group that no longer exists. Kafka "
+        "returns GROUP_ID_NOT_FOUND, which is fatal for a consumer with the new group protocol. With "
+        "`klamm.replaces.cluster`, klamm returns UNKNOWN_MEMBER_ID, and the consumer joins again.",
+        test="tests/cli/test_start_in_memory_again.py",
+        is_lenient=True,
+    ),
+    Known(
+        73,
+        "Producer ids and leaders of an in-memory cluster",
+        "`klamm start --memory` [lets running clients continue](restarts.md#what-klamm-does-for-running-clients) after "
+        "a restart. Its producer ids start at a random number instead of 0, a topic's name decides where its replicas "
+        "are placed, and a cluster that stops as a whole does not move its leaders.",
+        test="tests/cli/test_start_in_memory_again.py",
+        hides="Yes, also with `--profile kafka`. An application that survives an emptied klamm may hang or lose "
+        "records if it keeps running while its Kafka cluster is replaced by an empty one.",
+    ),
 )
 
 
