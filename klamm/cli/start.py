@@ -253,8 +253,6 @@ async def _run(args: argparse.Namespace) -> int:
     if args.memory and args.data_dir:
         log.warning("--data-dir is ignored with --memory: all data is lost when klamm stops")
         spec = spec._replace(data_dir=None)
-    if spec.memory:  # clients that are still running have producer ids and member epochs from the previous run
-        spec = spec._replace(settings={"klamm.replaces.cluster": "true", **spec.settings})
     if spec.faults and spec.control is False:
         from klamm.faults.rules import broker_rules
 
@@ -269,8 +267,13 @@ async def _run(args: argparse.Namespace) -> int:
     return await (_run_node if spec.brokers is None else _run_cluster)(args, spec)
 
 
+def _default_settings(spec: ClusterSpec) -> dict[str, str]:
+    # Clients that are still running have producer ids and member epochs from the previous in-memory cluster.
+    return {"klamm.replaces.cluster": "true"} if spec.memory else {}
+
+
 async def _run_node(args: argparse.Namespace, spec: ClusterSpec) -> int:
-    plan = plan_cluster(spec, os.environ)
+    plan = plan_cluster(spec, os.environ, defaults=_default_settings(spec))
     stopping, (node_plan,) = asyncio.Event(), plan.nodes
     processes.on_stop(stopping.set)
     if args.stop_on_stdin_close:
@@ -301,7 +304,8 @@ async def _run_cluster(args: argparse.Namespace, spec: ClusterSpec) -> int:
 
     ports = Ports()
     try:
-        supervisor = Supervisor(plan_cluster(spec, os.environ, ports), on_change, args.log_format, args.log_level)
+        plan = plan_cluster(spec, os.environ, ports, defaults=_default_settings(spec))
+        supervisor = Supervisor(plan, on_change, args.log_format, args.log_level)
         if args.stop_on_stdin_close:
             processes.watch_parent(supervisor.on_command, supervisor.stop)
         return await supervisor.run()

@@ -146,7 +146,11 @@ class ClusterPlan(NamedTuple):
 
 
 def plan_cluster(
-    spec: ClusterSpec, environ: Mapping[str, str], held: Ports | None = None, placed: Sequence[LocalNode] = ()
+    spec: ClusterSpec,
+    environ: Mapping[str, str],
+    held: Ports | None = None,
+    placed: Sequence[LocalNode] = (),
+    defaults: Mapping[str, str] | None = None,
 ) -> ClusterPlan:
     """Plan all nodes. Raises ValueError, StorageError, InvalidMetaProperties or OSError.
 
@@ -154,6 +158,7 @@ def plan_cluster(
     - If `held` is given, all ports are reserved in it. In that case a secured single node also gets an internal
       listener, for the caller's own requests.
     - `placed` has the nodes' addresses if the caller has already chosen them.
+    - `defaults` has settings that apply unless the user has set them anywhere.
     """
     spec.check()
     if (control := spec.control_address) is not None and control.port:
@@ -178,6 +183,10 @@ def plan_cluster(
         http_hosts=spec.http_hosts,
         faults=_startup_rules(spec) if spec.faults else (),
     )
+    if defaults:
+        chosen = _user_settings(properties, common.environ, common.overrides)
+        missing = {name: text for name, text in defaults.items() if name not in chosen}
+        common = common._replace(overrides={**missing, **common.overrides})
     seed = None
     if spec.topics or spec.seed is not None or environ.get(CREATE_TOPICS, "").strip():
         from klamm.launch.initial_topics import initial_seed

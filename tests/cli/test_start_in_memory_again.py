@@ -81,18 +81,25 @@ def test_a_broker_whose_cluster_continues_still_leaves_it(tmp_path: Path) -> Non
         (["--memory"], False, "UNKNOWN_MEMBER_ID"),
         (["--memory", "--override", "klamm.lenient=false"], False, "GROUP_ID_NOT_FOUND"),
         (["--memory", "--override", "klamm.replaces.cluster=false"], True, "GROUP_ID_NOT_FOUND"),
+        (["--memory", "--config", "off.properties"], True, "GROUP_ID_NOT_FOUND"),
         (["--data-dir", "d"], True, "GROUP_ID_NOT_FOUND"),
     ],
-    ids=["memory", "strict", "turned off", "directory"],
+    ids=["memory", "strict", "turned off", "turned off in a file", "directory"],
 )
 def test_former_producer_ids_are_avoided_and_former_members_rejoin(
     tmp_path: Path, options: list[str], starts_at_zero: bool, error: str
 ) -> None:
+    (tmp_path / "off.properties").write_text("klamm.replaces.cluster=false")
     with started(tmp_path, *options) as (_, ready), Connection(ready["bootstrap_servers"]) as connection:
         first = connection.producer_id()
         assert (first == 0) == starts_at_zero
         assert connection.producer_id() == first + 1
-        response = connection.coordinated(
-            OF_GROUP, "g", ConsumerGroupHeartbeatRequest, 1, group_id="g", member_id="former", member_epoch=3
-        )
-        assert errors.name_of(response.error_code) == error
+
+        def heartbeat(member_id: str) -> str:
+            member = {"group_id": "g", "member_id": member_id, "member_epoch": 3}
+            response = connection.coordinated(OF_GROUP, "g", ConsumerGroupHeartbeatRequest, 1, **member)
+            return errors.name_of(response.error_code)
+
+        assert heartbeat("Zm9ybWVy+G1lbWJlci9pZA") == error
+        assert heartbeat("client-6b2cad61-4457-4d4b-b435-79181309cebb") == error
+        assert heartbeat("invented") == "GROUP_ID_NOT_FOUND"

@@ -53,7 +53,7 @@ _ONLY_IN = {
 
 _BEFORE = [b"before-%d" % index for index in range(scenario.PARTITIONS)]
 _AFTER = [b"after-%d" % index for index in range(3 * scenario.PARTITIONS)]
-"""More records than before, so that a consumer's old position is valid in the new log and makes it skip a record."""
+"""The new log gets more records than the old one had. A consumer that keeps its old position then skips some."""
 _BATCHES_PER_PARTITION = len(_BEFORE + _AFTER) // scenario.PARTITIONS
 _LIBRDKAFKA_LOG = "%"
 """The start of the lines in which librdkafka logs each refused connection."""

@@ -6,6 +6,7 @@ This module applies records and dispatches requests. The commands are implemente
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property, partial
 from itertools import chain
@@ -56,6 +57,11 @@ if TYPE_CHECKING:
 
 GROUPS_PER_STEP: Final = 50
 _EPOCH_TYPES: Final = frozenset({"consumer", "share", "streams"})
+_GENERATED_MEMBER_ID: Final = re.compile(r"[\w+/-]{22}|(.*-)?[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+"""A real member's id: a UUID in base64, or one in hexadecimal after an optional client id.
+
+A request with an invented id, such as "m" in a protocol test, comes from no earlier cluster and gets Kafka's error.
+"""
 
 
 class GroupShard:
@@ -294,7 +300,7 @@ class GroupShard:
         """Handle OffsetCommit. Raises KafkaError if the group rejects it."""
         group = self.groups.get(request.group_id)
         if self.dissolved or self.settings.expects_former_members:
-            self.check_dissolved(request.group_id, request.generation_id_or_member_epoch)
+            self.check_dissolved(request.group_id, request.member_id, request.generation_id_or_member_epoch)
         if group is not None:
             group.validate_offset_commit(api_version, request)
         return self.offsets.commit(api_version, request, prepared)
@@ -318,14 +324,16 @@ class GroupShard:
             changes.records.append(newer.next_epoch())
         return changes.decide(None)
 
-    def check_dissolved(self, group_id: str, epoch: int) -> GroupShard:
+    def check_dissolved(self, group_id: str, member_id: str, epoch: int) -> GroupShard:
         """Check that a request does not come from a former member of a force-deleted group, and return this shard.
 
         Raises UNKNOWN_MEMBER_ID for such a member. That error makes clients rejoin, whereas GROUP_ID_NOT_FOUND would be
         fatal for them. A group that was lost with an earlier cluster counts as force-deleted.
         """
-        may_be_dissolved = self.settings.expects_former_members or group_id in self.dissolved
-        if epoch > 0 and may_be_dissolved and (group_id not in self.groups or self.groups[group_id].is_empty):
+        if epoch <= 0 or (group_id in self.groups and not self.groups[group_id].is_empty):
+            return self
+        is_from_earlier_cluster = self.settings.expects_former_members and _GENERATED_MEMBER_ID.fullmatch(member_id)
+        if group_id in self.dissolved or is_from_earlier_cluster:
             raise KafkaError(errors.UNKNOWN_MEMBER_ID)
         return self
 

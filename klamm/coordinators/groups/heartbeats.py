@@ -124,7 +124,7 @@ class Heartbeats:
         group_id = request.group_id
 
         def decide(is_repeated: bool, shard: GroupShard) -> Decision[R, Entry]:
-            decision = command(shard.check_dissolved(group_id, request.member_epoch))
+            decision = command(shard.check_dissolved(group_id, request.member_id, request.member_epoch))
             if is_repeated:  # the session timeout counts from the request's arrival
                 session = "session", group_id, request.member_id
                 decision.lasting_timers = [timer for timer in decision.lasting_timers if timer.key != session]

@@ -47,7 +47,7 @@ log = logging.getLogger(__name__)
 
 QUIET_RECORDS: Final = 500
 """The new records, in all shards together, after which quiet logs are shortened. Loading them takes about 20 ms."""
-BUSY_RECORDS: Final = 20_000
+BUSY_RECORDS: Final = 4000
 """The same threshold for busy logs. It is higher, because shortening a log syncs it."""
 _QUIET_GROWTH_RECORDS: Final = 100
 """The most records that quiet logs get between two calls of `shorten_logs`."""
@@ -163,7 +163,7 @@ class ShareCoordinator:
     def shorten_logs(self) -> Iterator[None]:
         """Replace a long history by new snapshots, so that the next load is quick. Call this periodically.
 
-        Kafka does that only every five minutes, so a load can take as long as five minutes of acknowledgements.
+        Kafka deletes the history only every five minutes, so its load may replay all acknowledgements of that time.
         """
         if self._settings.prune_interval_ms > ShareSettings().prune_interval_ms:
             return  # the user wants to keep the history for longer

@@ -257,10 +257,10 @@ class TopicControl:
             raise KafkaError(errors.INVALID_PARTITIONS, message)
         count = self._defaults.num_partitions if topic.num_partitions == -1 else topic.num_partitions
         factor = self._defaults.replication_factor if topic.replication_factor == -1 else topic.replication_factor
-        return (yield from self._place(topic.name, count, factor, is_new_topic=True))
+        return (yield from self._place(topic.name, 0, count, factor))
 
     def _place(
-        self, name: str, count: int, replication_factor: int, *, is_new_topic: bool = False
+        self, name: str, first_index: int, count: int, replication_factor: int
     ) -> Work[list[PartitionRegistration]]:
         brokers = [
             UsableBroker(b.broker_id, b.rack, b.fenced)
@@ -268,7 +268,10 @@ class TopicControl:
             if b.takes_replicas
         ]
         prefix = f"Unable to replicate the partition {replication_factor} time(s): "
-        entropy = SeededEntropy(zlib.crc32(name.encode())) if self._places_by_name else self._entropy
+        is_new_topic = first_index == 0
+        entropy = self._entropy
+        if self._places_by_name:
+            entropy = SeededEntropy(zlib.crc32(f"{name}-{first_index}".encode()))
         try:
             placements = place(count, replication_factor, brokers, entropy.randrange)
         except KafkaError as error:  # Kafka adds the prefix in CreateTopics, but not in CreatePartitions
@@ -325,7 +328,7 @@ class TopicControl:
                 if not len(new) % _PARTITIONS_PER_STEP:
                     yield
         else:
-            new = yield from self._place(topic.name, additional, replication_factor)
+            new = yield from self._place(topic.name, count, additional, replication_factor)
         return (yield from _to_records(new, image.topic_id, count))
 
 

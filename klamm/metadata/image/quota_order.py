@@ -2,12 +2,14 @@
 
 The protocol promises no order, but tests that compare a whole response rely on Kafka's. Kafka builds a new table for
 each change, so the order depends on the history. For example, `request_percentage` precedes `producer_byte_rate` if one
-request has set both, and follows it if it was set later.
+request has set both, and follows it if it was set later. A restart replays the history in fewer steps, so the order can
+change then.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from functools import lru_cache
 from typing import Final, TypeVar
 
 from klamm.metadata.hash_order import DEFAULT_CAPACITY, in_bucket_order, in_hash_order, string_hash
@@ -56,6 +58,7 @@ def _is_too_large(entities: Collection[Parts]) -> bool:
     return len(entities) > _ENTITIES_MAX or max(name_lengths, default=0) > _NAME_LENGTH_MAX
 
 
+@lru_cache(maxsize=2 * _ENTITIES_MAX)  # each change orders all entities again
 def _entity_hash(entity: Parts) -> int:
     """Return Kafka's `ClientQuotaEntity.hashCode`, unsigned."""
     return (31 + sum(string_hash(kind) ^ string_hash(name or "") for kind, name in entity)) & 0xFFFFFFFF

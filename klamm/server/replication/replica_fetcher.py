@@ -306,15 +306,15 @@ class ReplicaFetcher:
             self._continue()
 
     def _appended(self, fetched: FetchedPartition, data: Data) -> None:
-        if fetched.appended(data):
-            self._changed[fetched.key] = fetched
         plog = fetched.partition.log
-        if plog.synced_start_offset >= plog.log_start_offset:
-            return
-        if plog.topic == SHARE_STATE_TOPIC and plog.synced_offset < plog.log_end_offset:
+        deletes_share_state = plog.log_start_offset < data.log_start_offset and plog.topic == SHARE_STATE_TOPIC
+        if deletes_share_state and plog.synced_offset < plog.log_end_offset:
             # Later records have replaced the deleted ones. If they were not synced, a power cut could leave neither.
             self._wait_for(plog.flush(), fetched, data)
-        else:
+            return
+        if fetched.appended(data):
+            self._changed[fetched.key] = fetched
+        if plog.synced_start_offset < plog.log_start_offset:
             self._wait_for(plog.sync_log_start(), fetched, data)
 
     def _apply_error(self, fetched: FetchedPartition, code: int) -> None:

@@ -4,6 +4,7 @@ import logging
 from contextlib import contextmanager
 from unittest import mock
 
+from klamm.coordinators.shares import SHARE_STATE_TOPIC
 from klamm.log.partition import swap
 from klamm.log.partition.partition_log import PartitionLog
 from tests.sim.mixed.operations.table import all_partitions
@@ -59,6 +60,14 @@ class StorageChecker(logging.Handler):
 
             return run
 
+        usual_increment = PartitionLog.increment_log_start_offset
+
+        def increment_log_start_offset(log, offset):
+            is_unsynced = offset > max(log.log_start_offset, log.synced_offset)
+            if log.topic == SHARE_STATE_TOPIC and is_unsynced and self._world.cluster.current_machine is not None:
+                self._world.cluster.fail(f"{log.directory} deletes share state before its snapshots are synced")
+            usual_increment(log, offset)
+
         logger = logging.getLogger("klamm")
         usual_level = logger.level
         logger.setLevel(min(logger.getEffectiveLevel(), logging.WARNING))
@@ -67,6 +76,7 @@ class StorageChecker(logging.Handler):
             with (
                 mock.patch.object(swap, "swap_in", swap_in),
                 mock.patch.object(PartitionLog, "_sealing_job", sealing_job),
+                mock.patch.object(PartitionLog, "increment_log_start_offset", increment_log_start_offset),
             ):
                 yield
         finally:

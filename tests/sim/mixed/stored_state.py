@@ -30,14 +30,18 @@ NOT_STORED = {
         "task_offsets": "the offsets that heartbeats report",
     },
     "ShareState": {"highest_leader_epoch": "the leader epoch from before a share partition was initialized again"},
+    "GroupShard": {"dissolved": "the groups that a control has deleted; Kafka has no such control"},
     "Transaction": {"last_producer_epoch": "the epoch before the last bump, which recognizes a retry"},
     "TransactionShard": {"_endings": "which markers are written; a new coordinator sends all of them again"},
 }
-"""The fields that Kafka does not store either. The functions below leave out what is more than one field."""
+"""The fields that Kafka does not store either. The functions below leave out what is more than one field.
+
+The order of dicts is not compared either, such as that of client quotas, or of a consumer group's members.
+"""
 
 _NOT_STATE = {
     "GroupShard": (
-        *("settings", "runtime", "entropy", "_clock", "times", "hidden_topics", "events", "dissolved", "topics"),
+        *("settings", "runtime", "entropy", "_clock", "times", "hidden_topics", "events", "topics"),
         *("heartbeat_waiters", "_appliers", "_moves", "rebalances", "joins", "members", "offsets", "listing"),
         *("consumers", "shares", "streams", "uncommitted"),
     ),
