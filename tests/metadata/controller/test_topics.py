@@ -175,3 +175,21 @@ def test_placing_by_name_gives_each_new_cluster_the_same_leaders(harness: Any) -
     assert leaders(1, places_by_name=True) == leaders(2, places_by_name=True)
     assert set(leaders(1, places_by_name=True)) == {1, 2, 3}
     assert leaders(1, places_by_name=False) != leaders(2, places_by_name=False)
+
+
+def test_placing_by_name_spreads_partitions_that_are_added_one_by_one(harness: Any) -> None:
+    first = m.PartitionRecord(
+        partition_id=0, topic_id=b"t" * 16, replicas=[1], isr=[1], leader=1, directories=[bytes(16)]
+    )
+    rows = [m.TopicRecord(name="a", topic_id=b"t" * 16), first]
+
+    def state() -> MetadataImage:
+        return image(broker(1), broker(2), broker(3), more=rows)
+
+    configs = ConfigControl(state, harness.rules)
+    control = AtOnce(state, configs, harness.rules, TopicDefaults(), 1, SeededEntropy(1), places_by_name=True)
+    for count in range(2, 14):
+        topic = CreatePartitionsRequest.CreatePartitionsTopic(name="a", count=count, assignments=None)
+        request = CreatePartitionsRequest(topics=[topic], timeout_ms=1, validate_only=False)
+        rows += partitions(control.create_partitions(request))
+    assert {row.leader for row in rows[2:]} == {1, 2, 3}
