@@ -28,7 +28,6 @@ from klamm.log.disk.disk import LockedError, ReadOnlyDisk, RealDisk
 from klamm.log.disk.log_dir import LOCK
 from klamm.log.disk.staged_disk import StagedDisk
 from klamm.log.log_config import is_true
-from klamm.metadata.image.image import EMPTY
 from klamm.metadata.raft.history import QuorumHistory, quorum_records
 from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterSet
 from klamm.metadata.snapshot_file import decode_snapshot, file_name, find_snapshots
@@ -291,13 +290,17 @@ class ClusterDirectory:
         """Run each node's own checks now, because one node would already be writing while another one refuses."""
         from klamm.server.node import Node
 
-        # The most complete log comes first, so that all nodes are compared with it.
-        ends = {node_id: node.end for node_id, node in self._nodes.items()}
-        has_all_voters, newest = all(map(self._is_own, self.voters.voters)), EMPTY
-        for node_id in sorted(nodes, key=lambda node_id: ends.get(node_id) or (), reverse=True):
-            config = nodes[node_id].config
-            node = Node(config, disk=RealDisk(), feature_levels=feature_levels, initial_voters=initial_voters)
-            newest = node.check(newest if has_all_voters else None)
+        servers = [
+            Node(config, disk=RealDisk(), feature_levels=feature_levels, initial_voters=initial_voters)
+            for _, config in nodes.values()
+        ]
+        has_all_voters = all(map(self._is_own, self.voters.voters))
+        with contextlib.ExitStack() as inspected:
+            # Only recovery shows which log is the most complete, because it may truncate the longest one.
+            images = [inspected.enter_context(server.inspect()) for server in servers]
+            newest = max(images, key=lambda image: (image.epoch, image.offset))
+            for server in servers:
+                server.check(newest if has_all_voters else None)
 
     def _stage_formatting(
         self, staged: StagedDisk, nodes: Mapping[int, NewNode], initial_voters: str, feature_levels: Mapping[str, int]

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -181,25 +181,29 @@ class Node:
         took_ms = self.clock.monotonic_ms() - started_ms
         log.info("started node %d on %s in %.0f ms", self.node_id, self.bootstrap_servers, took_ms)
 
-    def check(self, newest: MetadataImage | None) -> MetadataImage:
-        """Raise the error with which `start` would refuse the node's directories or settings. Nothing is changed.
+    @contextlib.contextmanager
+    def inspect(self) -> Iterator[MetadataImage]:
+        """Lock the directories for `check`, and yield the metadata at the end of the recovered log. Nothing is changed.
 
-        Call this instead of `start`. It needs no event loop, and does not check the ports.
-
-        `newest` is the newest metadata in the logs of the cluster's other nodes, which must all be stopped. It is None
-        if the cluster has voters whose logs are unknown. Returns the newest metadata including this node's log.
+        Use this instead of `start`. It needs no event loop, and raises the same errors.
         """
         self.runtime = Runtime(StoppedClock(), new_io=lambda _name, _threads: InlineIo())
         self._create_log_dirs()
         try:
             self._open()
-            own = self.metadata.latest_image()
-            if newest is not None:
-                self.metadata.assume(max(own, newest, key=lambda image: (image.epoch, image.offset)))
-            self._check(has_all_metadata=newest is not None or self.metadata.is_alone)
-            return self.metadata.image
+            yield self.metadata.latest_image()
         finally:
             self._leave_unchanged()
+
+    def check(self, newest: MetadataImage | None) -> None:
+        """Raise the error with which `start` would refuse the node's directories or settings, but not its ports.
+
+        Call this inside `inspect`. `newest` is the newest metadata in the logs of all nodes, which must be stopped. It
+        is None if the cluster has voters whose logs are unknown.
+        """
+        if newest is not None:
+            self.metadata.assume(newest)
+        self._check(has_all_metadata=newest is not None or self.metadata.is_alone)
 
     def _delay_reason(self) -> str:
         """Return why startup is taking long, or "" if that is unknown."""

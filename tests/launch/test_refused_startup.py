@@ -394,6 +394,21 @@ def test_a_cluster_with_data(cluster_scene: Scene, damage: Damage, reason: str) 
     assert_cluster_refuses(cluster_scene, reason)
 
 
+def test_a_node_refetches_a_metadata_log_that_recovery_truncates(tmp_path: Path) -> None:
+    with Cluster(brokers=3, data_dir=tmp_path, process=False) as cluster:
+        cluster.create_topic("t", replication_factor=3)
+        cluster.produce("t", ["v"])
+    longest = max(sorted(tmp_path.glob(f"node-?/data/{METADATA}/{SEGMENT}")), key=lambda file: file.stat().st_size)
+    data = bytearray(longest.read_bytes())
+    data[records.LOG_OVERHEAD + int.from_bytes(data[8:12]) + 70] ^= 1  # in the records of the second batch
+    longest.write_bytes(data)
+    (longest.parents[1] / ".kafka_cleanshutdown").unlink()
+    for snapshot in longest.parent.glob("*.snapshot"):
+        snapshot.unlink()
+    with Cluster(brokers=3, data_dir=tmp_path, process=False):
+        assert (longest.parents[1] / "t-0").exists()
+
+
 def test_a_locked_node_of_a_cluster(cluster_scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("klamm.launch.directories._STOPPING_S", 0)
     cluster_scene.hold_lock()
