@@ -303,10 +303,10 @@ class Node:
     def _check(self, *, has_all_metadata: bool) -> DirectoryScan | None:
         """Check the listeners' settings and the directories. Return the scan of the partitions, if one was possible.
 
-        Without the complete metadata, a broker can check its partitions only after it has caught up.
+        Without the complete metadata, a broker can check its listeners and partitions only after it has caught up.
         """
         assert self._listeners is not None
-        self._listeners.check_security()
+        self._listeners.check_controller_security(has_all_metadata=has_all_metadata)
         if self._lost is None:
             return None
         if not self.metadata.is_alone:
@@ -316,6 +316,7 @@ class Node:
             return None
         if (reason := unsupported_level(self.metadata.image.features)) is not None:
             raise StorageError(f"{reason}. Use the release that has written the data, or another directory")
+        self._listeners.check_broker_security()
         return self._check_partitions(self._lost)
 
     def _check_partitions(self, lost: LostData) -> DirectoryScan:
@@ -353,6 +354,8 @@ class Node:
                 self._registrar = ControllerRegistrar(self.metadata, self.broker.controller, self.clock)
         if lost is not None and scan is None:
             await self.metadata.caught_up()
+            assert self._listeners is not None
+            self._listeners.check_broker_security()
             await self._load(self._check_partitions(lost))
         if lost is not None:
             await self._register(lost)

@@ -14,7 +14,7 @@ import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -23,11 +23,14 @@ from klamm.kproto import records
 from klamm.kproto.formats.metadata_records import FeatureLevelRecord
 from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import plan_cluster
+from klamm.launch.ports import Ports
 from klamm.launch.runner import START_ERRORS, Runner, error_text
 from klamm.launch.spec import ClusterSpec
 from klamm.log.disk.disk import RealDisk
 from klamm.metadata import features
 from klamm.metadata.record_codec import data_batch
+from klamm.presets.preset import parse_kinds, preset
+from klamm.server.config.values import ConfigError
 from klamm.testing import Cluster, ClusterError
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix("a locked file cannot be read")]
@@ -35,6 +38,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix("a locked file cannot be read"
 METADATA = "__cluster_metadata-0"
 SEGMENT = "00000000000000000000.log"
 OTHER_CLUSTER = "AAAAAAAAAAAAAAAAAAAAAg"
+IN_OTHER_CLUSTER = {"CLUSTER_ID": OTHER_CLUSTER}
 ZOOKEEPER_FILE = f"broker.id=1\nversion=0\ncluster.id={OTHER_CLUSTER}\n"
 NO_KEY_STORE = {
     "listener.security.protocol.map": "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
@@ -135,13 +139,20 @@ def directories_of(root: Path) -> dict[str, str]:
     return {"log.dirs": f"{root}/a,{root}/b", "metadata.log.dir": f"{root}/meta"}
 
 
-async def start_and_stop(spec: ClusterSpec, environ: dict[str, str] | None = None) -> None:
+@contextlib.asynccontextmanager
+async def running(spec: ClusterSpec, environ: dict[str, str] | None = None) -> AsyncIterator[Runner]:
     plan = plan_cluster(spec, environ or {})
     runner = Runner(plan, map(NodeInProcess, plan.nodes))
     try:
         await asyncio.wait_for(runner.start(), 20)
+        yield runner
     finally:
         await runner.stop()
+
+
+async def start_and_stop(spec: ClusterSpec, environ: dict[str, str] | None = None) -> None:
+    async with running(spec, environ):
+        pass
 
 
 def assert_node_refuses(scene: Scene, reason: str) -> None:
@@ -311,6 +322,47 @@ def test_a_broker_whose_controller_runs_elsewhere(tmp_path: Path, damage: Damage
         }
         damage(scene)
         assert_node_refuses(scene, reason)
+
+
+@contextlib.asynccontextmanager
+async def remote_controller(root: Path) -> AsyncIterator[Callable[..., ClusterSpec]]:
+    """Run a controller, and yield a function that returns the spec of its broker."""
+    ports = Ports(is_for_test=True)
+    address = f"127.0.0.1:{ports.take('127.0.0.1')}"
+    common = {"controller.listener.names": "CONTROLLER", "controller.quorum.voters": f"2@{address}"}
+    own = {"process.roles": "controller", "node.id": "2", "listeners": f"CONTROLLER://{address}"}
+    broker = common | {"process.roles": "broker", "node.id": "1", "listeners": "PLAINTEXT://127.0.0.1:0"}
+    ports.release()
+    async with running(ClusterSpec(data_dir=str(root / "controller"), settings=common | own), IN_OTHER_CLUSTER):
+        yield lambda settings, **options: ClusterSpec(settings=broker | settings, **options)
+
+
+def test_a_broker_learns_its_key_store_from_a_remote_controller(tmp_path: Path) -> None:
+    stores = preset(parse_kinds("tls"), tmp_path / "keys", "127.0.0.1", 0).settings
+    (location,) = (name for name in stores if name.endswith("ssl.keystore.location"))
+    settings = {
+        "log.dirs": f"{tmp_path}/data",
+        "listeners": "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT",
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": shutil.copy(stores[location], f"{tmp_path}/old.pem"),
+    }
+    change = f"listener.name.ssl.ssl.keystore.location={stores[location]}"
+
+    async def run() -> None:
+        async with remote_controller(tmp_path) as broker:
+            with pytest.raises(ConfigError, match=r"keys\.p12"):
+                missing = {"ssl.keystore.location": "/missing/keys.p12"}
+                await start_and_stop(broker(settings | missing), IN_OTHER_CLUSTER)
+            async with running(broker(settings), IN_OTHER_CLUSTER) as runner:
+                words = ["kafka-configs", "--bootstrap-server", runner.ready()["bootstrap_servers"], "--alter"]
+                words += ["--entity-type", "brokers", "--entity-name", "1", "--add-config", change]
+                await asyncio.to_thread(subprocess.run, [sys.executable, "-m", "klamm", *words], check=True, timeout=60)
+            (tmp_path / "old.pem").unlink()
+            shutil.rmtree(tmp_path / "data")
+            await start_and_stop(broker(settings), IN_OTHER_CLUSTER)
+
+    asyncio.run(run())
 
 
 def test_the_same_directories_are_repaired_if_nothing_is_wrong(scene: Scene) -> None:

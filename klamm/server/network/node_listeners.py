@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import apis
@@ -78,8 +78,8 @@ class NodeListeners:
         self._controllers: list[Listener] = []
         self._brokers: dict[ConfiguredEndpoint, Listener] = {}
         self._guards: dict[str, ListenerGuard | None] = {}
-        self._checked_guards: dict[ConfiguredEndpoint, ListenerGuard] = {}
-        self._checked_texts: Mapping[str, str] = {}
+        self._checked_guards: dict[ConfiguredEndpoint, tuple[Mapping[str, str], ListenerGuard]] = {}
+        """The guards that the checks have created, each with the settings that it was created from."""
         self._is_admitting = False
         self._changing: asyncio.Task[None] | None = None
         self._configured: tuple[ConfiguredEndpoint, ...] = config.listeners.broker
@@ -124,12 +124,12 @@ class NodeListeners:
         return listener
 
     def _guard(self, endpoint: ConfiguredEndpoint, texts: Mapping[str, str]) -> ListenerGuard:
-        """Create a listener's guard, or take the one that `check_security` has created from the same settings."""
+        """Create a listener's guard, or take the one that a check has created from the same settings."""
         from klamm.server.security.guarded_listener import guard_of
 
         checked = self._checked_guards.pop(endpoint, None)
-        if checked is not None and texts == self._checked_texts:
-            return checked
+        if checked is not None and checked[0] == texts:
+            return checked[1]
         return guard_of(self._broker, endpoint, texts)
 
     def _host_to_bind(self, endpoint: ConfiguredEndpoint) -> str:
@@ -163,12 +163,27 @@ class NodeListeners:
         configured = self._broker.config.listeners
         return [*(each for each in configured.controller if not self._would_bypass_security(each)), *configured.broker]
 
-    def check_security(self) -> None:
-        """Raise ConfigError if a listener's TLS or SASL settings are invalid. Call this before the quorum starts."""
-        if secured := [each for each in self._to_open() if each.security_protocol != PLAINTEXT]:
+    def check_controller_security(self, *, has_all_metadata: bool) -> None:
+        """Raise ConfigError if a controller listener has invalid TLS or SASL settings.
+
+        Call this before the quorum starts.
+        """
+        metadata, controllers = self._broker.metadata, self._broker.config.listeners.controller
+        if secured := _secured(each for each in self._to_open() if each in controllers):
             # The end of the log counts too, because a dynamic key store may have replaced a missing static one.
-            texts = self._checked_texts = self._broker.settings.texts(self._broker.metadata.latest_image())
-            self._checked_guards = {each: self._guard(each, texts) for each in secured}
+            self._check_guards(secured, metadata.image if has_all_metadata else metadata.latest_image())
+
+    def check_broker_security(self) -> None:
+        """Raise ConfigError if a broker listener has invalid TLS or SASL settings.
+
+        The node must have the complete metadata, because dynamic settings can replace invalid static ones.
+        """
+        if secured := _secured(self._broker.config.listeners.broker):
+            self._check_guards(secured, self._broker.metadata.image)
+
+    def _check_guards(self, endpoints: list[ConfiguredEndpoint], image: MetadataImage) -> None:
+        texts = self._broker.settings.texts(image)
+        self._checked_guards |= {each: (texts, self._guard(each, texts)) for each in endpoints}
 
     async def check_ports(self) -> None:
         """Raise OSError if a listener could not be opened."""
@@ -375,6 +390,10 @@ class NodeListeners:
             await listener.close()
         self._controllers.clear()
         self._brokers.clear()
+
+
+def _secured(endpoints: Iterable[ConfiguredEndpoint]) -> list[ConfiguredEndpoint]:
+    return [each for each in endpoints if each.security_protocol != PLAINTEXT]
 
 
 def _registered(advertised: ConfiguredEndpoint, bound: ConfiguredEndpoint, port: int) -> Endpoint:
