@@ -29,6 +29,7 @@ from klamm.runtime.io_thread import InlineIo, IoThread, NewIo, new_thread_io
 from klamm.runtime.network import Network, TcpNetwork
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
+from klamm.runtime.steps import run_to_completion
 from klamm.runtime.tasks import spawn
 from klamm.server.broker_assembly import new_broker
 from klamm.server.broker_services import (
@@ -56,7 +57,7 @@ from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.log.cleaner.child import CleanerChild
-    from klamm.log.dirs.loading import Progress
+    from klamm.log.dirs.loading import LogLoader, Progress
     from klamm.log.dirs.scan import DirectoryScan
     from klamm.log.disk.disk import Disk
     from klamm.log.log_config import LogConfig
@@ -203,7 +204,10 @@ class Node:
         """
         if newest is not None:
             self.metadata.assume(newest)
-        self._check(has_all_metadata=newest is not None or self.metadata.is_alone)
+        scan = self._check(has_all_metadata=newest is not None or self.metadata.is_alone)
+        if scan is not None and (duplicates := self._duplicates_loader(scan)) is not None:
+            run_to_completion(duplicates.run(InlineIo()))
+            self.log_dirs.check_duplicates(duplicates)
 
     def _delay_reason(self) -> str:
         """Return why startup is taking long, or "" if that is unknown."""
@@ -243,6 +247,8 @@ class Node:
         """
         listeners = self._open()
         scan = self._check(has_all_metadata=self.metadata.is_alone)  # a sole voter's own log is complete
+        if scan is not None:
+            await self._accept(scan)
         await listeners.check_ports()
         for service in self._services:
             await service.check_address()
@@ -320,7 +326,7 @@ class Node:
         return self._check_partitions(self._lost)
 
     def _check_partitions(self, lost: LostData) -> DirectoryScan:
-        """Compare the partition directories with the complete metadata. If they pass, format the added directories."""
+        """Compare the partition directories with the complete metadata."""
         image, node_id = self.metadata.image, self.node_id
 
         def belongs(topic: str, index: int, topic_id: bytes | None) -> bytes | None:
@@ -334,16 +340,24 @@ class Node:
 
         scan = self.log_dirs.scan_directories(belongs)
         lost.check(scan)
-        self.log_dirs.check_duplicates(scan, partial(self.broker.settings.log_config, image))
-        self.log_dirs.format(self.broker.cluster_id, node_id)
         return scan
+
+    def _duplicates_loader(self, scan: DirectoryScan) -> LogLoader | None:
+        return self.log_dirs.duplicates_loader(scan, partial(self.broker.settings.log_config, self.metadata.image))
+
+    async def _accept(self, scan: DirectoryScan) -> None:
+        """Check the partitions that are in several directories. If they pass, format the added directories."""
+        if (duplicates := self._duplicates_loader(scan)) is not None:
+            await self._run_loader(duplicates)
+            self.log_dirs.check_duplicates(duplicates)
+        self.log_dirs.format(self.broker.cluster_id, self.node_id)
 
     # --- starting
 
     async def _start_on(self, scan: DirectoryScan | None) -> None:
         lost, self._lost = self._lost, None
         if scan is not None:
-            await self._load(scan)
+            await self._load(scan, self.metadata.image)
         await self.metadata.start()
         self._has_metadata = True
         if self._is_controller:
@@ -356,7 +370,9 @@ class Node:
             await self.metadata.caught_up()
             assert self._listeners is not None
             self._listeners.check_broker_security()
-            await self._load(self._check_partitions(lost))
+            image, scan = self.metadata.image, self._check_partitions(lost)
+            await self._accept(scan)
+            await self._load(scan, image)
         if lost is not None:
             await self._register(lost)
         await self._start_services()
@@ -408,9 +424,9 @@ class Node:
         lost.settle()
         self.bootstrap_servers = address_text(addresses[0].host, addresses[0].port)
 
-    async def _load(self, scan: DirectoryScan) -> None:
-        """Open all partition logs off the event loop, so that a long recovery can be interrupted."""
-        image, log_dirs = self.metadata.image, self.log_dirs
+    async def _load(self, scan: DirectoryScan, image: MetadataImage) -> None:
+        """Open all partition logs. `image` is the metadata that the scan was made with."""
+        log_dirs = self.log_dirs
         configs: dict[str, LogConfig] = {}
 
         def config_of(topic: str) -> LogConfig:
@@ -419,6 +435,12 @@ class Node:
             return configs[topic]
 
         loading = log_dirs.begin_load(scan, config_of, self._progress)
+        await self._run_loader(loading)
+        log_dirs.finish_load(loading)
+        self.broker.replicas.loaded_image = image
+
+    async def _run_loader(self, loading: LogLoader) -> None:
+        """Open logs off the event loop, so that a long recovery can be interrupted."""
         io = self._disk_io("klamm-recovery", loading.threads)
         try:
             if isinstance(loaded := self.runtime.steps.begin(loading.run(io)), Reply):
@@ -426,8 +448,6 @@ class Node:
         finally:
             loading.stop()  # in case startup was cancelled
             io.close()
-        log_dirs.finish_load(loading)
-        self.broker.replicas.loaded_image = image
 
     # --- events for the services
 

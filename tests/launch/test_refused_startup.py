@@ -365,6 +365,25 @@ def test_a_broker_learns_its_key_store_from_a_remote_controller(tmp_path: Path) 
     asyncio.run(run())
 
 
+def test_a_broker_with_a_remote_controller_compares_copies_without_changing_them(tmp_path: Path) -> None:
+    settings = {"log.dirs": ",".join(f"{tmp_path}/{name}" for name in "abc")}
+    seed = {"topics": [{"name": "t", "partitions": 1, "records": [{"value": "v"}]}]}
+
+    async def run() -> None:
+        async with remote_controller(tmp_path) as broker:
+            await start_and_stop(broker(settings, seed=seed), IN_OTHER_CLUSTER)
+            await start_and_stop(broker(settings), IN_OTHER_CLUSTER)  # reports the directory
+            (partition,) = tmp_path.glob("?/t-0")
+            with (partition / SEGMENT).open("ab") as file:
+                file.write(b"torn")
+            first, second = (tmp_path / name / "t-0" for name in "abc" if name != partition.parent.name)
+            shutil.copytree(partition.rename(first), second)
+            with unchanged(first), unchanged(second), pytest.raises(START_ERRORS, match="delete the one in"):
+                await start_and_stop(broker(settings), IN_OTHER_CLUSTER)
+
+    asyncio.run(run())
+
+
 def test_the_same_directories_are_repaired_if_nothing_is_wrong(scene: Scene) -> None:
     """This also shows that the refused startups had something to change."""
     asyncio.run(start_and_stop(ClusterSpec(port=0, settings=directories_of(scene.root))))

@@ -182,7 +182,9 @@ class LogDirs(Directories):
         Raises LogDirError.
         """
         scan = self.scan_directories(assigned_directory)
-        self.check_duplicates(scan, config_of)
+        if (duplicates := self.duplicates_loader(scan, config_of)) is not None:
+            run_to_completion(duplicates.run(InlineIo()))
+            self.check_duplicates(duplicates)
         loading = self.begin_load(scan, config_of, progress)
         run_to_completion(loading.run(InlineIo()))
         self.finish_load(loading)
@@ -203,17 +205,17 @@ class LogDirs(Directories):
             except OSError as error:
                 take_offline(directory, error)
 
-    def check_duplicates(self, scan: DirectoryScan, config_of: Callable[[str], LogConfig] | None = None) -> None:
-        """Raise LogDirError if a partition is in several directories, and nothing tells which copy to use.
+    def duplicates_loader(
+        self, scan: DirectoryScan, config_of: Callable[[str], LogConfig] | None = None
+    ) -> LogLoader | None:
+        """Return a loader for the partitions that are in several directories, or None if there are none.
 
-        The copies are opened and closed again, because the decision depends on their records.
+        Run it, and then pass it to `check_duplicates`. It recovers the copies only in memory.
         """
         if not (plans := scan.plans_of_duplicates()):
-            return
-        from klamm.log.dirs.copies import choose, is_rival
-
-        loading = LogLoader(
-            plans,
+            return None
+        return LogLoader(
+            [plan._replace(directory=plan.directory.staged_copy()) for plan in plans],
             config_of or (lambda _: self.default_config),
             scan.assigned_directory,
             self.runtime.clock,
@@ -221,18 +223,25 @@ class LogDirs(Directories):
             threads_per_directory=1,
             progress=None,
         )
-        run_to_completion(loading.run(InlineIo()))
+
+    def check_duplicates(self, loading: LogLoader) -> None:
+        """Raise LogDirError if nothing tells which copy of a partition to use. `loading` has opened the copies."""
+        from klamm.log.dirs.copies import choose, is_rival
+
         for log in loading.logs:
             log.close_files()
+        staged = {plan.directory.path: plan.directory for plan in loading.plans}
         for copies in _by_partition(loading.logs):
             topic, partition = copies[0].topic, copies[0].partition
             assigned_id = loading.assigned_directory_of(copies[0])
-            assigned = self.online_directory(assigned_id)
+            real = self.online_directory(assigned_id)
+            assigned = None if real is None else staged.get(real.path)
             is_assigned = any(log.log_dir is assigned for log in copies)
-            is_explained = is_assigned or assigned_id == LOST_DIR or (topic, partition) in scan.moved
+            is_explained = is_assigned or assigned_id == LOST_DIR or (topic, partition) in loading.moved
             chosen = choose(copies, assigned)
             rivals = [log.log_dir.path for log in copies if is_rival(log, chosen)]
             if len(rivals) > 1 and not is_explained and not self._is_in_doubt(copies, assigned_id):
+                _logger.warning("the copies of %s-%d were only compared: no file in them was changed", topic, partition)
                 raise LogDirError(
                     f"{topic}-{partition} is in {' and in '.join(rivals)}: "
                     "delete the one in the directory that failed last"

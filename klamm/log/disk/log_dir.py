@@ -21,7 +21,8 @@ from klamm.kproto.request import TopicPartition
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import LockedError, is_busy
 from klamm.log.disk.log_ages import LogAges
-from klamm.log.disk.staged_disk import missing_directories
+from klamm.log.disk.staged_disk import StagedDisk, missing_directories
+from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
 from klamm.system.descriptors import is_out_of_descriptors
 
@@ -102,6 +103,12 @@ class LogDir:
     def forget_producers_before_ms(self) -> int:
         """The cutoff time for producer expiry. A producer expires if its last record is older than this timestamp."""
         return self.clock.time_ms() - self.producer_id_expiration_ms
+
+    def staged_copy(self) -> LogDir:
+        """Return a view of this directory whose changes stay in memory, for recovering a log without changing it."""
+        copy = LogDir(self.path, StagedDisk(self.disk), self.clock, self.entropy, writer=InlineIo(), flusher=InlineIo())
+        copy.producer_id_expiration_ms = self.producer_id_expiration_ms
+        return copy
 
     # -- opening and closing --
 
