@@ -33,6 +33,7 @@ from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterSet
 from klamm.metadata.snapshot_file import decode_snapshot, file_name, find_snapshots
 from klamm.metadata.storage_format import METADATA_PARTITION_DIR, StorageError
 from klamm.server.config.broker_config import BrokerConfig
+from klamm.server.config.listeners import PLAINTEXT
 from klamm.server.config.sources.local_cluster import AUTO_JOIN, CONTROLLER_ID_FIRST
 from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.sources.properties import Property, escape_value
@@ -252,17 +253,11 @@ class ClusterDirectory:
 
     @contextlib.contextmanager
     def open(
-        self,
-        nodes: Mapping[int, NewNode],
-        initial_voters: str,
-        feature_levels: Mapping[str, int],
-        *,
-        has_security: bool,
+        self, nodes: Mapping[int, NewNode], initial_voters: str, feature_levels: Mapping[str, int]
     ) -> Iterator[None]:
         """Lock the directory, check all nodes, and only then write their settings and format the new ones.
 
-        The lock is held inside the block. `has_security` says that the user has given TLS or SASL settings. Raises one
-        of `runner.START_ERRORS`.
+        The lock is held inside the block. Raises one of `runner.START_ERRORS`.
         """
         staged, state_file = StagedDisk(RealDisk()), os.path.join(self.path, STATE_FILE)
         with contextlib.ExitStack() as cleanup:
@@ -272,8 +267,8 @@ class ClusterDirectory:
                 cleanup.callback(staged.lock(f"{self.path}/{LOCK}").release)
             except LockedError:
                 raise self._in_use() from None
-            # Without data and such settings, formatting finds every refusal. That saves importing the server.
-            if self._nodes or has_security:
+            # Without data, TLS and SASL, formatting finds every refusal. That saves importing the server.
+            if self._nodes or any(_has_security(node.config) for node in nodes.values()):
                 self._check_nodes(nodes, initial_voters, feature_levels)
             self._stage_formatting(staged, nodes, initial_voters, feature_levels)
             staged.commit()
@@ -325,6 +320,13 @@ def is_in_use(directory: str) -> bool:
     """Return whether a running cluster or node has locked the directory."""
     path = os.path.join(directory, LOCK)
     return os.path.exists(path) and ReadOnlyDisk().is_locked(path)
+
+
+def _has_security(config: BrokerConfig) -> bool:
+    """Return whether a node uses TLS or SASL, on one of its own listeners or on its connections to the controllers."""
+    listeners = config.listeners
+    names = (*(endpoint.name for endpoint in listeners.broker), *listeners.controller_names)
+    return any(config.of_listener(name).protocol != PLAINTEXT for name in names)
 
 
 def _read_node(directory: str) -> _StoredNode:

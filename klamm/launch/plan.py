@@ -344,10 +344,7 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
         plans.append(plan)
     if directory is None:
         return ClusterPlan(spec, plans, preset)
-    has_security = any("ssl." in name or "sasl." in name for name in texts)
-    open_directory = partial(
-        directory.open, new_nodes, common.initial_voters, common.feature_levels, has_security=has_security
-    )
+    open_directory = partial(directory.open, new_nodes, common.initial_voters, common.feature_levels)
     return ClusterPlan(spec, plans, preset, open_directory)
 
 

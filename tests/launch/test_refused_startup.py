@@ -40,10 +40,8 @@ SEGMENT = "00000000000000000000.log"
 OTHER_CLUSTER = "AAAAAAAAAAAAAAAAAAAAAg"
 IN_OTHER_CLUSTER = {"CLUSTER_ID": OTHER_CLUSTER}
 ZOOKEEPER_FILE = f"broker.id=1\nversion=0\ncluster.id={OTHER_CLUSTER}\n"
-NO_KEY_STORE = {
-    "listener.security.protocol.map": "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
-    "ssl.keystore.location": "/missing/keys.p12",
-}
+ONLY_TLS = {"listener.security.protocol.map": "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT"}
+NO_KEY_STORE = ONLY_TLS | {"ssl.keystore.location": "/missing/keys.p12"}
 
 
 def tree(root: Path) -> dict[str, tuple[bytes, int] | None]:
@@ -486,7 +484,13 @@ def test_a_locked_node_of_a_cluster(cluster_scene: Scene, monkeypatch: pytest.Mo
     assert_cluster_refuses(cluster_scene, "in use")
 
 
-@table(OF_SETTINGS | {"no such level": (lambda s: s.options.update(features={"share.version": 9}), "share.version")})
+@table(
+    OF_SETTINGS
+    | {
+        "no such level": (lambda s: s.options.update(features={"share.version": 9}), "share.version"),
+        "TLS without any setting": (lambda s: s.settings.update(ONLY_TLS), "ssl.keystore"),
+    }
+)
 def test_a_new_cluster(tmp_path: Path, damage: Damage, reason: str) -> None:
     with Scene(tmp_path / "new/cluster", tmp_path, tmp_path) as scene, unchanged(tmp_path):
         damage(scene)
