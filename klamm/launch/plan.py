@@ -276,6 +276,7 @@ def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> Clust
         node = _protected(_with_secret(node, spec), preset, Address(host, port), brokers, "" if is_planned else free)
     elif preset is not None:
         node = node._replace(overrides={**preset.settings, **node.overrides}, has_scram_users=preset.has_scram_users)
+    _check_control_port(spec, node)
     return ClusterPlan(spec, [node._replace(held_ports=() if held is None else held.held)], preset)
 
 
@@ -339,6 +340,7 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
         plan = _protected(plan, preset, clients.get(node.node_id), *for_nodes)
         # Loading the config here reports an invalid setting once, before any node starts.
         new_nodes[node.node_id] = NewNode(plan.properties or (), plan.config())
+        _check_control_port(spec, plan)
         if directory is not None:
             plan = plan._replace(config_file=directory.settings_file(node.node_id), properties=None)
         plans.append(plan)
@@ -472,6 +474,13 @@ def _plan_member(
 
 
 # -- single nodes and clusters --
+
+
+def _check_control_port(spec: ClusterSpec, node: NodePlan) -> None:
+    if (control := spec.control_address) is not None and control.port:
+        from klamm.launch.service_ports import check_control_port
+
+        check_control_port(control, node.config(), node.services)
 
 
 def _preset(spec: ClusterSpec, node: NodePlan, host: str, port: int) -> Preset | None:

@@ -12,6 +12,7 @@ from klamm.system.addresses import Address, address_text
 
 if TYPE_CHECKING:
     from klamm.launch.ports import Ports
+    from klamm.server.config.broker_config import BrokerConfig
 
 
 def plan_services(
@@ -47,6 +48,24 @@ def first_ports(requested: Mapping[str, int | bool], listeners: Collection[int],
         if port is True and (name == SHARED or SHARED not in requested):
             ports[name] = _claim(name, _first_free(SERVICE_PORTS[name], taken, brokers), taken, brokers)
     return ports
+
+
+def check_control_port(control: Address, config: BrokerConfig, services: Mapping[str, int | bool]) -> None:
+    """Raise ConfigError if one of a node's listeners or HTTP `services` would take the control port."""
+    brokers, controllers = config.listeners.broker, config.listeners.controller
+    users = [("the Kafka listener", each.host, each.port) for each in (*brokers, *controllers)]
+    ports = first_ports(services, [each.port for each in brokers])
+    users += [(f"--{name}", first.host, port) for first in brokers[:1] for name, port in ports.items()]
+    for user, host, port in users:
+        if port == control.port and _overlap(host, control.host):
+            raise ConfigError("--control", port, f"another port: {user} has {port}")
+
+
+def _overlap(host: str, other: str) -> bool:
+    """Return whether two hosts share an address, as far as is known without resolving their names."""
+    first, second = ({"localhost": "127.0.0.1", "": "0.0.0.0"}.get(each, each) for each in (host, other))
+    is_same_family = (":" in first) == (":" in second)
+    return first == second or (is_same_family and not {first, second}.isdisjoint({"0.0.0.0", "::"}))
 
 
 def _claim(name: str, port: int, taken: dict[int, str], brokers: int) -> int:

@@ -115,6 +115,11 @@ class Scene(contextlib.ExitStack):
     def taken_port(self) -> int:
         return self.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
 
+    def share_port(self, *options: str) -> None:
+        """Give several options the same free port."""
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self.options |= dict.fromkeys(options, free.getsockname()[1])
+
     def hold_lock(self) -> None:
         self.callback(RealDisk().lock(str(self.target / ".lock")).release)
 
@@ -262,6 +267,8 @@ OF_SETTINGS: dict[str, tuple[Damage, str]] = {
     "the client port": (lambda s: s.options.update(port=s.taken_port()), "already in use"),
     "the registry's port": (lambda s: s.options.update(registry=s.taken_port()), "already in use.*--registry"),
     "the control port": (lambda s: s.options.update(control=s.taken_port()), "already in use.*--control"),
+    "one port for clients and controls": (lambda s: s.share_port("port", "control"), "the Kafka listener has"),
+    "one port for the registry and controls": (lambda s: s.share_port("registry", "control"), "--registry has"),
 }
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import pytest
 
 from klamm.launch.plan import plan_cluster
@@ -59,3 +61,23 @@ def test_each_broker_has_its_own_and_knows_those_of_the_others():
     assert len({*first.services.values(), *second.services.values()} - {0}) == 4
     peers = [f"{node.node_id}@127.0.0.1:{node.services['registry']}" for node in (first, second)]
     assert first.service_peers["registry"] == second.service_peers["registry"] == peers
+
+
+@pytest.mark.parametrize(
+    ("control", "collides"),
+    [
+        ("127.0.0.1:9093", True),
+        ("localhost:9093", True),
+        ("0.0.0.0:9093", True),
+        ("127.0.0.1:9094", True),
+        ("127.0.0.2:9093", False),
+        ("[::1]:9093", False),
+        ("127.0.0.1:9096", False),
+    ],
+)
+def test_the_control_port_is_compared_with_the_ports_of_all_nodes(
+    control: str, collides: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("klamm.launch.ports.Ports.take", lambda _self, _host, port=0, _option="": port)
+    with pytest.raises(ConfigError, match="the Kafka listener has") if collides else contextlib.nullcontext():
+        assert len(plan_cluster(ClusterSpec(2, memory=True, port=9092, control=control), {}).nodes) == 2
