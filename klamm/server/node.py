@@ -157,8 +157,11 @@ class Node:
         self._create_log_dirs()
         watch = StartupWatch(self.clock, self._delay_reason)
         self._starting = asyncio.current_task()
+        has_decided = False
         try:
-            await self._start_on(await self._decide())
+            scan = await self._decide()
+            has_decided = True
+            await self._start_on(scan)
         except BaseException as error:
             task, self._starting = self._starting, None
             await self._stop_services()
@@ -166,9 +169,10 @@ class Node:
             if self._has_metadata:
                 self._leave_cluster()
                 self.metadata.close()
-            if self._staged.is_committed:
+            if has_decided:
                 self.log_dirs.close()
-            else:
+            else:  # after a failed commit too, because the files then differ from what the node has read
+                self._log_dropped_repairs()
                 self._leave_unchanged()
             if self._is_interrupted and isinstance(error, asyncio.CancelledError):
                 assert task is not None
@@ -193,6 +197,9 @@ class Node:
         try:
             self._open()
             yield self.metadata.latest_image()
+        except Exception:
+            self._log_dropped_repairs()
+            raise
         finally:
             self._leave_unchanged()
 
@@ -258,6 +265,11 @@ class Node:
             self.metadata.announce(controller_endpoints(self.config, ports, machine))
         self.log_dirs.commit(self._staged, metadata_directory(self.log_dirs, self.config.metadata_log_dir))
         return scan
+
+    def _log_dropped_repairs(self) -> None:
+        """Correct the log of a refused startup, in which recovery may have reported a truncation."""
+        if self._staged.has_truncated and not self._staged.is_committed:
+            log.warning("node %d does not start, so its repairs were not applied: no file was changed", self.node_id)
 
     def _leave_unchanged(self) -> None:
         self.log_dirs.release()

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import os
 import re
 import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
 from pathlib import Path
 
 import pytest
@@ -27,6 +28,7 @@ from klamm.launch.ports import Ports
 from klamm.launch.runner import START_ERRORS, Runner, error_text
 from klamm.launch.spec import ClusterSpec
 from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.staged_disk import StagedDisk
 from klamm.metadata import features
 from klamm.metadata.record_codec import data_batch
 from klamm.presets.preset import parse_kinds, preset
@@ -396,6 +398,29 @@ def test_the_same_directories_are_repaired_if_nothing_is_wrong(scene: Scene) -> 
     assert left == []
 
 
+def test_the_log_says_that_a_truncation_was_dropped(scene: Scene, caplog: pytest.LogCaptureFixture) -> None:
+    scene.options["port"] = scene.taken_port()
+    assert_node_refuses(scene, "already in use")
+    assert re.search("(?s)truncated .*no file was changed", caplog.text)
+
+
+def test_nothing_is_written_after_a_failed_commit(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(*_: object, **__: object) -> None:
+        scene.enter_context(unchanged(scene.metadata / METADATA))
+        raise OSError(errno.EIO, "the disk has failed")
+
+    commit = StagedDisk.commit
+
+    def failing_commit(staged: StagedDisk, dispensable: Collection[str]) -> object:
+        staged.stage(str(scene.metadata), fail)
+        return commit(staged, dispensable)
+
+    monkeypatch.setattr(StagedDisk, "commit", failing_commit)
+    with pytest.raises(OSError, match="the disk has failed"):
+        asyncio.run(start_and_stop(ClusterSpec(port=0, settings=directories_of(scene.root))))
+    assert not (scene.metadata / ".kafka_cleanshutdown").exists()
+
+
 def test_an_unreadable_directory_goes_offline_and_stays_as_it_is(scene: Scene) -> None:
     set_property(scene.root / "a", "version", "2")
     with unchanged(scene.root / "a"):
@@ -406,7 +431,6 @@ def test_a_directory_that_cannot_be_changed_goes_offline(scene: Scene, caplog: p
     set_property(scene.target, "directory.id", None)
     scene.target.chmod(0o500)
     scene.callback(scene.target.chmod, 0o700)
-    (scene.metadata / "klamm.accept-loss").touch()  # without its id, the directory counts as a new one
     with unchanged(scene.target):
         asyncio.run(start_and_stop(ClusterSpec(port=0, settings=directories_of(scene.root))))
     assert f"log directory {scene.target} is offline" in caplog.text

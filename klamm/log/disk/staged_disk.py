@@ -93,6 +93,7 @@ class _StagedFile:
 
     def truncate(self, size: int) -> None:
         self._stage(lambda file: file.truncate(size))
+        self._staged.has_truncated |= size < self._content.kept
         self._content.resize(size)
 
     def preallocate(self, size: int) -> None:
@@ -137,6 +138,9 @@ class StagedDisk:
         self.disk = disk
         self.is_memory = disk.is_memory
         self.is_committed = False
+        """Whether `commit` was called, even if it has failed."""
+        self.has_truncated = False
+        """Whether a staged change cuts off bytes of a real file."""
         self._files: dict[str, _Content | None] = {}
         """The files that were opened or changed, by normalized path. None stands for a removed file."""
         self._changes: list[tuple[str, Callable[[], object]]] = []
@@ -307,7 +311,7 @@ class StagedDisk:
     def fsync_directory(self, path: str) -> None:
         if self._changes:
             self.stage(path, partial(self.disk.fsync_directory, path))
-        else:  # a new directory's name is synced at once, because a later startup would not know that it is new
+        else:  # no change is waiting that the sync would have to follow
             self.disk.fsync_directory(path)
 
     def _do(self, path: str, change: Callable[[], None]) -> None:
