@@ -10,22 +10,29 @@ import errno
 import json
 import logging
 import os
+import socket
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final, TextIO
 
 from klamm.log.disk.disk import RealDisk
 from klamm.server.config.values import ConfigError
+from klamm.system.addresses import split_address
 
 log = logging.getLogger(__name__)
 
 STANDARD_OUTPUT: Final = "-"
+_CONNECT_TIMEOUT_S: Final = 1.0
 
 
-def prepare_ready_file(path: str | None) -> None:
-    """Check the ready file's path, and remove a file left by an earlier run. Raises ConfigError or OSError."""
+def prepare_ready_file(path: str | None) -> bytes | None:
+    """Check the ready file's path, and remove a file left by an earlier run. Raises ConfigError or OSError.
+
+    Returns the content of the removed file, or None.
+    """
     if path is None or path == STANDARD_OUTPUT or _output_to(path) is not None or _is_special(path):
-        return
+        return None
     target = os.path.realpath(path)
     directory = os.path.dirname(target)
     if not os.path.isdir(directory):
@@ -37,7 +44,38 @@ def prepare_ready_file(path: str | None) -> None:
 
         if has_other_data(target, is_ready_file):
             raise ConfigError("--ready-file", path, "a new file, or one written by klamm; this file has other data")
+        with open(target, "rb") as file:
+            content = file.read()
         os.remove(target)
+        return content
+    return None
+
+
+@contextmanager
+def replacing_ready_file(path: str) -> Iterator[None]:
+    """Prepare the ready file for a startup. If that is refused, give a server that is still running its file back.
+
+    The file must be removed before the checks, or a script could take an old one for the new server's.
+    """
+    content = prepare_ready_file(path)
+    try:
+        yield
+    except Exception:
+        if content and not os.path.exists(path):
+            from klamm.launch.own_files import json_object
+
+            earlier = json_object(content)
+            if _is_listening(str(earlier.get("bootstrap_servers", ""))):
+                write_ready(path, earlier)
+        raise
+
+
+def _is_listening(bootstrap_servers: str) -> bool:
+    try:
+        socket.create_connection(split_address(bootstrap_servers.partition(",")[0]), _CONNECT_TIMEOUT_S).close()
+    except (OSError, ValueError):
+        return False
+    return True
 
 
 def write_ready(path: str, ready: Mapping[str, Any]) -> None:

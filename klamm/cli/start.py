@@ -260,11 +260,13 @@ async def _run(args: argparse.Namespace) -> int:
         broker_rules(spec.faults, can_release=False)
     if spec.secure is None and spec.secure_dir != DEFAULT_SECURE_DIR:
         log.warning("--secure-dir is ignored without --secure: the broker is not protected")
-    if args.ready_file:
-        from klamm.cli.ready_file import prepare_ready_file
+    run_nodes = _run_node if spec.brokers is None else _run_cluster
+    if not args.ready_file:
+        return await run_nodes(args, spec)
+    from klamm.cli.ready_file import replacing_ready_file
 
-        prepare_ready_file(args.ready_file)
-    return await (_run_node if spec.brokers is None else _run_cluster)(args, spec)
+    with replacing_ready_file(args.ready_file):
+        return await run_nodes(args, spec)
 
 
 def _default_settings(spec: ClusterSpec) -> dict[str, str]:

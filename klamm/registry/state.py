@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from klamm.metadata.hash_order import in_hash_order
+from klamm.registry import discarded_fields
 from klamm.registry.records import RegistryRecord, checked_metadata, scope_of, stored_schema
 from klamm.registry.reserved_ids import ReservedIds
 from klamm.registry.stored_schema import KINDS, Json, Reference, SchemaContent, StoredSchema, subject_of
@@ -243,6 +244,8 @@ def _target(reference: Reference, parent: str) -> _Version:
 def _config(value: Json) -> Json:
     for name in ("defaultMetadata", "overrideMetadata"):
         checked_metadata(value, name)
+    for warning in discarded_fields.warnings(value, discarded_fields.IN_CONFIG):  # another registry has written it
+        log.warning("a stored config of %s: %s", value.get("subject") or "all subjects", warning)
     return {name: item for name, item in value.items() if name != "subject"}
 
 

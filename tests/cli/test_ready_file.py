@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from klamm.cli.ready_file import prepare_ready_file, write_ready
+from compat.harness.ports import free_port
+from klamm.cli.ready_file import prepare_ready_file, replacing_ready_file, write_ready
 from klamm.server.config.values import ConfigError
 
 READY = {"bootstrap_servers": "127.0.0.1:1", "nodes": []}
@@ -113,3 +114,11 @@ def test_a_file_that_the_output_goes_to_keeps_the_log(tmp_path: Path, name: str)
 def test_a_place_that_cannot_be_written_is_named_before_the_start(tmp_path: Path, name: str) -> None:
     with pytest.raises(ConfigError, match="--ready-file"):
         prepare_ready_file(str(tmp_path / name))
+
+
+def test_a_refused_startup_does_not_bring_back_the_file_of_a_stopped_server(tmp_path: Path) -> None:
+    path = tmp_path / "ready.json"
+    write_ready(str(path), {**READY, "bootstrap_servers": f"127.0.0.1:{free_port()}"})
+    with pytest.raises(OSError, match="refused"), replacing_ready_file(str(path)):
+        raise OSError("refused")
+    assert not path.exists()

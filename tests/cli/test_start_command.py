@@ -341,3 +341,14 @@ def test_a_cluster_in_an_odd_folder_with_modules_of_the_user_and_secrets_of_a_pr
     written = tmp_path / "klamm-data/node-1/server.properties"
     assert "delegation.token.secret.key=${env:KEY}\n" in written.read_text()
     assert written.stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.parametrize("options", [[], ["--brokers", "2"]], ids=["one node", "cluster"])
+def test_a_refused_second_klamm_leaves_the_ready_file_of_the_first(tmp_path: Path, options: list[str]) -> None:
+    ready = tmp_path / "ready.json"
+    with started(tmp_path, *options):
+        before = ready.read_bytes()
+        command = [*KLAMM, "start", "--port", "0", "--ready-file", str(ready), *options]
+        second = subprocess.run(command, cwd=tmp_path, env=clean_environment(**QUICK), capture_output=True, check=False)
+        assert second.returncode == 1, second.stderr
+        assert ready.read_bytes() == before

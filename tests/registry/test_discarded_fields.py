@@ -5,6 +5,8 @@ import urllib.request
 
 import pytest
 
+from klamm.registry.records import RegistryRecord
+from klamm.registry.state import RegistryState
 from klamm.testing import Cluster
 from tests.registry.recorded import Registry
 
@@ -54,3 +56,9 @@ def test_the_report_names_a_discarded_rule_set():
         request = urllib.request.Request(cluster.registry_url + VERSIONS, body, {"Content-Type": "application/json"})
         urllib.request.urlopen(request, timeout=30).close()
         assert f"{VERSIONS}: The Schema Registry has discarded the field ruleSet." in cluster.report()["text"]
+
+
+def test_a_rule_set_in_the_config_of_another_registry_gets_a_warning(caplog):
+    key = {"keytype": "CONFIG", "subject": "z", "magic": 0}
+    RegistryState().apply(RegistryRecord(key, {"subject": "z", "defaultRuleSet": RULES}, 0))
+    assert "a stored config of z: The Schema Registry has discarded the field defaultRuleSet." in caplog.text
