@@ -24,7 +24,7 @@ from klamm.kproto import records
 from klamm.kproto.formats.metadata_records import FeatureLevelRecord
 from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import plan_cluster
-from klamm.launch.ports import Ports
+from klamm.launch.ports import Ports, is_free
 from klamm.launch.runner import START_ERRORS, Runner, error_text
 from klamm.launch.spec import ClusterSpec
 from klamm.log.disk.disk import RealDisk
@@ -33,6 +33,7 @@ from klamm.metadata import features
 from klamm.metadata.record_codec import data_batch
 from klamm.presets.preset import parse_kinds, preset
 from klamm.server.config.values import ConfigError
+from klamm.system.addresses import PORT_MAX
 from klamm.testing import Cluster, ClusterError
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix("a locked file cannot be read")]
@@ -118,9 +119,14 @@ class Scene(contextlib.ExitStack):
         return self.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
 
     def share_port(self, *options: str) -> None:
-        """Give several options the same free port."""
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.options |= dict.fromkeys(options, free.getsockname()[1])
+        """Give several options the same free port. The next port is free too, because a second broker takes it."""
+        for _ in range(100):
+            with socket.create_server(("127.0.0.1", 0)) as free:
+                port = free.getsockname()[1]
+            if port < PORT_MAX and is_free("127.0.0.1", port + 1):
+                self.options |= dict.fromkeys(options, port)
+                return
+        pytest.fail("found no two consecutive free ports")
 
     def hold_lock(self) -> None:
         self.callback(RealDisk().lock(str(self.target / ".lock")).release)
