@@ -8,13 +8,13 @@ change then.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from functools import lru_cache
 from typing import Final, TypeVar
 
 from klamm.metadata.hash_order import DEFAULT_CAPACITY, in_bucket_order, in_hash_order, string_hash
 
-Parts = Iterable[tuple[str, str | None]]
+Parts = tuple[tuple[str, str | None], ...]
 """The (entity type, name) pairs of a quota entity."""
 Entity = TypeVar("Entity", bound=Parts)
 
