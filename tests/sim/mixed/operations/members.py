@@ -10,7 +10,7 @@ from tests.sim.checks.history import Violation
 from tests.sim.clients.client import RetriableFailure
 from tests.sim.clients.consumer import decode_assignment, encode_assignment
 from tests.sim.mixed.model.cluster import Refused
-from tests.sim.mixed.operations.offsets import GROUP_ERRORS, commit
+from tests.sim.mixed.operations.offsets import GROUP_ERRORS, commit, delete
 from tests.sim.mixed.operations.table import operation, partitions
 from tests.sim.mixed.worker import OFFSETS, request
 
@@ -303,6 +303,23 @@ async def _act(worker, slot, member):
     if member.group != "shares" and worker.chance(0.2) and (targets := partitions(world)):
         identity = {"member_id": member.member_id, "generation_id_or_member_epoch": member.epoch}
         await commit(worker, member.group, worker.draw.choice(targets), **identity)
+    if isinstance(member, ClassicMember) and worker.chance(0.2):
+        await _delete_offset_in_use(worker, member)
+
+
+async def _delete_offset_in_use(worker, member):
+    """Check that an offset can be deleted only if its subscriber's generation has ended."""
+    targets = [each for each in partitions(worker.world) if each.topic in member.topics]
+    if not targets:
+        return
+    partition = worker.draw.choice(targets)
+    try:
+        await delete(worker, member.group, partition)
+    except Refused:
+        return
+    response = await member.ask(worker, "Heartbeat", generation_id=member.epoch, expected=["REBALANCE_IN_PROGRESS"])
+    if not response.error_code:
+        raise Violation(f"the offset of {partition} was deleted, although {member.member_id} subscribes to it")
 
 
 async def _expel(worker, group):

@@ -61,7 +61,10 @@ async def seek(worker, partition):
 
 @operation("OffsetDelete", on=partitions)
 async def delete_offset(worker, partition):
-    group = worker.draw.choice([*MEMBERLESS, *worker.world.choices.groups])
+    await delete(worker, worker.draw.choice([*MEMBERLESS, *worker.world.choices.groups]), partition)
+
+
+async def delete(worker, group, partition):
     refusals = ["GROUP_ID_NOT_FOUND"]
     if group not in MEMBERLESS:
         refusals.append("GROUP_SUBSCRIBED_TO_TOPIC")
