@@ -16,6 +16,7 @@ from klamm.server.node import Node
 from klamm.server.shares import share_records
 from tests.sim.clients.client import RetriableFailure
 from tests.sim.faults.restarts import until
+from tests.sim.mixed.model.partition import DAY_MS
 from tests.sim.mixed.operations import offsets, placement, settings, shares
 from tests.sim.mixed.operations.table import all_partitions
 from tests.sim.mixed.worker import OFFSETS, request
@@ -175,6 +176,7 @@ async def test_compaction_keeps_tombstones_and_markers_for_a_stopped_replica(wor
         for _ in range(3):
             await world.control("produce", topic="t", key="other", value="kept")
             await world.control("compact", topic="t")
+            world.model.advanced_ms += 2 * DAY_MS  # tells the replay check that producers may expire
             await world.control("advance", by="2d")
 
     await world.create(**COMPACTED)
