@@ -90,6 +90,8 @@ class ReplayChecker:
         metadata = machine.node.metadata
         # The active controller has also applied the records that are not committed yet.
         image = metadata.image if metadata.active is None else metadata.active.controller.state()
+        if image.offset < 0:
+            return  # a restarted controller applies nothing until it learns what is committed
         log = _recovered_copy(machine.node.log_dirs.metadata_log)
         live = plain(image)
         if log.log_start_offset == 0:
