@@ -26,7 +26,7 @@ from klamm.runtime.steps import run_to_completion
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
 from tests.sim.checks.history import Violation
 from tests.sim.mixed.model.partition import DAY_MS
-from tests.sim.mixed.stored_state import difference, group_states, plain, producer_states
+from tests.sim.mixed.stored_state import difference, group_states, plain, producer_states, stores_producers
 
 _ROUNDS = 50
 """The number of checks during the faults. The later phases have the same interval."""
@@ -65,8 +65,12 @@ class ReplayChecker:
                     continue
                 recovered = _recovered_copy(log)
                 name = f"{log.topic}-{log.partition} on {machine.name}"
-                producers = producer_states(log, recovered, may_have_expired=may_have_expired)
-                self._compare("producer state", name, *producers)
+                compacted_below = self._world.storage.compacted_below.get(
+                    (machine.node_id, log.topic_id, log.partition), 0
+                )
+                if stores_producers(_files(log.log_dir.disk, log.directory), compacted_below):
+                    producers = producer_states(log, recovered, may_have_expired=may_have_expired)
+                    self._compare("producer state", name, *producers)
                 if key in shards:
                     self._check_shard(name, *shards[key], recovered)
 

@@ -20,6 +20,8 @@ class StorageChecker(logging.Handler):
         """The ids of the nodes whose files may be incomplete, for example after a power cut."""
         self.swaps = 0
         """How often a compacted segment has replaced others."""
+        self.compacted_below = {}
+        """The offset below which compaction may have rewritten a log, by node id, topic id and partition."""
         self._sealing = set()
         """The node id and path of each rolled segment whose indexes are not written yet, so a kill can lose them."""
 
@@ -43,6 +45,8 @@ class StorageChecker(logging.Handler):
 
         def swap_in(log, *arguments):
             self.swaps += 1
+            if (machine := self._world.cluster.current_machine) is not None:
+                self.compacted_below[machine.node_id, log.topic_id, log.partition] = log.active_segment.base_offset
             if not log.config.is_compact:
                 self._world.cluster.fail(f"{log.directory} is compacted, although its policy no longer allows that")
             return usual_swap(log, *arguments)

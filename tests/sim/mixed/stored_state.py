@@ -158,6 +158,16 @@ def group_states(live, replayed):
     return states
 
 
+def stores_producers(file_names, compacted_below):
+    """Return whether a log's files have its whole producer state.
+
+    Compaction removes batches and changes their timestamps, so only a later snapshot has what they had. A truncation
+    can remove that snapshot.
+    """
+    snapshot_offsets = [int(name.removesuffix(".snapshot")) for name in file_names if name.endswith(".snapshot")]
+    return max(snapshot_offsets, default=0) >= compacted_below
+
+
 def producer_states(live, replayed, *, may_have_expired):
     """Return the comparable producer states of two logs. `may_have_expired` says whether enough time was skipped."""
     start_offset = live.log_start_offset
