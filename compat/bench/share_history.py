@@ -54,6 +54,7 @@ class _Consumer:
 
     def consume(self, count: int) -> None:
         """Write `count` records to each partition, acquire them, and acknowledge one per partition at a time."""
+        assert self._has_all_partitions()  # this heartbeat also keeps the member's session alive
         self._produce(count)
         acquired: dict[int, list[int]] = {index: [] for index in range(PARTITIONS)}
 
