@@ -89,7 +89,9 @@ async def write_without_permission(worker, partition):
     ]
     message = worker.draw.choice(messages)
     client = worker.world.restricted[worker.draw.choice(RESTRICTED_USERS)]
-    await client.ask(worker.leader(partition), message)
+    # A controller that has just started cannot authorize a forwarded request until it has read the ACLs.
+    transient = ["UNKNOWN_SERVER_ERROR"] if message[0] == "DeleteTopics" else []
+    await client.ask(worker.leader(partition), message, transient=transient)
     raise Violation(f"{client.name} may send {message[0]} without an ACL")
 
 
