@@ -5,14 +5,24 @@ The requests use the versions from before KIP-890, which every broker accepts wh
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.operation import ANY_BROKER, Backoff, Operation, Send, check
-from klamm.client.routing import COORDINATOR_MOVED, NO_RESPONSE, by_topic
+from klamm.client.routing import (
+    COORDINATOR_MOVED,
+    NO_RESPONSE,
+    LeaderRequest,
+    NoSuchPartition,
+    by_topic,
+    checked,
+    send_to_leaders,
+)
+from klamm.client.topics import list_topics
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTopic
+from klamm.kproto.messages.describe_producers import DescribeProducersRequest
 from klamm.kproto.messages.describe_transactions import DescribeTransactionsRequest
 from klamm.kproto.messages.end_txn import EndTxnRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
@@ -26,6 +36,9 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
 
 ONGOING: Final = "Ongoing"
+ENDING: Final = ("PrepareCommit", "PrepareAbort")
+"""The states in which the outcome is decided, and the markers are being written."""
+_STATE_TOPIC: Final = "__transaction_state"
 PRODUCE_VERSION: Final = 11
 _FIND_VERSION, _INIT_VERSION, _ADD_VERSION, _END_VERSION = 3, 4, 3, 4
 _TRANSACTION_KEY: Final = 1
@@ -40,6 +53,22 @@ class Transaction(NamedTuple):
     epoch: int
     state: str = "Empty"
     partitions: Collection[TopicPartition] = ()
+
+
+class OpenTransaction(NamedTuple):
+    """A transaction as a partition sees it. The coordinator may have ended it already."""
+
+    partition: TopicPartition
+    producer_id: int
+    first_offset: int
+
+
+class ProducerStates(NamedTuple):
+    """The transactions' states by producer id. Some may be missing, if a coordinator is loading or unreachable."""
+
+    states: Mapping[int, str]
+    is_loading: bool
+    has_unreachable_coordinator: bool
 
 
 def new_producer(transactional_id: str, timeout_ms: int) -> Operation[Transaction]:
@@ -96,6 +125,43 @@ def list_ongoing() -> Operation[dict[str, int]]:
         check(response)
         producer_ids |= {row.transactional_id: row.producer_id for row in response.transaction_states}
     return producer_ids
+
+
+def list_open(partitions: Collection[TopicPartition]) -> Operation[set[OpenTransaction]]:
+    """Return the transactions that have records in the partitions, but no marker there yet."""
+    topic = DescribeProducersRequest.TopicRequest
+    plan = LeaderRequest(
+        lambda partition: partition[1],
+        lambda rows: DescribeProducersRequest(topics=[topic(name=name, partition_indexes=rows[name]) for name in rows]),
+        lambda response: (((one.name, row.partition_index), row) for one in response.topics for row in one.partitions),
+    )
+    return {
+        OpenTransaction(partition, producer.producer_id, producer.current_txn_start_offset)
+        for partition, row in checked((yield from send_to_leaders(partitions, plan))).items()
+        for producer in row.active_producers
+        if producer.current_txn_start_offset >= 0
+    }
+
+
+def list_states(producer_ids: Collection[int], skipped: Collection[int]) -> Operation[ProducerStates]:
+    """Ask the coordinators for the states of some producers' transactions, except for the brokers in `skipped`."""
+    try:
+        (topic,) = yield from list_topics([_STATE_TOPIC])
+    except NoSuchPartition:
+        return ProducerStates({}, is_loading=False, has_unreachable_coordinator=False)
+    coordinators = {partition.leader_id for partition in topic.partitions}
+    asked = sorted(node_id for node_id in coordinators if node_id >= 0 and node_id not in skipped)
+    request = ListTransactionsRequest(state_filters=[], producer_id_filters=sorted(producer_ids))
+    states: dict[int, str] = {}
+    is_loading, has_unreachable = False, len(asked) < len(coordinators)
+    for response in (yield [Send(node_id, request) for node_id in asked]):
+        if isinstance(response, KafkaError):
+            has_unreachable = True
+        elif response.error_code:
+            is_loading = True
+        else:
+            states |= {row.producer_id: row.transaction_state for row in response.transaction_states}
+    return ProducerStates(states, is_loading, has_unreachable)
 
 
 def _send(

@@ -39,6 +39,17 @@ class Placement(NamedTuple):
     removing_replicas: Sequence[int]
 
 
+class NodeProgress(NamedTuple):
+    """How far a node has come.
+
+    `is_idle` is true only if it is certain that the node has nothing left to do for the requests that it has
+    acknowledged: no metadata to apply, no markers to write, and no records to replicate.
+    """
+
+    metadata_offset: int
+    is_idle: bool
+
+
 class PartitionReader(NamedTuple):
     """A client that reads a partition.
 
@@ -106,6 +117,7 @@ class Engine(Protocol):
     def partition_for(self, topic: str, key: str) -> Work[TopicPartition]: ...
     def placement(self, partition: TopicPartition) -> Work[Placement]: ...
     def check_loaded(self) -> Work[None]: ...
+    def progress(self, own_ids: Collection[int]) -> NodeProgress: ...
     def feature_levels(self) -> Work[Mapping[str, int]]: ...
 
     # -- groups --

@@ -17,7 +17,7 @@ from klamm.client import groups, topics
 from klamm.client.blocking import Client
 from klamm.client.operation import ANY_BROKER, FindLeaders, Operation, Send
 from klamm.client.routing import NoSuchPartition, find_topic, send_to_coordinator
-from klamm.control.engine_interface import Engine, PartitionReader, Placement, RuleMisses
+from klamm.control.engine_interface import Engine, NodeProgress, PartitionReader, Placement, RuleMisses
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import CLIENT_ID
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
@@ -218,6 +218,10 @@ class KafkaNodeContext(Engine):
 
     def check_loaded(self) -> Work[None]:
         yield from self.run(groups.list_groups())
+
+    def progress(self, own_ids: Collection[int]) -> NodeProgress:
+        """Never report an idle node, because Kafka does not show what it has left to do."""
+        return NodeProgress(metadata_offset=-1, is_idle=False)
 
     def feature_levels(self) -> Work[Mapping[str, int]]:
         request = ApiVersionsRequest(client_software_name="klamm", client_software_version="1")

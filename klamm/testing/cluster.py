@@ -695,6 +695,7 @@ class Cluster(Controls["testing.Fault"]):
         """Return the sorted names of all topics, except internal topics and the Schema Registry's `_schemas`."""
         from klamm.client.topics import list_topics
 
+        self._await_metadata()
         with self._client() as client:
             names = [topic.name for topic in client.run(list_topics()) if not topic.is_internal]
         return [name for name in names if name != SCHEMAS_TOPIC or "registry" not in self._brokers[0].urls]
@@ -707,6 +708,7 @@ class Cluster(Controls["testing.Fault"]):
         from klamm.client.routing import NoSuchPartition
         from klamm.client.topics import list_topics
 
+        self._await_metadata()
         with self._client() as client:
             (described,) = client.run(list_topics([topic]))
         for row in described.partitions:
@@ -805,6 +807,13 @@ class Cluster(Controls["testing.Fault"]):
         from klamm.testing import forks
 
         return forks.call(self._running(), name, arguments)
+
+    def _await_metadata(self) -> None:
+        """Wait until the brokers know the topics that clients have changed. A forked child cannot run controls."""
+        from klamm.control.waiting.catching_up import metadata_only
+
+        if os.getpid() == self._owner:
+            self._control("report", metadata_only)
 
     def _client(self, timeout_s: float = TIMEOUT_S) -> Client:
         for node in self._brokers:

@@ -22,6 +22,8 @@ from klamm.control.errors import NotYet
 from klamm.control.node_context import NodeContext, check_loaded, coordinators
 from klamm.control.tracking.member_tracker import MemberKey
 from klamm.control.tracking.timeline import note
+from klamm.control.waiting import scopes
+from klamm.control.waiting.catching_up import catch_up
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import lag_delays_ms
 from klamm.log.disk.log_ages import LogAges, Mark
@@ -57,6 +59,7 @@ class ClusterAges:
 async def advance(call: ControlCall, *, by: int, details: bool) -> results.Advanced | results.AdvanceDetails:
     await call.require_all_brokers(includes_stopped=True)
     await call.retry(partial(_check_leaders, call))
+    await catch_up(call, scopes.all_available)
     await _next_millisecond(call)  # lets brokers notice connections that clients have just closed
     await call.retry(lambda: call.run_on_brokers(group_timers.check_known, by))
     begun_ms, members, logs = call.cluster.clock.time_ms(), await _members(call), await positions(call)

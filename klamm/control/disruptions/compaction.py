@@ -13,6 +13,8 @@ from klamm.control.disruptions.advance import cleaner_of
 from klamm.control.disruptions.replicas import await_followers, positions
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
+from klamm.control.waiting import scopes
+from klamm.control.waiting.catching_up import catch_up
 from klamm.kproto.records import batches
 from klamm.runtime.steps import Work
 
@@ -25,7 +27,7 @@ _READ_BYTES: Final = 65536
 
 async def compact(call: ControlCall, *, topic: str) -> results.Compacted:
     await call.require_all_brokers(includes_stopped=True)
-    await call.wait_for_metadata()
+    await catch_up(call, scopes.of_topic(topic))
     count = max(await call.run_on_brokers(_check_topic, topic))
 
     async def committed_ends() -> dict[int, int]:

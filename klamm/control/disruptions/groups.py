@@ -13,6 +13,7 @@ from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import misspelling_of
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.member_tracker import tracker_of
+from klamm.control.waiting.catching_up import catch_up
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -31,6 +32,7 @@ _OnGroup: TypeAlias = "Callable[Concatenate[NodeContext, str, P], R]"
 
 
 async def expel(call: ControlCall, *, group: str, client_id: str) -> results.Expelled:
+    await catch_up(call)
     members = await _with_group(call, lambda: on_coordinator(call, group, expel_members, client_id))
     if not members:
         which = "" if client_id == "*" else f" with the client id {client_id}"
@@ -39,6 +41,7 @@ async def expel(call: ControlCall, *, group: str, client_id: str) -> results.Exp
 
 
 async def rebalance(call: ControlCall, *, group: str) -> results.Rebalanced:
+    await catch_up(call)
     before = await _with_group(call, lambda: on_coordinator(call, group, _begin_rebalance))
     return {"epoch": await _with_group(call, lambda: on_coordinator(call, group, _stable_after, before))}
 

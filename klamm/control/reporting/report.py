@@ -31,6 +31,8 @@ _NORMAL_ERRORS: Final = frozenset(
 )  # fmt: skip
 """The error codes that are normal steps of the protocol, some only for one API."""
 _INTERNAL_KEYS: Final = frozenset({"id", "facts", "kind", "place", "injected", "is_recovered"})
+_CATCH_UP_SHARE: Final = 0.3
+"""The share of its time that the report may spend on catching up. It needs the rest to describe the cluster."""
 
 
 async def report(call: ControlCall, *, since: int | None) -> results.Report:
@@ -61,16 +63,19 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
         "faults": faults,
         "text": "",
     }
-    has_requests = bool(call.timeout_s) and await _diagnose(call, result, since, recorded)
+    has_requests, doubts = False, list[str]()
+    if call.timeout_s:
+        doubts = await _catch_up(call)
+        has_requests = await _diagnose(call, result, since, recorded)
     waits = failed_waits(each for each in entries if each.is_after(first_ms))
     errors = _merged(_listed_errors(recorded, has_failed=waits.has_failed))
     result["errors"] = [row for row in errors if row.get("api") not in OTHER_APIS][-_SHOWN:]
     result["other_errors"] = [row for row in errors if row.get("api") in OTHER_APIS][-_SHOWN:]
-    lines = list(_lines(result, errors, len(warnings)))
+    lines = [*_lines(result, errors, len(warnings)), *doubts]
     if down := [str(node_id) for node_id, node in cluster.nodes.items() if not node.is_ready]:
         lines.append(f"nodes that are not running: {', '.join(down)}")
     has_activity = bool(recorded["events"] if is_earlier("report") else has_requests or entries)
-    if has_activity or down or result["causes"] or errors or result["warnings"] or faults:
+    if has_activity or doubts or down or result["causes"] or errors or result["warnings"] or faults:
         result["text"] = "\n".join(lines)
     return result
 
@@ -96,6 +101,19 @@ def _timeline(cluster: ControlledCluster, since_ms: int, events: Sequence[Report
         return entry.time, 0 if precedes_its_retry else 1
 
     return sorted(entries, key=place)
+
+
+async def _catch_up(call: ControlCall) -> list[str]:
+    """Catch up with all partitions, and return the warnings as lines of the report.
+
+    They are not warnings of the control, because the pytest plugin also takes a report before each reset.
+    """
+    from klamm.control.waiting import scopes
+    from klamm.control.waiting.catching_up import catch_up
+
+    waiting = call.cluster.new_call(_CATCH_UP_SHARE * call.timeout_s)
+    await catch_up(waiting, scopes.all_available)
+    return waiting.warnings
 
 
 async def _diagnose(

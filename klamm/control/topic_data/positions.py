@@ -11,7 +11,7 @@ from klamm.control.disruptions.groups import on_coordinator
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.names import suggestion
 from klamm.control.topic_data.topics import existing_partitions
-from klamm.control.waiting.waits import group_lags, partitions_read
+from klamm.control.waiting.waits import catch_up_with_group, group_lags, partitions_read
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
@@ -26,6 +26,7 @@ R = TypeVar("R")
 
 
 async def offsets(call: ControlCall, *, group: str, topic: str | None) -> results.GroupOffsets:
+    await catch_up_with_group(call, group, topic)
     if topic is not None:
         await call.retry(lambda: call.run_on_any_broker(existing_partitions, topic))
     return await call.retry(lambda: _of_existing_group(call, group, group_offsets(call, group, topic)))
@@ -36,6 +37,7 @@ async def seek(
 ) -> results.GroupOffsets:
     if topic is None and partition is not None:
         raise ControlError(BAD_ARGUMENT, "needs a topic if it has a partition", prefix="seek ")
+    await catch_up_with_group(call, group, topic)
 
     async def attempt() -> None:
         if topic is not None:

@@ -15,6 +15,7 @@ from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX, NodeContext
 from klamm.control.seed import DECODED_LINE_ADVICE
 from klamm.control.topic_data.records import schemas_of
 from klamm.control.topic_data.topics import check_not_internal, existing_partitions
+from klamm.control.waiting.catching_up import catch_up
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.metadata import MetadataRequest
@@ -105,6 +106,7 @@ async def produce(
         broker = call.brokers[0]
         return await call.run_on(broker, _prepare_topic, broker.serving.node_id, topic, encoded)
 
+    await catch_up(call)
     partitions = await call.retry(prepare)
     await call.wait_for_metadata()
     for partition in partitions if gap else ():

@@ -12,6 +12,8 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.node_context import NodeContext
 from klamm.control.results import Record
 from klamm.control.topic_data.topics import existing_partitions
+from klamm.control.waiting import scopes
+from klamm.control.waiting.catching_up import catch_up
 from klamm.control.waiting.counting import committed_reader, held_back
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
@@ -76,6 +78,7 @@ async def records(
             raise NotYet(reason, {"topic": topic, "records": total})
         return [row for _, of_partition in sorted(matching.items()) for row in of_partition]
 
+    await catch_up(call, scopes.of_topic(topic, partition))
     found = await call.retry(attempt)
     if where is not None:
         from klamm.control.record_filter import doubt_about

@@ -16,6 +16,8 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.names import are_siblings, suggestion
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.seed import UNUSED_TOPIC, NewTopic
+from klamm.control.waiting import scopes
+from klamm.control.waiting.catching_up import catch_up
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -63,6 +65,7 @@ async def create_topic(
 
 
 async def add_partitions(call: ControlCall, *, topic: str, total: int) -> results.CreatedTopic:
+    await catch_up(call)
     await call.retry(lambda: call.run_on_any_broker(check_not_internal, topic))
     if (count := len(await call.retry(lambda: call.run_on_any_broker(existing_partitions, topic)))) >= total:
         has = f"topic {topic} has {count} partition{'s' * (count != 1)}"
@@ -73,6 +76,7 @@ async def add_partitions(call: ControlCall, *, topic: str, total: int) -> result
 
 
 async def delete_topic(call: ControlCall, *, topic: str) -> results.DeletedTopic:
+    await catch_up(call)
     await call.retry(lambda: call.run_on_any_broker(check_not_internal, topic))
     await call.retry(lambda: call.run_on_any_broker(existing_partitions, topic))
     call.cluster.singleton(DeletedTopics).names.add(topic)
@@ -85,6 +89,7 @@ async def delete_topic(call: ControlCall, *, topic: str) -> results.DeletedTopic
 async def delete_records(
     call: ControlCall, *, topic: str, partition: int | None, before: int | None
 ) -> results.LogStarts:
+    await catch_up(call, scopes.of_topic(topic, partition))
     await call.retry(lambda: call.run_on_any_broker(check_not_internal, topic))
     starts = await call.retry(lambda: call.run_on_any_broker(_delete_records, topic, partition, before))
     return {"topic": topic, "partitions": [{"partition": key[1], "offset": starts[key]} for key in sorted(starts)]}

@@ -26,6 +26,8 @@ from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.consumers import former_topics, has_looked_up_end
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
 from klamm.control.tracking.member_tracker import tracker_of
+from klamm.control.waiting import scopes
+from klamm.control.waiting.catching_up import catch_up
 from klamm.control.waiting.counting import committed_reader, count_records, held_back
 from klamm.control.waiting.lag import Lag, explanations, lags_of
 from klamm.kproto import errors
@@ -62,16 +64,19 @@ async def wait(
     if missing_ok and members != 0:
         raise ControlError(BAD_ARGUMENT, "missing_ok needs members=0: a group that does not exist has no members")
     if group is not None and given <= {"group", "members", "topic", "disconnected_ok", "missing_ok"}:
+        await catch_up(call)
         return await _wait_until_stable(
             call, group, members, topic, disconnected_ok=disconnected_ok, missing_ok=missing_ok
         )
     if partition is not None and topic is None:
         raise ControlError(BAD_ARGUMENT, "needs a topic if it has a partition", prefix="wait ")
     if group is not None and lag is not None and given <= {"group", "lag", "topic", "partition"}:
+        await catch_up_with_group(call, group, topic, partition)
         return await _wait_for_lag(call, group, lag, topic, partition)
     if topic is not None and given <= {"topic", "partition", "records", "max_records"}:
         if max_records is not None:
             return await _check_max_records(call, topic, partition, records or 0, max_records)
+        await catch_up(call, scopes.of_topic(topic, partition))
         state = await _wait_for_records(call, topic, partition, 1 if records is None else records)
         if records == 0 and state["records"]:
             way_out = "To assert that there is none, pass max_records=0"
@@ -379,6 +384,21 @@ async def partitions_read(call: ControlCall, group_id: str, topic: str | None) -
     return await _partitions_anywhere(call, topics)
 
 
+async def catch_up_with_group(call: ControlCall, group_id: str, topic: str | None, index: int | None = None) -> None:
+    """Catch up with a group's offsets, and then with `topic` or else with all topics that the group reads."""
+
+    async def read_by_group(waiting: ControlCall) -> set[TopicPartition]:
+        try:
+            return await waiting.retry(lambda: partitions_read(waiting, group_id, None))
+        except KafkaError as error:
+            if error.code != errors.GROUP_ID_NOT_FOUND:
+                raise
+            return set()
+
+    records = read_by_group if topic is None else scopes.of_topic(topic, index)
+    await catch_up(call, scopes.of_coordinator(group_id), records)
+
+
 async def _wait_for_lag(
     call: ControlCall, group_id: str, allowed: int, topic: str | None, partition: int | None
 ) -> results.GroupLag:
@@ -525,6 +545,7 @@ async def _check_max_records(
         raise ControlError(BAD_ARGUMENT, f"records={least} contradicts max_records={most}")
     if reason := invalid_name_reason(topic):
         raise ControlError(BAD_ARGUMENT, f"max_records needs the name of one topic. {reason}")
+    unreplicated = await catch_up(call, scopes.of_topic(topic, index))
     existing = await call.retry(lambda: _partitions_anywhere(call, [topic]))
     if existing and index is not None and (topic, index) not in existing:
         raise ControlError(NOT_FOUND, f"topic {topic} has no partition {index}")
@@ -540,6 +561,9 @@ async def _check_max_records(
     partitions = await call.retry(lambda: call.run_on_any_broker(_partitions, topic, index))
     if hidden := await call.run_on_any_broker(held_back, partitions):
         call.warnings.append(f"wait: topic {topic} may have more than {most} records{hidden}")
+    elif unreplicated:
+        reason = f"a follower that is down or cut off holds back records in {partition_names(unreplicated)}"
+        call.warnings.append(f"wait: topic {topic} may have more than {most} records; {reason}")
     return state
 
 

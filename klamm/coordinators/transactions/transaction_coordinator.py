@@ -246,6 +246,11 @@ class TransactionCoordinator:
 
     # Administration
 
+    @property
+    def may_have_unwritten_markers(self) -> bool:
+        """Whether a transaction is ending, or a shard that may have such a transaction is still loading."""
+        return not self.runtime.can_list or any(shard.has_ending for shard in self.runtime.shards)
+
     def describe(self, transactional_id: str) -> DescribedTransaction:
         """Serve DescribeTransactions for one id."""
         if not transactional_id:

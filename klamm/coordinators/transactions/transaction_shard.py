@@ -132,6 +132,11 @@ class TransactionShard:
         ending = self._endings.get(transactional_id)
         return None if ending is None or ending.ended.is_resolved else ending
 
+    @property
+    def has_ending(self) -> bool:
+        """Whether a transaction has been committed or aborted, but is not complete yet."""
+        return bool(self._endings)
+
     def committed(self, transactional_id: str) -> Transaction | None:
         """Return the committed state of an id, for admin requests."""
         transaction: Transaction | None = self._uncommitted.before(transactional_id).get(

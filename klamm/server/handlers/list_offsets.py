@@ -82,7 +82,10 @@ def _visible_end(partition: Replica, request: ListOffsetsRequest) -> int:
     """Return the latest offset that the client may see.
 
     For a consumer, this depends on the isolation level. Other clients, such as followers, get the log end offset.
+    For the debugging id, that includes the batches whose write is still in progress, as Kafka has no such state.
     """
+    if request.replica_id == _DEBUGGER:
+        return partition.log.next_offset
     if request.replica_id != _CONSUMER:
         return partition.log.log_end_offset
     return partition.visible_end(request.isolation_level)

@@ -84,13 +84,15 @@ class _State:
     """A broker's state for one fault rule.
 
     `near_misses` and `others` describe requests that the rule did not match. `near_misses` has the requests of the APIs
-    that the rule names, and `others` has the requests of all other APIs.
+    that the rule names, and `others` has the requests of all other APIs. `followers` has the brokers whose fetches the
+    rule has hit.
     """
 
     def __init__(self) -> None:
         self.held: set[Reply[None]] = set()
         self.near_misses: dict[str, None] = {}
         self.others: dict[str, None] = {}
+        self.followers: set[int] = set()
 
 
 class BrokerFaults:
@@ -227,6 +229,10 @@ class BrokerFaults:
         """
         return list(self._states[rule].near_misses), list(self._states[rule].others)
 
+    def hit_followers(self, rule: Rule) -> list[int]:
+        """Return the ids of the followers whose fetches a rule has hit."""
+        return sorted(self._states[rule].followers)
+
     def _session(self, request: Any) -> Collection[Key]:
         if request.__schema__.key == apis.FETCH:
             return self.broker.fetch_sessions.partitions(request.session_id)
@@ -259,6 +265,9 @@ class BrokerFaults:
         applied = (yield from waited(self.decide(match.candidates, describe))) if match.candidates else []
         if not applied and not match.is_repaired:
             return None
+        for each in applied:
+            if follower_id >= 0 and each.rule in self._states:
+                self._states[each.rule].followers.add(follower_id)
         items = self._rules.item_errors(context.connection_id, match, request.version, applied)
         if items is not None and request.api_key == apis.SHARE_FETCH:
             self._publish()  # the next request must repair the share session, even if the rule is gone by then
