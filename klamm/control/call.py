@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Coroutine, Hashable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 
@@ -17,6 +17,7 @@ from klamm.system.collector import without_frames
 if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.control.seed import Seed
+    from klamm.faults.rules import Rule
     from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
 
@@ -105,6 +106,8 @@ class ControlledCluster:
         """Returns the fields of the cluster's ready file."""
         self.private_fields: Mapping[str, Any] = {}
         """What only a private control port adds to those fields. It can contain passwords."""
+        self.fault_rules: Sequence[Rule] = ()
+        """The active fault rules. The `FaultLedger` keeps this list up to date."""
         self.on_rules: Callable[[], None] = lambda: None
         """A callback that is called when fault rules are installed.
 
@@ -131,6 +134,11 @@ class ControlledCluster:
     @property
     def running_brokers(self) -> list[ControlledNode]:
         return [node for node in self.brokers if node.is_ready]
+
+    def has_quorum(self, starting: Container[ControlledNode] = ()) -> bool:
+        """Return whether a majority of the controllers is running or `starting`."""
+        voters = [each for each in self.nodes.values() if each.serving.is_controller]
+        return not voters or 2 * sum(each.is_ready or each in starting for each in voters) > len(voters)
 
     def singleton(self, kind: Callable[[], R]) -> R:
         """Return the cluster's instance of `kind`, creating it on first use."""

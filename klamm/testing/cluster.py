@@ -810,7 +810,7 @@ class Cluster(Controls["testing.Fault"]):
 
     def _await_metadata(self) -> None:
         """Wait until the brokers know the topics that clients have changed. A forked child cannot run controls."""
-        from klamm.control.waiting.catching_up import metadata_only
+        from klamm.control.catching_up.barrier import metadata_only
 
         if os.getpid() == self._owner:
             self._control("report", metadata_only)

@@ -11,6 +11,7 @@ import random
 import warnings
 from collections import Counter
 from contextlib import closing, contextmanager
+from datetime import UTC, datetime
 
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, IsolationLevel, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic, OffsetSpec
@@ -167,7 +168,7 @@ class Rounds:
         expect(starts, self.ends)
 
     def control_reports(self):
-        report = self.cluster.report()
+        report = self.cluster.report(since=datetime.now(UTC))  # analysing all earlier requests takes long
         counts = {row["topic"]: row for row in report["topics"]}
         expect(counts[TOPIC]["records"], self._count())
         expect(counts.get(self.other, {"partitions": 0})["partitions"], self.other_partitions)

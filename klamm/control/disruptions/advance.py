@@ -16,14 +16,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.call import ControlCall
+from klamm.control.catching_up import scopes
+from klamm.control.catching_up.barrier import catch_up
 from klamm.control.disruptions import group_timers
 from klamm.control.disruptions.replicas import LeaderPosition, PartitionKey, await_followers, positions
 from klamm.control.errors import NotYet
 from klamm.control.node_context import NodeContext, check_loaded, coordinators
 from klamm.control.tracking.member_tracker import MemberKey
 from klamm.control.tracking.timeline import note
-from klamm.control.waiting import scopes
-from klamm.control.waiting.catching_up import catch_up
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import lag_delays_ms
 from klamm.log.disk.log_ages import LogAges, Mark

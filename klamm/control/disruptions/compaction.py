@@ -9,12 +9,12 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.call import ControlCall
+from klamm.control.catching_up import scopes
+from klamm.control.catching_up.barrier import catch_up
 from klamm.control.disruptions.advance import cleaner_of
 from klamm.control.disruptions.replicas import await_followers, positions
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
-from klamm.control.waiting import scopes
-from klamm.control.waiting.catching_up import catch_up
 from klamm.kproto.records import batches
 from klamm.runtime.steps import Work
 

@@ -263,6 +263,7 @@ class FaultLedger:
     async def install(self, cluster: ControlledCluster) -> None:
         """Send the active rules to the running brokers, and arrange for restarted brokers to get them too."""
         self._cluster, cluster.on_reset["faults"] = cluster, self._reset
+        cluster.fault_rules = self.active
         if "faults" not in cluster.repeated:  # it comes first, because followers cannot fetch until it has run
             cluster.repeated = {"faults": (_install_rules, (self.active, os.getpid())), **cluster.repeated}
         cluster.on_rules()

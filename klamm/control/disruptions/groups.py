@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeAlias, TypeVa
 
 from klamm.client.operation import FindCoordinator
 from klamm.control.call import ControlCall
+from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import misspelling_of
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.member_tracker import tracker_of
-from klamm.control.waiting.catching_up import catch_up
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError

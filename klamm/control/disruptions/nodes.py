@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Container, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from klamm.client import offsets, topics
@@ -28,7 +28,7 @@ async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeSta
     if do != "start":
         await call.cluster.end_node(chosen, is_clean=do != "kill")
     if do in ("start", "restart"):
-        cause = _SLOW_START if has_quorum(call.cluster, [chosen]) else _NO_QUORUM
+        cause = _SLOW_START if call.cluster.has_quorum([chosen]) else _NO_QUORUM
         call.waits_for(f"node {id} does not serve yet: {cause}")
         await _start(call, [chosen], f"node {id}")
     return {"id": id, "is_running": chosen.is_ready}
@@ -60,12 +60,6 @@ async def _start(call: ControlCall, nodes: Sequence[ControlledNode], subject: st
         await starts.finish(nodes)
     except Exception as error:
         raise ControlError(CONFLICT, f"{subject} did not start: {error}") from None
-
-
-def has_quorum(cluster: ControlledCluster, starting: Container[ControlledNode]) -> bool:
-    """Return whether a majority of the controllers is running or `starting`."""
-    voters = [each for each in cluster.nodes.values() if each.serving.is_controller]
-    return not voters or 2 * sum(each.is_ready or each in starting for each in voters) > len(voters)
 
 
 def _check_leaders(context: NodeContext) -> Work[None]:
@@ -111,13 +105,13 @@ class NodeStarts:
         """
         own = self._tasks[node]
         try:
-            if not has_quorum(cluster, self._tasks):
+            if not cluster.has_quorum(self._tasks):
                 await asyncio.wait([own], timeout=_OTHERS_S)
         except BaseException:
             await self._cancel([own])
             raise
         tasks = [own, *(task for task in self._tasks.values() if task in self._left_starting)]
-        if has_quorum(cluster, self._tasks) or any(task.done() for task in tasks):
+        if cluster.has_quorum(self._tasks) or any(task.done() for task in tasks):
             await self._finish(tasks)
         else:
             self._left_starting = tasks

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client import groups, offsets, topics, transactions
 from klamm.client.reading import Reader
-from klamm.control.disruptions.nodes import has_quorum
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
 from klamm.control.topic_data.positions import group_offsets
@@ -115,12 +114,11 @@ async def take_overview(call: ControlCall) -> Overview:
     cluster = call.cluster
     overview, entries = Overview(cluster.clock.time_ms()), [*cluster.singleton(Timeline).entries][-_TOPICS_MAX:]
     overview.stopped = [node_id for node_id, node in cluster.nodes.items() if not node.is_ready]
-    overview.has_broker, overview.has_quorum = bool(cluster.running_brokers), has_quorum(cluster, ())
-    if "faults" in cluster.repeated:
-        from klamm.control.disruptions.faults import FaultLedger
+    overview.has_broker, overview.has_quorum = bool(cluster.running_brokers), cluster.has_quorum()
+    if cluster.fault_rules:
         from klamm.faults.rules import HOLD
 
-        holding = [rule for rule in cluster.singleton(FaultLedger).active if rule.do == HOLD and rule.applied]
+        holding = [rule for rule in cluster.fault_rules if rule.do == HOLD and rule.applied]
         overview.holding_rules = [f"{rule.id} ({rule.name})" for rule in holding]
     async with limited_step(call):
         await overview.add_topics(call, {each.topic for each in entries if each.topic})

@@ -10,12 +10,12 @@ from klamm.client import configs, offsets, transactions
 from klamm.client.operation import ANY_BROKER, Operation, Send, error_of
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import NoSuchPartition, find_topic
+from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX, NodeContext
 from klamm.control.seed import DECODED_LINE_ADVICE
 from klamm.control.topic_data.records import schemas_of
 from klamm.control.topic_data.topics import check_not_internal, existing_partitions
-from klamm.control.waiting.catching_up import catch_up
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.metadata import MetadataRequest

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any
 from klamm.client.reading import Consumed
 from klamm.client.routing import find_topic
 from klamm.control.call import ControlCall
+from klamm.control.catching_up import scopes
+from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
 from klamm.control.results import Record
 from klamm.control.topic_data.topics import existing_partitions
-from klamm.control.waiting import scopes
-from klamm.control.waiting.catching_up import catch_up
 from klamm.control.waiting.counting import committed_reader, held_back
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work

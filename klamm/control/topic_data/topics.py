@@ -12,12 +12,12 @@ from klamm.client import configs, offsets, topics
 from klamm.client.routing import NoSuchPartition, partitions_of
 from klamm.control import results
 from klamm.control.call import ControlCall
+from klamm.control.catching_up import scopes
+from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import are_siblings, suggestion
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.seed import UNUSED_TOPIC, NewTopic
-from klamm.control.waiting import scopes
-from klamm.control.waiting.catching_up import catch_up
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition

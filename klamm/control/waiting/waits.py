@@ -17,6 +17,8 @@ from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
 from klamm.client.topics import list_topics
 from klamm.control import results
 from klamm.control.call import ControlCall
+from klamm.control.catching_up import scopes
+from klamm.control.catching_up.barrier import catch_up
 from klamm.control.disruptions.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.engine_interface import PartitionReader
@@ -26,8 +28,6 @@ from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.consumers import former_topics, has_looked_up_end
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
 from klamm.control.tracking.member_tracker import tracker_of
-from klamm.control.waiting import scopes
-from klamm.control.waiting.catching_up import catch_up
 from klamm.control.waiting.counting import committed_reader, count_records, held_back
 from klamm.control.waiting.lag import Lag, explanations, lags_of
 from klamm.kproto import errors

@@ -18,7 +18,6 @@ import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from klamm.control.disruptions.nodes import has_quorum
 from klamm.control.engine_interface import NodeProgress
 from klamm.control.errors import NotYet
 from klamm.control.node_context import per_engine
@@ -55,11 +54,11 @@ async def catch_up(call: ControlCall, *finders: PartitionFinder) -> set[TopicPar
             progress = await _progress_of_nodes(waiting)
             if _is_idle(progress, len(cluster.nodes)):
                 return hidden
-            if not waiting.warnings and has_quorum(cluster, ()):  # a silent node would block this wait
+            if not waiting.warnings and cluster.has_quorum():  # a silent node would block this wait
                 await waiting.wait_for_metadata()
             absent = cluster.nodes.keys() - progress.keys()
             for find in finders:
-                from klamm.control.waiting.in_flight import await_partitions
+                from klamm.control.catching_up.in_flight import await_partitions
 
                 hidden |= await await_partitions(waiting, await find(waiting), absent)
     except TimeoutError:

@@ -1,4 +1,4 @@
-"""Waits for the markers and the replication that are in flight in some partitions. `catching_up.py` says why.
+"""Waits for the markers and the replication that are in flight in some partitions. `barrier.py` says why.
 
 It uses only Kafka's requests, so it works in the same way on Apache Kafka and for brokers that were started elsewhere.
 """
@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client import offsets, transactions
 from klamm.client.operation import FindLeaders
+from klamm.control.catching_up.stalled_followers import stalled_followers, stalled_partitions
 from klamm.control.errors import NotYet
 from klamm.control.names import partition_names
-from klamm.control.waiting.stalled_followers import stalled_followers, stalled_partitions
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:

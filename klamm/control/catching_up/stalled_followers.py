@@ -79,13 +79,12 @@ def _is_blocked(placement: _Placement, stalled: Sequence[StalledFollower]) -> bo
 
 def _stalling_rules(call: ControlCall) -> dict[int, Rule]:
     """Return the active rules that keep a follower stalled once they have hit it, by their id."""
-    if "faults" not in call.cluster.repeated:
+    if not call.cluster.fault_rules:
         return {}
-    from klamm.control.disruptions.faults import FaultLedger
     from klamm.faults import rules
 
     stalling = {}
-    for rule in call.cluster.singleton(FaultLedger).active:
+    for rule in call.cluster.fault_rules:
         waits_for_response = rule.do in (rules.HOLD, rules.DROP)
         fails_again = rule.do in (rules.ERROR, rules.CLOSE, rules.CUT) and not rule.is_used_up
         if rule.followers is not None and (waits_for_response or fails_again):

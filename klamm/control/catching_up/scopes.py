@@ -13,8 +13,8 @@ from klamm.metadata.controller.topic_names import invalid_name_reason
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlCall
+    from klamm.control.catching_up.barrier import PartitionFinder
     from klamm.control.node_context import NodeContext
-    from klamm.control.waiting.catching_up import PartitionFinder
     from klamm.kproto.request import TopicPartition
     from klamm.runtime.steps import Work
 

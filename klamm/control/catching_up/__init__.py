@@ -1,0 +1,1 @@
+"""Lets a control see all that clients have been told before it began. Begin with `barrier.py`."""
