@@ -103,7 +103,7 @@ def _with_leaders(partitions: Collection[TopicPartition], absent: Collection[int
     """Return the partitions that still exist. Raises NotYet if one has no running leader."""
     topics = yield FindLeaders(sorted({name for name, _ in partitions}))
     existing = []
-    for name, index in partitions:
+    for name, index in sorted(partitions):
         if isinstance(topics[name], KafkaError) or index not in topics[name].leaders:
             continue
         leader_id = topics[name].leaders[index]
