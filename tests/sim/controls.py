@@ -11,7 +11,7 @@ import asyncio
 import math
 import random
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from klamm.control.dispatch import run_control
@@ -46,8 +46,11 @@ RULES: tuple[dict[str, Any], ...] = (
 )
 
 
-class ControlWorld(GroupWorld):
-    """One seed."""
+Order = Callable[[random.Random], Awaitable[object]]
+
+
+class ControlledWorld(GroupWorld):
+    """The workload of `groups.py`, and two tests that call controls at random. Subclasses choose the controls."""
 
     chaos_ms = 2000
     producer_counts = (1,)
@@ -57,24 +60,17 @@ class ControlWorld(GroupWorld):
         self.replication_factor = len(self.layout)
         self.is_calm = seed % 2 == 0
         self.controlled = take_control(self.cluster)
-        self.advances: list[Advance] = []
-        bystander = self._bystander = Client(self.cluster, self.history, "bystander")
-        self.aged, self.state = Writer(bystander, "aged"), Writer(bystander, "state")
-        self.steady = SteadyMember(bystander, STEADY)
         self.keys, self.outputs = self.keys[:2], self.outputs[:1]
-        bystander.slowness = 1.5
-        self.watch.in_sync.ignored = {"aged", "state", *INTERNAL_TOPICS}
         for client in self.clients:
             client.slowness = 3
-        self._deaths = 0
-        self._is_ordering, self._moving = True, asyncio.Lock()
+        self._is_ordering = True
 
     def _new_cluster(self, settings: Mapping[str, str]) -> SimCluster:
         """Half of the seeds have one node, as most tests do."""
         if self.seed % 4 < 2:
             return super()._new_cluster(settings)
         self.layout = LAYOUTS["1"]
-        alone = {"transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1"}
+        alone = {name: "1" for name in settings if name.endswith((".replication.factor", ".min.isr"))}
         return super()._new_cluster({**settings, **alone})
 
     def _may_happen(self, kind: str) -> bool:
@@ -87,21 +83,12 @@ class ControlWorld(GroupWorld):
         plan = [] if self.is_calm else super()._plan(clients, kinds, self.chaos_ms)
         return [fault._replace(at_ms=self._now_ms + fault.at_ms) for fault in plan]
 
-    async def _create(self) -> None:
-        await super()._create()
-        aged = {"retention.ms": str(RETENTION_MS), "segment.ms": "1"}
-        for name, config in (("aged", aged), ("state", {"cleanup.policy": "compact"})):
-            await sim_admin.create_topic(self.clients[0], name, 1, self.replication_factor, config)
+    async def _await_control(self) -> None:
         while not all(node.is_ready for node in self.controlled.nodes.values()):
             await asyncio.sleep(0.05)
         await start_observing(self.controlled)
 
-    def _add_reader(self, key: Key) -> None:
-        """The processors read enough."""
-
     def _begin(self) -> list[asyncio.Task[Any]]:
-        for each in (self.aged, self.state, self.steady):
-            self._spawn(self._bystander, each.run())
         draws = (random.Random(self.seed * 2 + number) for number in range(2))
         self._tests = [asyncio.ensure_future(self.guarded(self._order_all(draw))) for draw in draws]
         return super()._begin()
@@ -111,18 +98,12 @@ class ControlWorld(GroupWorld):
         await super()._heal()
         await self._within(self.settled_ms, "C5: a control does not return", asyncio.wait(self._tests))
 
-    # -- the tests --
+    def _orders(self) -> Sequence[Order]:
+        """Return the steps from which the tests choose."""
+        raise NotImplementedError
 
     async def _order_all(self, draw: random.Random) -> None:
-        orders = (
-            self._advance,
-            self._advance,
-            self._compact,
-            self._move,
-            self._disturb_group,
-            self._inject,
-            self._let_a_member_die,
-        )
+        orders = self._orders()
         while self._is_ordering:
             await asyncio.sleep(draw.uniform(0.1, 0.6))
             await draw.choice(orders)(draw)
@@ -144,6 +125,62 @@ class ControlWorld(GroupWorld):
         for what, count in result.items() if name in ("advance", "compact") else ():
             self.history.counts[f"{name}: {what}"] += count
         return result
+
+    async def _inject(self, draw: random.Random) -> None:
+        if rule := await self._call("fault", **draw.choice(RULES), times=draw.choice((1, 3)), client_id="c?"):
+            await self._call("wait", fault=rule["id"], may_time_out=True, timeout=0.5)
+            await self._call("clear", id=rule["id"])
+
+    @property
+    def _now_ms(self) -> float:
+        return self.cluster.loop.now_ms
+
+    async def _await_whole(self) -> None:
+        while not (all(node.is_ready for node in self.controlled.nodes.values()) and self.is_whole()):
+            await asyncio.sleep(0.05)
+
+
+class ControlWorld(ControlledWorld):
+    """One seed."""
+
+    def __init__(self, seed: int, *, is_traced: bool = False) -> None:
+        super().__init__(seed, is_traced=is_traced)
+        self.advances: list[Advance] = []
+        bystander = self._bystander = Client(self.cluster, self.history, "bystander")
+        self.aged, self.state = Writer(bystander, "aged"), Writer(bystander, "state")
+        self.steady = SteadyMember(bystander, STEADY)
+        bystander.slowness = 1.5
+        self.watch.in_sync.ignored = {"aged", "state", *INTERNAL_TOPICS}
+        self._deaths = 0
+        self._moving = asyncio.Lock()
+
+    async def _create(self) -> None:
+        await super()._create()
+        aged = {"retention.ms": str(RETENTION_MS), "segment.ms": "1"}
+        for name, config in (("aged", aged), ("state", {"cleanup.policy": "compact"})):
+            await sim_admin.create_topic(self.clients[0], name, 1, self.replication_factor, config)
+        await self._await_control()
+
+    def _add_reader(self, key: Key) -> None:
+        """The processors read enough."""
+
+    def _begin(self) -> list[asyncio.Task[Any]]:
+        for each in (self.aged, self.state, self.steady):
+            self._spawn(self._bystander, each.run())
+        return super()._begin()
+
+    # -- the tests --
+
+    def _orders(self) -> Sequence[Order]:
+        return (
+            self._advance,
+            self._advance,
+            self._compact,
+            self._move,
+            self._disturb_group,
+            self._inject,
+            self._let_a_member_die,
+        )
 
     async def _advance(self, draw: random.Random, span_ms: int = 0) -> bool:
         """Returns whether it has succeeded."""
@@ -198,15 +235,6 @@ class ControlWorld(GroupWorld):
         else:  # members die and stand still all the time
             await self._call("rebalance", group=GROUP, may_time_out=True, timeout=1)
 
-    async def _inject(self, draw: random.Random) -> None:
-        if rule := await self._call("fault", **draw.choice(RULES), times=draw.choice((1, 3)), client_id="c?"):
-            await self._call("wait", fault=rule["id"], may_time_out=True, timeout=0.5)
-            await self._call("clear", id=rule["id"])
-
-    @property
-    def _now_ms(self) -> float:
-        return self.cluster.loop.now_ms
-
     def _logs(self, key: Key) -> Iterator[PartitionLog]:
         for machine in self.cluster.brokers:
             if machine.is_serving and machine.node is not None and (log := machine.node.log_dirs.get(*key)) is not None:
@@ -222,10 +250,6 @@ class ControlWorld(GroupWorld):
         if was_calm and self.steady.removals:
             raise Violation("C7: a member that is alive has been removed")
         await self._within(self.settled_ms, "C5: a control does not return", self.guarded(self._judge_controls()))
-
-    async def _await_whole(self) -> None:
-        while not (all(node.is_ready for node in self.controlled.nodes.values()) and self.is_whole()):
-            await asyncio.sleep(0.05)
 
     async def _judge_controls(self) -> None:
         """Every node has the age of all calls that have succeeded, whatever has happened to it since."""

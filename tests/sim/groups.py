@@ -17,6 +17,7 @@ from tests.sim.clients import admin as sim_admin
 from tests.sim.clients.client import Client, Coordinator, RetriableFailure
 from tests.sim.clients.membership import ClassicMembership, ConsumerMembership
 from tests.sim.clients.processor import Membership, Processor, committed_offsets
+from tests.sim.clients.session import Transaction
 from tests.sim.transactions import TransactionWorld, main
 
 GROUP = "processors"
@@ -104,11 +105,15 @@ class GroupWorld(TransactionWorld):
         await self._read_committed(judge, self.keys)
         await self._within(self.settled_ms, "G4: not every input is processed", self.guarded(self._finish(judge)))
         await self._read_committed(judge, self.outputs)
-        producers = [*self.transactional, *self.processors]
-        self._judge_transactions([each for producer in producers for each in producer.transactions])
+        self._judge_transactions(self._transactions())
         self._judge_outputs()
         self.watch.compare_metadata()
         self._check()
+
+    def _transactions(self) -> list[Transaction]:
+        """Return the transactions that have written inputs or outputs."""
+        producers = [*self.transactional, *self.processors]
+        return [each for producer in producers for each in producer.transactions]
 
     async def _finish(self, judge: Client) -> None:
         """The group has committed all inputs, and its members have ended."""
@@ -129,7 +134,10 @@ class GroupWorld(TransactionWorld):
         """Raises Violation unless each input has one output. Outputs have the input, and the transaction behind it."""
         outputs = [value.rpartition(b"|")[0] for key in self.outputs for value in self.rows[key].values()]
         inputs = [value for key in self.keys for value in self.rows[key].values()]
-        if len(set(outputs)) != len(outputs):
+        forced = {value for each in self._transactions() if each.may_be_forced for value in each.inputs}
+        outputs = [value for value in outputs if value not in forced]
+        inputs = [value for value in inputs if value not in forced]
+        if len(set(outputs)) != len(outputs) and not self.ledger.may_be_rewound:
             raise Violation(f"G5: {len(outputs) - len(set(outputs))} inputs are processed more than once")
         if set(outputs) != set(inputs):
             raise Violation(f"G6: {len(set(inputs) - set(outputs))} of {len(inputs)} inputs are not processed")

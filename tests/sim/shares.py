@@ -12,7 +12,7 @@ from typing import Any
 
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
-from tests.sim.checks.history import Violation
+from tests.sim.clients.client import Client
 from tests.sim.clients.share_member import ShareLedger, ShareMember
 from tests.sim.transactions import TransactionWorld, main
 
@@ -35,6 +35,22 @@ GROUP_SETTINGS = {"share.auto.offset.reset": "earliest", "share.isolation.level"
 _GROUP_TYPE = 32
 
 
+async def configure_group(client: Client) -> None:
+    """Make the share group read all committed records, and no others."""
+    row = IncrementalAlterConfigsRequest.AlterConfigsResource
+    configs = [row.AlterableConfig(name=name, config_operation=0, value=v) for name, v in GROUP_SETTINGS.items()]
+    resource = row(resource_type=_GROUP_TYPE, resource_name=GROUP, configs=configs)
+    request = IncrementalAlterConfigsRequest(resources=[resource], validate_only=False)
+    while True:
+        try:
+            response = await client.ask(client.any_broker(), request, 1)
+        except KafkaError:
+            await client.rest()
+            continue
+        assert response.responses[0].error_code == 0, response
+        return
+
+
 class ShareWorld(TransactionWorld):
     """One seed."""
 
@@ -47,18 +63,7 @@ class ShareWorld(TransactionWorld):
 
     async def _create(self) -> None:
         await super()._create()
-        row = IncrementalAlterConfigsRequest.AlterConfigsResource
-        configs = [row.AlterableConfig(name=name, config_operation=0, value=v) for name, v in GROUP_SETTINGS.items()]
-        resource = row(resource_type=_GROUP_TYPE, resource_name=GROUP, configs=configs)
-        request, client = IncrementalAlterConfigsRequest(resources=[resource], validate_only=False), self.clients[0]
-        while True:
-            try:
-                response = await client.ask(client.any_broker(), request, 1)
-            except KafkaError:
-                await client.rest()
-                continue
-            assert response.responses[0].error_code == 0, response
-            return
+        await configure_group(self.clients[0])
 
     def _begin(self) -> list[asyncio.Task[Any]]:
         producing = super()._begin()
@@ -69,16 +74,8 @@ class ShareWorld(TransactionWorld):
 
     async def _judge(self) -> None:
         await super()._judge()
-        await self._within(self.settled_ms, "S2: not every record is delivered", self._finish())
-        for key, rows in self.ledger.delivered.items():
-            for offset, value in rows.items():
-                if self.rows[key].get(offset) != value:
-                    raise Violation(f"S3: {value!r} at {offset} of {key} is delivered, and not committed")
-
-    async def _finish(self) -> None:
-        """Every committed record has been delivered."""
-        while any(not self.rows[key].keys() <= self.ledger.delivered.get(key, {}).keys() for key in self.keys):
-            await asyncio.sleep(0.1)
+        await self._within(self.settled_ms, "S2: not every record is delivered", self.ledger.await_delivery(self.rows))
+        self.ledger.judge(self.rows)
 
 
 if __name__ == "__main__":

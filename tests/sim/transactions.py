@@ -122,6 +122,8 @@ def judge_transaction(transaction: Transaction, rows: dict[Key, dict[int, bytes]
     there = [(key, value) for key, value in sent if value in rows[key].values()]
     if outcome == COMMITTED and there != sent:
         raise Violation(f"A4: {name} was committed, and {len(sent) - len(there)} of {len(sent)} records are missing")
+    if transaction.may_be_forced:
+        return
     if outcome == ABORTED and there:
         raise Violation(f"A5: {name} was not committed, and {len(there)} of {len(sent)} records are there")
     if there and there != sent:

@@ -28,6 +28,10 @@ class GroupLedger:
         self._committing: dict[Key, set[int]] = defaultdict(lambda: {0})
         self._committed: dict[Key, int] = defaultdict(int)
         self._visible: dict[Key, int] = defaultdict(int)
+        self.may_be_rewound = False
+        """Whether a test may have set the offsets back."""
+        self.may_be_forced = False
+        """Whether a test may have committed a member's transaction in its place."""
 
     # Partitions
 
@@ -69,8 +73,8 @@ class GroupLedger:
 
     def fetched(self, key: Key, offset: int, least: int) -> None:
         """`least`: as it was when the request was sent. Raises Violation."""
-        if offset < least:
+        if offset < least and not self.may_be_rewound:
             raise Violation(f"G2: the offset of {key} goes back from {least} to {offset}")
-        if offset not in self._committing[key]:
+        if offset not in self._committing[key] and not self.may_be_forced:
             raise Violation(f"G3: offset {offset} of {key} is visible, and no transaction with it was committed")
         self._visible[key] = max(self._visible[key], offset)

@@ -71,6 +71,11 @@ class Ledger:
         self.seen = dict(self.acked)
         self.end = max(self.acked, default=-1) + 1
 
+    def deleted_before(self, start: int) -> None:
+        """Stop expecting the records below `start`."""
+        self.acked = {offset: value for offset, value in self.acked.items() if offset >= start}
+        self.seen = {offset: value for offset, value in self.seen.items() if offset >= start}
+
     def judge(self, rows: Sequence[tuple[int, bytes]]) -> None:
         """The whole partition as it is at the end."""
         there = dict(rows)

@@ -130,7 +130,9 @@ class IsrChecker:
 def has_max_timestamp(data: bytes) -> bool:
     """Whether a batch's header has the highest timestamp of its records: retention and searches by time rest on it."""
     (batch,) = batches(data)
-    return batch.is_control or batch.max_timestamp == max(record.timestamp for record in iter_records(batch))
+    if batch.is_control or batch.count == 0:  # the `gap` of the `produce` control is an empty batch
+        return True
+    return batch.max_timestamp == max(record.timestamp for record in iter_records(batch))
 
 
 def batches_of(log: PartitionLog, start: int, end: int) -> dict[int, bytes]:

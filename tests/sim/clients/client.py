@@ -39,6 +39,8 @@ class Client:
         self.random = SeededEntropy(cluster.seed * 7919 + sum(name.encode()))
         self.slowness = 1.0
         """A factor for all its rests."""
+        self.work_ms = 0
+        """How long its application works after each write, while the transaction is open."""
         self.owner = Owner(cluster.loop, name)
         host = cluster.network.host(name)
         host.owner = self.owner

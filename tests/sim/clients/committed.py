@@ -79,7 +79,10 @@ async def committed_rows(client: Client, key: Key) -> dict[int, bytes] | None:
                 rows.update(ended if _marker(batch) == CONTROL_COMMIT else {})
             else:
                 records = {record.offset: record.value or b"" for record in iter_records(batch)}
-                open_.setdefault(batch.producer_id, {}).update(records)
+                if batch.is_transactional:
+                    open_.setdefault(batch.producer_id, {}).update(records)
+                else:
+                    rows.update(records)
             offset = batch.last_offset + 1
     return None if open_ else rows
 

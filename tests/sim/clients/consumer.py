@@ -19,9 +19,10 @@ from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest
 from klamm.kproto.records import batches, iter_records
 from tests.sim.checks.history import Key
-from tests.sim.clients.client import Client, RetriableFailure
+from tests.sim.clients.client import Address, Client, RetriableFailure
 
 _LATEST: Final = -1
+_EARLIEST: Final = -2
 _MEMBERSHIP_LOST: Final = {errors.REBALANCE_IN_PROGRESS, errors.ILLEGAL_GENERATION, errors.UNKNOWN_MEMBER_ID}
 _ELSEWHERE: Final = {
     errors.NOT_LEADER_OR_FOLLOWER,
@@ -85,26 +86,39 @@ class OutOfRange(RetriableFailure):
     """The records that were to be read are gone, as the settings allow."""
 
 
-async def log_end(client: Client, key: Key) -> int:
-    """The end of a partition, as its leader tells it. Raises RetriableFailure."""
-    era = client.history.era
+async def _list_offset(client: Client, key: Key, address: Address, timestamp: int) -> int:
     topic = ListOffsetsRequest.ListOffsetsTopic
-    address = await client.leader(key)
     partition = topic.ListOffsetsPartition(
-        partition_index=key[1], current_leader_epoch=client.epochs[key], timestamp=_LATEST
+        partition_index=key[1], current_leader_epoch=client.epochs[key], timestamp=timestamp
     )
-    at_least = client.history.ledger(key).end
     request = ListOffsetsRequest(replica_id=-1, topics=[topic(name=key[0], partitions=[partition])])
     answer = await client.ask_leader(key, address, request, 7)
     found = answer.topics[0].partitions[0]
-    if found.error_code or era != client.history.era:
+    if found.error_code:
         client.forget_leader(key)
         raise RetriableFailure(errors.name_of(found.error_code))
-    ledger = client.history.ledger(key)
-    if found.offset < at_least:
-        ledger.fail("I5", f"the log's end is {found.offset}, it was {at_least}")
-    ledger.end = max(ledger.end, found.offset)
     return int(found.offset)
+
+
+async def log_start(client: Client, key: Key) -> int:
+    """Ask a partition's leader for its first offset. Raises RetriableFailure."""
+    return await _list_offset(client, key, await client.leader(key), _EARLIEST)
+
+
+async def log_end(client: Client, key: Key) -> int:
+    """The end of a partition, as its leader tells it. Raises RetriableFailure."""
+    era = client.history.era
+    address = await client.leader(key)
+    ledger = client.history.ledger(key)
+    at_least = ledger.end
+    end = await _list_offset(client, key, address, _LATEST)
+    if era != client.history.era:
+        client.forget_leader(key)
+        raise RetriableFailure("another era")
+    if end < at_least:
+        ledger.fail("I5", f"the log's end is {end}, it was {at_least}")
+    ledger.end = max(ledger.end, end)
+    return end
 
 
 async def read_on(client: Client, key: Key) -> None:
@@ -123,10 +137,10 @@ async def read_on(client: Client, key: Key) -> None:
             await client.rest()
 
 
-async def read_all(client: Client, key: Key) -> list[tuple[int, bytes]]:
-    """The whole partition, up to the end that its leader tells. Raises RetriableFailure."""
+async def read_all(client: Client, key: Key, start: int = 0) -> list[tuple[int, bytes]]:
+    """The partition from `start`, up to the end that its leader tells. Raises RetriableFailure."""
     end, rows = await log_end(client, key), []
-    while (offset := rows[-1][0] + 1 if rows else 0) < end:
+    while (offset := rows[-1][0] + 1 if rows else start) < end:
         more = await fetch(client, key, offset)
         if not more:
             raise RetriableFailure(f"nothing at {offset} of {key}, whose end is {end}")

@@ -164,6 +164,8 @@ class Processor:
         if not inputs:
             return False
         transaction = Transaction(f"{self.name}.{self._lives}/{len(self.transactions)}")
+        transaction.transactional_id = self._session.name
+        transaction.inputs = [value for values in inputs.values() for value in values]
         self.transactions.append(transaction)
         try:
             await self._transact(transaction, inputs, offsets)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -60,6 +61,11 @@ class Transaction:
     name: str
     values: dict[Key, list[bytes]] = field(default_factory=dict)
     outcome: str = ABORTED
+    transactional_id: str = ""
+    inputs: list[bytes] = field(default_factory=list)
+    """The records whose offsets a processor commits in it."""
+    may_be_forced: bool = False
+    """Whether a test may have committed it in its producer's place, with whatever it contained by then."""
 
 
 class Session:
@@ -70,6 +76,8 @@ class Session:
         self.producer: tuple[int, int] | None = None
         """Producer id and epoch; None before `start`."""
         self.coordinator = Coordinator(client, name, is_group=False)
+        self.key_of: Callable[[bytes], bytes | None] = lambda value: None
+        """Returns the record key for a value."""
         self._sequences: dict[Key, int] = {}
 
     async def start(self) -> None:
@@ -90,6 +98,8 @@ class Session:
             await self._add(key)
         transaction.values.setdefault(key, []).extend(values)
         await self._produce(key, values)
+        if self.client.work_ms:
+            await self.client.rest(self.client.work_ms)
 
     async def _add(self, key: Key) -> None:
         producer_id, epoch = self.producer or (-1, -1)
@@ -121,7 +131,7 @@ class Session:
         producer_id, epoch = self.producer or (-1, -1)
         sequence = self._sequences.get(key, 0)
         self._sequences[key] = sequence + len(values)
-        rows = [Record(n, self.client.cluster.time_ms, None, value) for n, value in enumerate(values)]
+        rows = [Record(n, self.client.cluster.time_ms, self.key_of(value), value) for n, value in enumerate(values)]
         data = build_batch(
             rows, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence, transactional=True
         )

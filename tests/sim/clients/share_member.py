@@ -4,6 +4,8 @@ redelivered.
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Mapping
 from typing import Any, Final
 
 from klamm.kproto import errors
@@ -33,6 +35,18 @@ class ShareLedger:
         if asked_ms > self.accepted_ms.get((key, offset), asked_ms):
             raise Violation(f"S1: {value!r} at {offset} of {key} is delivered again after it was accepted")
         self.delivered.setdefault(key, {})[offset] = value
+
+    async def await_delivery(self, committed: Mapping[Key, Mapping[int, bytes]]) -> None:
+        """Wait until every committed record has been delivered."""
+        while any(not rows.keys() <= self.delivered.get(key, {}).keys() for key, rows in committed.items()):
+            await asyncio.sleep(0.1)
+
+    def judge(self, committed: Mapping[Key, Mapping[int, bytes]]) -> None:
+        """Raise Violation if a delivered record is not committed."""
+        for key, rows in self.delivered.items():
+            for offset, value in rows.items():
+                if committed[key].get(offset) != value:
+                    raise Violation(f"S3: {value!r} at {offset} of {key} is delivered, and not committed")
 
 
 class ShareMember:

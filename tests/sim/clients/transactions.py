@@ -22,7 +22,7 @@ class TransactionalProducer:
         while not self.is_ending:
             if session.producer is None:
                 await session.start()
-            transaction = Transaction(f"{self.name}/{len(self.transactions)}")
+            transaction = Transaction(f"{self.name}/{len(self.transactions)}", transactional_id=self.name)
             self.transactions.append(transaction)
             try:
                 await self._write(transaction)
