@@ -1,6 +1,7 @@
 """Begins, ends and lists transactions.
 
 The requests use the versions from before KIP-890, which every broker accepts whatever its `transaction.version` is.
+Only `end_and_fence` needs a later one.
 """
 
 from __future__ import annotations
@@ -19,9 +20,10 @@ from klamm.client.routing import (
     send_to_leaders,
 )
 from klamm.client.topics import list_topics
-from klamm.kproto import errors
+from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTopic
+from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.describe_producers import DescribeProducersRequest
 from klamm.kproto.messages.describe_transactions import DescribeTransactionsRequest
 from klamm.kproto.messages.end_txn import EndTxnRequest
@@ -41,6 +43,10 @@ ENDING: Final = ("PrepareCommit", "PrepareAbort")
 _STATE_TOPIC: Final = "__transaction_state"
 PRODUCE_VERSION: Final = 11
 _FIND_VERSION, _INIT_VERSION, _ADD_VERSION, _END_VERSION = 3, 4, 3, 4
+_FENCING_END_VERSION: Final = 5
+"""The first version of EndTxn that bumps the producer epoch (KIP-890)."""
+_UNUSED_TIMEOUT_MS: Final = 1
+"""The transaction timeout of a producer that only fences another one. Every broker allows it."""
 _TRANSACTION_KEY: Final = 1
 _RETRIED: Final = COORDINATOR_MOVED | NO_RESPONSE | {errors.CONCURRENT_TRANSACTIONS}
 
@@ -98,10 +104,36 @@ def add_partitions(transaction: Transaction, partitions: Iterable[TopicPartition
 
 
 def end(transaction: Transaction, *, is_commit: bool) -> Operation[None]:
-    """Commit or abort the open transaction, and wait until its markers are written."""
+    """Commit or abort the caller's own transaction, and wait until its markers are written."""
+    return _end(transaction, is_commit, _END_VERSION)
+
+
+def end_and_fence(transaction: Transaction, *, is_commit: bool) -> Operation[None]:
+    """Commit or abort another producer's transaction, fence that producer, and wait until the markers are written.
+
+    Without the fence, the producer's next write would begin a new transaction unnoticed, and its commit would succeed
+    with only that part. So one request ends the transaction and bumps the epoch, as a transaction timeout does. Unlike
+    InitProducerId, that request names the epoch, and so cannot fence a producer that has been restarted meanwhile.
+    """
+    if (yield from _newest_end_version()) >= _FENCING_END_VERSION:
+        yield from _end(transaction, is_commit, _FENCING_END_VERSION)
+        return
+    # Before Kafka 4.0, only InitProducerId fences. It aborts in the same step, but a commit has to come first.
+    if is_commit:
+        yield from _end(transaction, is_commit, _END_VERSION)
+    yield from new_producer(transaction.transactional_id, _UNUSED_TIMEOUT_MS)
+
+
+def _newest_end_version() -> Operation[int]:
+    response = yield Send(ANY_BROKER, ApiVersionsRequest(client_software_name="klamm", client_software_version="1"))
+    check(response)
+    return max((row.max_version for row in response.api_keys if row.api_key == apis.END_TXN), default=0)
+
+
+def _end(transaction: Transaction, is_commit: bool, newest: int) -> Operation[None]:
     name, producer_id, epoch = transaction[:3]
     request = EndTxnRequest(transactional_id=name, producer_id=producer_id, producer_epoch=epoch, committed=is_commit)
-    yield from _send(name, request, _END_VERSION)
+    yield from _send(name, request, newest)
     backoff = Backoff()
     while (yield from describe(name)).state.startswith("Prepare"):
         if not (yield backoff):

@@ -316,6 +316,9 @@ class Controls(ABC, Generic[FaultHandle]):
     ) -> results.EndedTransaction:
         """Commit or abort an open transaction, such as one of `produce` or of a killed application.
 
+        The producer is fenced, as after a transaction timeout. A commit publishes whatever the transaction contains so
+        far, so it warns if the producer is still connected.
+
         Args:
             transactional_id: The producer's transactional id. For `produce`, it is in the result.
             commit: If false, abort the transaction.

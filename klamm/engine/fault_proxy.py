@@ -111,6 +111,9 @@ class FaultProxy:
             if rule.id in rule_ids
         ]
 
+    def open_connections(self) -> set[int]:
+        return self._log.open_connections()
+
     def is_connected(self, member: MemberKey) -> bool:
         return member in self._members
 

@@ -339,6 +339,9 @@ class KafkaNodeContext(Engine):
     def rule_misses(self, rule_ids: Sequence[int]) -> list[RuleMisses]:
         return self._fault_proxy.rule_misses(rule_ids)
 
+    def open_connections(self) -> set[int]:
+        return self._fault_proxy.open_connections()
+
     def begin_report(self) -> None:
         """Do nothing: the proxy always records errors."""
 

@@ -67,6 +67,10 @@ class ProxyLog:
                 self.recorder.add_response(entry, _chunks(exchange, response))
                 self._answered(exchange, memoryview(response)[4:])
 
+    def open_connections(self) -> set[int]:
+        """Return the numbers that the open connections have in the log."""
+        return {client.number for client in self._clients.values()}
+
     def on_close(self, link_id: int) -> None:
         self._clients.pop(link_id, None)
 

@@ -50,6 +50,7 @@ class ApplicationWorld(ControlledWorld):
     """One seed."""
 
     chaos_ms = 4000
+    logs_requests = True
 
     def __init__(self, seed: int, *, is_traced: bool = False) -> None:
         super().__init__(seed, is_traced=is_traced)

@@ -54,12 +54,13 @@ class ControlledWorld(GroupWorld):
 
     chaos_ms = 2000
     producer_counts = (1,)
+    logs_requests = False
 
     def __init__(self, seed: int, *, is_traced: bool = False) -> None:
         super().__init__(seed, is_traced=is_traced)
         self.replication_factor = len(self.layout)
         self.is_calm = seed % 2 == 0
-        self.controlled = take_control(self.cluster)
+        self.controlled = take_control(self.cluster, logs_requests=self.logs_requests)
         self.keys, self.outputs = self.keys[:2], self.outputs[:1]
         for client in self.clients:
             client.slowness = 3

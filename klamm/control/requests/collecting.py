@@ -11,6 +11,7 @@ import contextlib
 import math
 from typing import TYPE_CHECKING, Final
 
+from klamm.control.node_context import per_engine
 from klamm.kproto.errors import KafkaError
 from klamm.server.network.request_log import Block, Entry, RequestRecorder
 from klamm.system import real_time
@@ -112,6 +113,15 @@ class Collector:
                         return newest
             return _newest_s(self._recorder(node))
 
+    async def open_connections(self, node: ControlledNode) -> set[int]:
+        """Return the numbers that a broker's open client connections have in its log."""
+        try:
+            numbers: set[int] = await node.call(_open_connections, ())
+        except KafkaError:  # it is not running
+            return set()
+        first = self._recorder(node).connection_count if self._is_in_child(node) else 0
+        return {first + number for number in numbers}
+
     async def save(self, node: ControlledNode) -> None:
         """Move the log of a broker in a child process to this process. Raises KafkaError if the child has exited."""
         self.stopped_s = real_time.monotonic()
@@ -178,6 +188,15 @@ def _newest_s(recorder: RequestRecorder) -> float | None:
 def _clear(recorder: RequestRecorder) -> None:
     for ring in recorder.rings:
         ring.clear()
+
+
+# -- inside a broker --
+
+
+@per_engine(lambda engine: engine.open_connections)
+def _open_connections(context: NodeContext) -> set[int]:
+    connections = (connection for _, connection in context.broker.listeners.connections())
+    return {each.log.number for each in connections if each.log is not None and each.is_open and not each.has_eof}
 
 
 # -- inside a broker in a child process --

@@ -1,11 +1,13 @@
-"""The `end_transaction` control."""
+"""The `end_transaction` control. It fences an application's producer, which may still be running."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from klamm.client import transactions
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
+from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX
+from klamm.control.requests.producers import is_producer_connected
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
@@ -15,11 +17,26 @@ if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.runtime.steps import Work
 
+_ENDED_MEANWHILE: Final = (errors.INVALID_PRODUCER_ID_MAPPING, errors.INVALID_TXN_STATE, errors.PRODUCER_FENCED)
+
 
 async def end_transaction(call: ControlCall, *, transactional_id: str, commit: bool) -> results.EndedTransaction:
+    # This is checked first, because a producer may disconnect as soon as it is fenced.
+    if commit and _is_of_application(transactional_id) and await is_producer_connected(call, transactional_id):
+        call.warnings.append(
+            f"end_transaction: the producer of {transactional_id} is still connected, so the commit may have published "
+            "only a part of its transaction, which Kafka never does. Kill the application first, or pass commit=false"
+        )
     transaction = await call.retry(lambda: call.run_on_any_broker(_open_transaction, transactional_id))
     await call.retry(lambda: call.run_on_any_broker(_end, transaction, commit))
     return {"transactional_id": transactional_id, "state": "committed" if commit else "aborted"}
+
+
+def _is_of_application(transactional_id: str) -> bool:
+    return not transactional_id.startswith(TRANSACTIONAL_ID_PREFIX)
+
+
+# -- inside a broker --
 
 
 def _open_transaction(context: NodeContext, name: str) -> Work[transactions.Transaction]:
@@ -37,4 +54,11 @@ def _open_transaction(context: NodeContext, name: str) -> Work[transactions.Tran
 
 
 def _end(context: NodeContext, transaction: transactions.Transaction, is_commit: bool) -> Work[None]:
-    return context.run(transactions.end(transaction, is_commit=is_commit))
+    name = transaction.transactional_id
+    end = transactions.end_and_fence if _is_of_application(name) else transactions.end
+    try:
+        yield from context.run(end(transaction, is_commit=is_commit))
+    except KafkaError as error:
+        if error.code not in _ENDED_MEANWHILE:
+            raise
+        raise ControlError(CONFLICT, f"{name} has no open transaction: it has ended during this call") from None

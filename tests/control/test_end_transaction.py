@@ -1,0 +1,104 @@
+"""`end_transaction` on the transactions of real producers, which may still be running."""
+
+import subprocess
+import sys
+import warnings
+from contextlib import closing
+
+import pytest
+from confluent_kafka import Consumer, KafkaException, TopicPartition
+
+from klamm.testing import Cluster, ControlError, KlammWarning
+from tests.cluster_settings import LONG_TIMEOUTS
+from tests.control.members import producer_of
+
+pytestmark = pytest.mark.slow
+
+APPLICATION = """
+import os, sys
+from confluent_kafka import Producer
+producer = Producer({"bootstrap.servers": sys.argv[1], "transactional.id": "billing"})
+producer.init_transactions(30)
+producer.begin_transaction()
+producer.produce("invoices", b"first", partition=0)
+producer.flush(30)
+os._exit(0)
+"""
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with Cluster(topics=["orders", "invoices"]) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(shared):
+    shared.reset()
+    return shared
+
+
+def begin(cluster):
+    """Return a producer that has written the first record of a transaction."""
+    producer = producer_of(cluster, **{"transactional.id": "billing"})
+    producer.list_topics("invoices", 30)
+    producer.init_transactions(30)
+    producer.begin_transaction()
+    producer.produce("invoices", b"first", partition=0)
+    assert producer.flush(30) == 0
+    return producer
+
+
+def invoices(cluster):
+    return [record.value for record in cluster.records("invoices")]
+
+
+def test_an_abort_keeps_the_producer_from_committing_its_offsets(cluster):
+    producer = begin(cluster)
+    assert cluster.end_transaction("billing", commit=False)["state"] == "aborted"
+    with closing(Consumer({**cluster.client_config, "group.id": "billing"})) as consumer:
+        offsets = [TopicPartition("orders", 0, 1)]
+        with pytest.raises(KafkaException, match="_FENCED"):
+            producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 30)
+    with pytest.raises(ControlError, match="has no open transaction: its state is CompleteAbort"):
+        cluster.end_transaction("billing")
+    begin(cluster).commit_transaction(30)
+    assert [record.offset for record in cluster.records("invoices", count=1)] == [2]
+
+
+def test_a_commit_warns_about_a_running_producer_and_fences_it(cluster):
+    producer = begin(cluster)
+    with pytest.warns(KlammWarning, match="the producer of billing is still connected"):
+        assert cluster.end_transaction("billing")["state"] == "committed"
+    producer.produce("invoices", b"second", partition=0)
+    with pytest.raises(KafkaException, match="(?i)epoch|fenced"):
+        producer.commit_transaction(30)
+    assert invoices(cluster) == [b"first"]
+
+
+def test_a_commit_does_not_warn_about_a_killed_producer(cluster):
+    predecessor = begin(cluster)
+    subprocess.run([sys.executable, "-c", APPLICATION, cluster.bootstrap_servers], check=True, timeout=60)
+    with warnings.catch_warnings(action="error"):
+        cluster.end_transaction("billing")
+    assert invoices(cluster) == [b"first"]
+    assert predecessor.list_topics(timeout=30).brokers
+
+
+def test_a_running_producer_is_found_in_a_restarted_child_process(tmp_path):
+    with Cluster(process=True, data_dir=tmp_path, config=LONG_TIMEOUTS, topics=["invoices"]) as cluster:
+        begin(cluster).abort_transaction(30)
+        cluster.node(1, "restart")
+        producer = begin(cluster)
+        with pytest.warns(KlammWarning, match="still connected"):
+            cluster.end_transaction("billing")
+        assert producer.flush(30) == 0
+
+
+def test_an_abort_fences_on_a_broker_from_before_kip_890():
+    with Cluster(topics=["invoices"], config={"klamm.api.versions": "3.9"}) as cluster:
+        producer = begin(cluster)
+        cluster.end_transaction("billing", commit=False)
+        with pytest.raises(KafkaException, match="_FENCED"):
+            producer.commit_transaction(30)
+        assert invoices(cluster) == []
