@@ -135,6 +135,7 @@ soak-seeds: $(STAMP)
 		$(BIN)/python -m tests.sim.$$name --seeds 50 --from $(SEED) || exit; done
 	$(BIN)/python -m tests.sim.shortcut --seeds 1000 --from $(SEED) --sanitize
 	$(BIN)/python -m tests.sim.controls --seeds 1000 --from $(SEED)
+	$(BIN)/python -m tests.sim.applications --seeds 500 --from $(SEED)
 	$(BIN)/python -m tests.sim.resets --seeds 1000 --from $(SEED)
 	$(BIN)/python -m tests.sim.nodes --workload steady --seeds 50 --from $(SEED) --busy --snapshots
 	$(BIN)/python -m compat.differential.sequences --count 100 --seed $(SEED)

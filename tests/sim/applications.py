@@ -43,7 +43,12 @@ PLAIN: Key = ("plain", 0)
 STATE: Key = ("state", 0)
 """A compacted partition with its own transactional producer."""
 SPANS_S = (0.9, 70, 1200)
-"""All calls of `advance` together stay below the day after which producers expire."""
+"""All calls of `advance` together stay below the day after which producers expire.
+
+An idempotent producer that retries a batch across its expiry writes that batch twice (see docs/reference/testing.md).
+"""
+END_ATTEMPTS = 5
+"""How many producers a test tries for `end_transaction`, because most of the time a producer has no transaction."""
 
 
 class ApplicationWorld(ControlledWorld):
@@ -128,16 +133,23 @@ class ApplicationWorld(ControlledWorld):
         return producer.transactions[-1].transactional_id if producer.transactions else producer.name
 
     async def _abort(self, draw: random.Random) -> None:
-        await self._try("end_transaction", transactional_id=self._transactional_id(draw), commit=False)
+        for _ in range(END_ATTEMPTS):
+            if await self._try("end_transaction", transactional_id=self._transactional_id(draw), commit=False):
+                return
 
     async def _commit(self, draw: random.Random) -> None:
-        name = self._transactional_id(draw)
+        for _ in range(END_ATTEMPTS):
+            if await self._try_commit(self._transactional_id(draw)):
+                return
+
+    async def _try_commit(self, name: str) -> bool:
         earlier = [each for each in self._of_applications() if each.transactional_id == name][:-1]
         self.ledger.may_be_forced |= any(name.startswith(each.name) for each in self.processors)
-        await self._try("end_transaction", transactional_id=name, commit=True)
+        result = await self._try("end_transaction", transactional_id=name, commit=True)
         for each in self._of_applications():
             if each.transactional_id == name and each not in earlier:
                 each.may_be_forced = True
+        return result is not None
 
     async def _expel(self, draw: random.Random) -> None:
         await self._try("expel", group=draw.choice((GROUP, shares.GROUP)), client_id=draw.choice(("*", "c1")))

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.sampling import sampled
-from tests.sim import controls, groups, registrations, resets, shares, transactions
+from tests.sim import applications, controls, groups, registrations, resets, shares, transactions
 from tests.sim.bugs.transactions import INJECTED_BUGS, injected_bug
 from tests.sim.checks.history import Violation
 
@@ -42,6 +42,7 @@ CAUGHT: dict[str, tuple[str, int, int]] = {
     "age records from after an advance": ("controls", 1, 20),
     "forget the age in a restart": ("controls", 7, 60),
     "compact only the leader": ("controls", 0, 40),
+    "end a transaction without fencing its producer": ("applications", 6, 100),
     "accept any sequence after a control": ("resets", 1, 10),
     "hold no client during a control": ("resets", 3, 20),
 }
@@ -52,7 +53,12 @@ WORLDS = {
     "shares": shares.ShareWorld,
     "registrations": registrations.RegistryWorld,
 }
-ALL_WORLDS = {**WORLDS, "controls": controls.ControlWorld, "resets": resets.ResetWorld}
+ALL_WORLDS = {
+    **WORLDS,
+    "applications": applications.ApplicationWorld,
+    "controls": controls.ControlWorld,
+    "resets": resets.ResetWorld,
+}
 
 
 @pytest.fixture(autouse=True)
@@ -84,6 +90,18 @@ def test_seeds(program: str, number: int) -> None:
 def test_seeds_with_controls(number: int) -> None:
     """Three nodes without faults, and one node without and with."""
     assert failing("controls", [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
+
+
+@pytest.mark.parametrize("number", range(4))
+def test_seeds_with_controls_on_applications(number: int) -> None:
+    """Three nodes and one node, each without and with faults."""
+    assert failing("applications", [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
+
+
+@pytest.mark.parametrize("seed", [6, 46])
+def test_a_producer_cannot_commit_the_rest_of_a_transaction_that_a_control_has_ended(seed: int) -> None:
+    """Without the fence, a processor commits its offsets without its outputs, and a producer half of its records."""
+    assert failing("applications", [seed]) == ""
 
 
 @pytest.mark.parametrize("number", range(4))

@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Any
 from unittest import mock
 
+from klamm.client import transactions
 from klamm.control.disruptions import advance, compaction
 from klamm.control.tracking.member_tracker import MemberTracker
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
@@ -95,6 +96,7 @@ INJECTED_BUGS: dict[str, Injection] = {
     "forget the age in a restart": _replaced(advance, "_resume", lambda *_: iter(())),
     "accept any sequence after a control": _replaced(ProducerState, "_last_before", lambda *_: 1 << 30),
     "hold no client during a control": _replaced(BrokerFaults, "is_held", lambda *_: False),
+    "end a transaction without fencing its producer": _replaced(transactions, "end_and_fence", transactions.end),
     "compact only the leader": _replaced(
         compaction, "_logs", lambda inside, topic: [led.log for led in inside.broker.replicas if led.topic == topic]
     ),
