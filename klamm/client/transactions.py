@@ -20,7 +20,7 @@ from klamm.client.routing import (
     send_to_leaders,
 )
 from klamm.client.topics import list_topics
-from klamm.kproto import apis, errors
+from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTopic
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
@@ -115,19 +115,21 @@ def end_and_fence(transaction: Transaction, *, is_commit: bool) -> Operation[Non
     with only that part. So one request ends the transaction and bumps the epoch, as a transaction timeout does. Unlike
     InitProducerId, that request names the epoch, and so cannot fence a producer that has been restarted meanwhile.
     """
-    if (yield from _newest_end_version()) >= _FENCING_END_VERSION:
+    if (yield from _transaction_version()) > 0:
         yield from _end(transaction, is_commit, _FENCING_END_VERSION)
         return
-    # Before Kafka 4.0, only InitProducerId fences. It aborts in the same step, but a commit has to come first.
+    # At transaction.version 0, Kafka cannot store the result of that request, and then blocks the transactional id.
+    # InitProducerId aborts and fences in one step too, but a commit has to come before it.
     if is_commit:
         yield from _end(transaction, is_commit, _END_VERSION)
     yield from new_producer(transaction.transactional_id, _UNUSED_TIMEOUT_MS)
 
 
-def _newest_end_version() -> Operation[int]:
+def _transaction_version() -> Operation[int]:
     response = yield Send(ANY_BROKER, ApiVersionsRequest(client_software_name="klamm", client_software_version="1"))
     check(response)
-    return max((row.max_version for row in response.api_keys if row.api_key == apis.END_TXN), default=0)
+    levels: dict[str, int] = {row.name: row.max_version_level for row in response.finalized_features}
+    return levels.get("transaction.version", 0)
 
 
 def _end(transaction: Transaction, is_commit: bool, newest: int) -> Operation[None]:

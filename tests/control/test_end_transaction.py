@@ -71,7 +71,7 @@ def test_a_commit_warns_about_a_running_producer_and_fences_it(cluster):
     with pytest.warns(KlammWarning, match="the producer of billing is still connected"):
         assert cluster.end_transaction("billing")["state"] == "committed"
     producer.produce("invoices", b"second", partition=0)
-    with pytest.raises(KafkaException, match="(?i)epoch|fenced"):
+    with pytest.raises(KafkaException, match=r"(?i)epoch|fenced"):
         producer.commit_transaction(30)
     assert invoices(cluster) == [b"first"]
 
@@ -85,6 +85,7 @@ def test_a_commit_does_not_warn_about_a_killed_producer(cluster):
     assert predecessor.list_topics(timeout=30).brokers
 
 
+@pytest.mark.soak("takes long: the broker starts twice")
 def test_a_running_producer_is_found_in_a_restarted_child_process(tmp_path):
     with Cluster(process=True, data_dir=tmp_path, config=LONG_TIMEOUTS, topics=["invoices"]) as cluster:
         begin(cluster).abort_transaction(30)
@@ -95,10 +96,12 @@ def test_a_running_producer_is_found_in_a_restarted_child_process(tmp_path):
         assert producer.flush(30) == 0
 
 
-def test_an_abort_fences_on_a_broker_from_before_kip_890():
-    with Cluster(topics=["invoices"], config={"klamm.api.versions": "3.9"}) as cluster:
+def test_an_abort_fences_at_transaction_version_0():
+    with Cluster(topics=["invoices"], features={"transaction.version": 0}) as cluster:
         producer = begin(cluster)
         cluster.end_transaction("billing", commit=False)
         with pytest.raises(KafkaException, match="_FENCED"):
             producer.commit_transaction(30)
         assert invoices(cluster) == []
+        with pytest.raises(ControlError, match="its state is Empty"):
+            cluster.end_transaction("billing")

@@ -5,11 +5,12 @@ same on both.
 import asyncio
 import json
 import threading
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from urllib.request import urlopen
 
 import pytest
-from aiokafka import AIOKafkaConsumer, TopicPartition
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
+from aiokafka.errors import ProducerFenced
 from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer
 
 from compat.harness.waiting import wait_until
@@ -18,7 +19,7 @@ from klamm.client.blocking import Client
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.system import real_time
-from klamm.testing import Cluster, ClusterError, ControlError
+from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
 from tests.observations.clients import kinds, make_all_mistakes
 
 pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(300)]
@@ -84,6 +85,48 @@ def test_arranging_and_asserting(cluster):
     report = cluster.report()
     assert report["topics"] == [{"topic": "orders", "partitions": 4, "records": 3, "is_automatic": False}]
     assert [(row["group"], row["lag"]) for row in report["groups"]] == [("billing", 3)]
+
+
+def end_running_transaction(cluster, *, commit):
+    with pytest.warns(KlammWarning, match="still connected") if commit else nullcontext():
+        cluster.end_transaction("billing", commit=commit)
+
+
+@pytest.mark.parametrize("commit", [False, True])
+def test_end_transaction_fences_librdkafka(cluster, commit):
+    producer = Producer({**cluster.client_config, "transactional.id": "billing", "log_level": 0})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce("orders", b"first", partition=0)
+    assert producer.flush(30) == 0
+    end_running_transaction(cluster, commit=commit)
+    with pytest.raises(KafkaException, match="_FENCED"):
+        producer.produce("orders", b"second", partition=1)
+        producer.commit_transaction(30)
+    assert values(cluster, "orders") == ([b"first"] if commit else [])
+
+
+@pytest.mark.parametrize("commit", [False, True])
+def test_end_transaction_fences_aiokafka(cluster, commit):
+    async def application():
+        async with AIOKafkaProducer(
+            bootstrap_servers=cluster.bootstrap_servers, transactional_id="billing"
+        ) as producer:
+            await producer.begin_transaction()
+            await producer.send_and_wait("orders", b"first", partition=0)
+            end_running_transaction(cluster, commit=commit)
+            with pytest.raises(ProducerFenced):
+                await producer.send_offsets_to_transaction({TopicPartition("prices", 0): 1}, "billing")
+
+    asyncio.run(application())
+    assert values(cluster, "orders") == ([b"first"] if commit else [])
+
+
+@pytest.mark.parametrize("level", [0, 1])
+def test_end_transaction_fences_at_older_transaction_versions(engine, level):
+    with Cluster(engine=engine, topics=["orders:2"], features={"transaction.version": level}) as cluster:
+        for commit in (False, True):
+            test_end_transaction_fences_librdkafka(cluster, commit)
 
 
 def test_an_outage(cluster):
