@@ -41,7 +41,8 @@ def cluster(shared):
 def begin(cluster):
     """Return a producer that has written the first record of a transaction."""
     producer = producer_of(cluster, **{"transactional.id": "billing"})
-    producer.list_topics("invoices", 30)
+    for topic in ("orders", "invoices"):  # librdkafka would look them up only after a second
+        producer.list_topics(topic, 30)
     producer.init_transactions(30)
     producer.begin_transaction()
     producer.produce("invoices", b"first", partition=0)
@@ -70,8 +71,8 @@ def test_a_commit_warns_about_a_running_producer_and_fences_it(cluster):
     producer = begin(cluster)
     with pytest.warns(KlammWarning, match="the producer of billing is still connected"):
         assert cluster.end_transaction("billing")["state"] == "committed"
-    producer.produce("invoices", b"second", partition=0)
-    with pytest.raises(KafkaException, match=r"(?i)epoch|fenced"):
+    producer.produce("orders", b"second", partition=0)
+    with pytest.raises(KafkaException, match="_FENCED"):
         producer.commit_transaction(30)
     assert invoices(cluster) == [b"first"]
 
@@ -79,7 +80,7 @@ def test_a_commit_warns_about_a_running_producer_and_fences_it(cluster):
 def test_a_commit_does_not_warn_about_a_killed_producer(cluster):
     predecessor = begin(cluster)
     subprocess.run([sys.executable, "-c", APPLICATION, cluster.bootstrap_servers], check=True, timeout=60)
-    with warnings.catch_warnings(action="error"):
+    with warnings.catch_warnings(action="error", category=KlammWarning):
         cluster.end_transaction("billing")
     assert invoices(cluster) == [b"first"]
     assert predecessor.list_topics(timeout=30).brokers
@@ -87,7 +88,7 @@ def test_a_commit_does_not_warn_about_a_killed_producer(cluster):
 
 @pytest.mark.soak("takes long: the broker starts twice")
 def test_a_running_producer_is_found_in_a_restarted_child_process(tmp_path):
-    with Cluster(process=True, data_dir=tmp_path, config=LONG_TIMEOUTS, topics=["invoices"]) as cluster:
+    with Cluster(process=True, data_dir=tmp_path, config=LONG_TIMEOUTS, topics=["orders", "invoices"]) as cluster:
         begin(cluster).abort_transaction(30)
         cluster.node(1, "restart")
         producer = begin(cluster)
@@ -97,7 +98,7 @@ def test_a_running_producer_is_found_in_a_restarted_child_process(tmp_path):
 
 
 def test_an_abort_fences_at_transaction_version_0():
-    with Cluster(topics=["invoices"], features={"transaction.version": 0}) as cluster:
+    with Cluster(topics=["orders", "invoices"], features={"transaction.version": 0}) as cluster:
         producer = begin(cluster)
         cluster.end_transaction("billing", commit=False)
         with pytest.raises(KafkaException, match="_FENCED"):
