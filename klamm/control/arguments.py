@@ -19,6 +19,9 @@ from klamm.system.durations import DURATIONS, parse_duration_ms
 _INT_MAX: Final = (1 << 63) - 1
 _SECONDS_MAX: Final = 10**11
 """A time below this is in seconds by mistake: as milliseconds, it would be before 1974."""
+_RECENT_SECONDS: Final = range(10**9, 4 * 10**9)
+"""The years 2001 to 2096 in seconds. As milliseconds, they are five weeks of 1970, which a test hardly means."""
+_WRONG_UNITS: Final = {"seconds": 1, "microseconds": 10**6, "nanoseconds": 10**9}
 
 
 def duration_ms(name: str, value: object) -> int:
@@ -50,6 +53,26 @@ def checked_arguments(
         else:
             arguments[name] = parameter.default
     return arguments
+
+
+def doubts_about_times(parameters: Sequence[inspect.Parameter], given: Mapping[str, Any]) -> list[str]:
+    """Return a warning for each argument that takes milliseconds since the epoch, and seems to have another unit."""
+    names = [each.name for each in parameters if each.annotation in ("Timestamp | None", "Instant | None")]
+    return [doubt for name in names if (doubt := doubt_about_unit(name, given.get(name)))]
+
+
+def doubt_about_unit(name: str, value: object) -> str:
+    """Return a warning if a time in milliseconds would be a recent time in another unit, or else "".
+
+    It is not refused, because a test may use any number as a timestamp.
+    """
+    number = int(value) if isinstance(value, str) and re.fullmatch("[0-9]{1,19}", value) else value
+    if not isinstance(number, int | float) or not 0 <= number <= _INT_MAX:
+        return ""
+    for unit, per_second in _WRONG_UNITS.items():
+        if int(number) // per_second in _RECENT_SECONDS:
+            return f"{name} takes milliseconds since the epoch or a datetime, but {value} looks like {unit}"
+    return ""
 
 
 def _string(name: str, value: object) -> str:
@@ -129,7 +152,7 @@ def _schema_choice(name: str, value: object) -> object:
     return dict(value) if isinstance(value, Mapping) else value
 
 
-def _record_filter(name: str, value: object) -> dict[str, Any]:
+def _record_filter(name: str, value: object) -> object:
     from klamm.control.record_filter import checked_filter
 
     expected = 'a mapping such as {"key": "a"}'

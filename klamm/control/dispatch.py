@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from klamm.control.arguments import checked_arguments, duration_ms
+from klamm.control.arguments import checked_arguments, doubts_about_times, duration_ms
 from klamm.control.declarations import CONTROLS, RuleKeys
 from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError, ControlTimeoutError, Warned
 from klamm.control.tracking.timeline import add_control
@@ -65,6 +65,7 @@ async def run_control(
     if name != "wait":  # a control is listed before its effects, and a wait after what it has waited for
         add_control(cluster, name, given)
     call = cluster.new_call(timeout_s)
+    call.warnings += [f"{name}: {doubt}" for doubt in doubts_about_times(CONTROLS[name].parameters, given)]
     try:
         result = await _run(call, name, partial(function, **checked))
     except ControlError as error:

@@ -12,7 +12,11 @@ from collections.abc import Callable
 from decimal import Decimal
 from json.encoder import encode_basestring
 from json.scanner import py_make_scanner  # type: ignore[attr-defined]
-from typing import Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn
+
+if TYPE_CHECKING:
+    from datetime import date, time
+    from uuid import UUID
 
 _AT_ONCE_MAX: Final = 400_000
 """The maximum length of a JSON text that the `json` module's C scanner may parse without interruption.
@@ -36,6 +40,25 @@ class Number(float):
 
     def __repr__(self) -> str:
         return self.text
+
+
+class FromDecimal(Number):
+    """A number that a test has passed as a `Decimal`.
+
+    This class and the next two are ordinary JSON values, but let a schema tell which Python type the test has used.
+    """
+
+    __slots__ = ()
+
+
+class FromObject(str):
+    """The string for a date, time or UUID that a test has passed, which is its `source`."""
+
+    source: date | time | UUID
+
+
+class FromTuple(list[Any]):
+    """A list that a test has passed as a tuple."""
 
 
 class Quantity(str):

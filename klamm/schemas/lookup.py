@@ -96,6 +96,13 @@ class Form(NamedTuple):
     def write(self, value: Any, *, is_standard: bool = False) -> bytes:
         return self.prefix + self.codec.write(value, is_standard=is_standard)
 
+    def write_passed(self, value: Any) -> tuple[bytes, str]:
+        data, doubt = self.codec.write_passed(value)
+        return self.prefix + data, doubt
+
+    def matches(self, data: bytes, wanted: Any) -> bool:
+        return self.codec.matches(data[len(self.prefix) :], wanted)
+
     def decodes_to(self, data: bytes, text: str) -> bool:
         """Return whether `data` deserializes to `text`, which is JSON from `write_exact`.
 

@@ -17,7 +17,16 @@ from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID
 
 from klamm.client.producing import NewRecord
-from klamm.schemas.exact_json import Number, json_bytes, parse_integer, read_exact, write_exact
+from klamm.schemas.exact_json import (
+    FromDecimal,
+    FromObject,
+    FromTuple,
+    Number,
+    json_bytes,
+    parse_integer,
+    read_exact,
+    write_exact,
+)
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -29,6 +38,7 @@ SCHEMA_TYPES: Final = {".avsc": "AVRO", ".proto": "PROTOBUF", ".json": "JSON"}
 """Schema types by file extension."""
 _OF_SCHEMAS: Final = ("key_schema", "value_schema", "error")
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
+_BINARY_NUMBER_BYTES: Final = 8
 
 
 def to_json(consumed: Consumed) -> str:
@@ -70,33 +80,42 @@ class DecodedRecord(NamedTuple):
 def with_plain_json(record: DecodedRecord) -> DecodedRecord:
     """Deserialize a key and value that have no schema as JSON.
 
-    A key must be an object or array, so that the keys `a` and `1` both stay bytes.
+    A key must be an object or array, so that the keys `a` and `1` both stay bytes. The value `null` stays bytes too,
+    because None means a tombstone.
     """
     if record.key_schema is None and record.key is not None and record.key.lstrip()[:1] in (b"{", b"["):
         with suppress(ValueError):
-            record = record._replace(key=_parse(record.key))
+            record = record._replace(key=read_exact(json_text_of(record.key)))
     if record.value_schema is None and record.value is not None:
         try:
-            record = record._replace(value=_parse(record.value))
+            value = read_exact(json_text_of(record.value))
         except ValueError as error:
-            record = record._replace(error=record.error or f"the value is not JSON: {error}")
+            return record._replace(error=record.error or f"the value is not JSON: {error}")
+        if value is None:
+            return record._replace(error=record.error or "the value is JSON's null, which is not a tombstone")
+        return record._replace(value=value)
     return record
 
 
-def _parse(data: bytes) -> Any:
-    return read_exact(data.decode(json.detect_encoding(data)))
+def json_text_of(data: bytes) -> str:
+    """Decode JSON from UTF-8, UTF-16 or UTF-32. Raises ValueError.
+
+    Short data must be UTF-8, because it may be a binary number: the 32-bit integer 49 is also "1" in UTF-32.
+    """
+    return data.decode("utf-8-sig" if len(data) <= _BINARY_NUMBER_BYTES else json.detect_encoding(data))
 
 
-def from_python(fields: Mapping[str, Any]) -> dict[str, Any]:
+def from_python(fields: Mapping[str, Any], *, is_filter: bool = False) -> dict[str, Any]:
     """Convert a record's fields from Python's types to those of a parsed line. Raises ValueError.
 
-    A key, value or header value may be bytes. Inside JSON, dates, times and UUIDs become strings.
+    A key, value or header value may be bytes. Inside JSON, dates, times and UUIDs become strings. A key or value can
+    contain bytes only if it has a schema, or belongs to a filter, which may meet records that have one.
     """
     row = dict(fields)
     try:
         for part in row.keys() & PARTS:
             has_schema = row.get(f"{part}_schema") not in (None, "none")
-            row[part] = _shown_data(row[part], part, has_schema=has_schema)
+            row[part] = _shown_data(row[part], part, allows_bytes=has_schema or is_filter)
         if isinstance(headers := row.get("headers"), Mapping | list | tuple):
             row["headers"] = [_header(each) for each in (headers.items() if isinstance(headers, Mapping) else headers)]
     except RecursionError:
@@ -123,31 +142,40 @@ def _header(header: Any) -> Any:
     return header | {"value": _shown_data(header["value"], "a header")} if _is_header(header) else header
 
 
-def _shown_data(data: object, place: str, *, has_schema: bool = False) -> Any:
+def _shown_data(data: object, place: str, *, allows_bytes: bool = False) -> Any:
     if isinstance(data, bytes | bytearray | memoryview):
-        return {"base64": as_base64(bytes(data))} if has_schema else bytes(data)
-    return _json_value(data, place)
+        return bytes(data)
+    if isinstance(data, list | tuple) and data and isinstance(data[0], bytes) and not allows_bytes:
+        raise ValueError(
+            f"{place} contains {data[0]!r:.80}, which JSON cannot express; for several records, use values"
+        )
+    return _json_value(data, place, allows_bytes)
 
 
-def _json_value(value: object, place: str) -> Any:
-    if value is None or type(value) in (str, int, bool, Number):
+def _json_value(value: object, place: str, allows_bytes: bool) -> Any:
+    if value is None or type(value) in (str, int, bool, Number, FromDecimal, FromObject):
         return value
     if isinstance(value, Mapping):
         if wrong := [name for name in value if not isinstance(name, str)]:
             raise ValueError(f"{place} has the field name {wrong[0]!r:.80}, but JSON needs strings")
-        return {name: _json_value(item, place) for name, item in value.items()}
+        return {name: _json_value(item, place, allows_bytes) for name, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_json_value(item, place) for item in value]
+        items = [_json_value(item, place, allows_bytes) for item in value]
+        return FromTuple(items) if isinstance(value, tuple | FromTuple) else items
     if isinstance(value, Decimal):
-        return Number(str(value))
+        return FromDecimal(str(value))
     if isinstance(value, str | int | float):  # also enums
         return LENIENT.decode(json.dumps(value))
-    if isinstance(value, date | time):
-        return value.isoformat()
-    if isinstance(value, UUID):
-        return str(value)
-    hint = "; for several records, use values" if isinstance(value, bytes) else "; serialize it first"
-    raise ValueError(f"{place} contains {value!r:.80}, which JSON cannot express{hint}")
+    if isinstance(value, date | time | UUID):
+        text = FromObject(value if isinstance(value, UUID) else value.isoformat())
+        text.source = value
+        return text
+    hint = "serialize it first"
+    if isinstance(value, bytes | bytearray | memoryview):
+        if allows_bytes:
+            return bytes(value)
+        hint = "pass a string, or use an Avro or Protobuf schema"
+    raise ValueError(f"{place} contains {value!r:.80}, which JSON cannot express; {hint}")
 
 
 def read_json_line(line: bytes, *, is_strict: bool) -> Any:

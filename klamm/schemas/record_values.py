@@ -126,11 +126,16 @@ def find_form(schemas: Schemas, topic: str, part: str, choice: Mapping[str, Any]
     return schema.form(message)
 
 
-def encode(schemas: Schemas, topic: str, row: Any, forms: Mapping[str, Form | None] = {}) -> Work[NewRecord]:
+def encode(
+    schemas: Schemas, topic: str, row: Any, forms: Mapping[str, Form | None] = {}, doubts: list[str] | None = None
+) -> Work[NewRecord]:
     """Serialize a parsed line into a record. Raises ValueError.
 
     `forms` maps "key" or "value" to the schema to use for that part. Such a schema overrides the one that the line
     selects, and also applies if the line has no schema field for that part.
+
+    Give `doubts` for a record that a test has passed. It is then serialized by `Codec.write_passed`, whose doubts are
+    added to the list.
     """
     fields = {f"{part}_schema" for part in PARTS}
     if not isinstance(row, dict):
@@ -147,7 +152,7 @@ def encode(schemas: Schemas, topic: str, row: Any, forms: Mapping[str, Form | No
             raise
         if naming_header(part, record.headers):
             record, form = yield from _beside_header(schemas, topic, part, record, form)
-        data = yield from _written(schemas, form, part, row[part], choice.get("base64"))
+        data = yield from _written(schemas, form, part, row[part], choice.get("base64"), doubts)
         record = record._replace(key=data) if part == "key" else record._replace(value=data)
     return record
 
@@ -168,7 +173,9 @@ def _beside_header(
     return record._replace(headers=headers), form
 
 
-def _written(schemas: Schemas, form: Form, part: str, content: Any, original: str | None) -> Work[bytes]:
+def _written(
+    schemas: Schemas, form: Form, part: str, content: Any, original: str | None, doubts: list[str] | None
+) -> Work[bytes]:
     """Serialize `content`, or reuse the `original` bytes (base64) if neither the content nor the schema has changed."""
     text = write_exact(content)
     if original is not None:
@@ -177,8 +184,13 @@ def _written(schemas: Schemas, form: Form, part: str, content: Any, original: st
             if (yield from schemas.convert(lambda: form.decodes_to(data, text), len(data))):
                 return data
     try:
-        return (yield from schemas.convert(lambda: form.write(content), len(text)))
+        if doubts is None:
+            return (yield from schemas.convert(lambda: form.write(content), len(text)))
+        data, doubt = yield from schemas.convert(lambda: form.write_passed(content), len(text))
     except MismatchError as error:
         raise ValueError(f"{part}{error.path}: {error.reason}") from None
     except ValueError as error:
         raise ValueError(f"{part}: {error}") from None
+    if doubt:
+        doubts.append(part + doubt)
+    return data

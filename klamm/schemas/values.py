@@ -7,7 +7,7 @@ import reprlib
 import struct
 from typing import Any, Final, Protocol
 
-from klamm.schemas.exact_json import decimal_of
+from klamm.schemas.exact_json import Number, decimal_of
 
 _FLOAT: Final = struct.Struct("<f")
 _NOT_FINITE: Final = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.inf}
@@ -37,6 +37,21 @@ class Codec(Protocol):
 
         If `is_standard` is set, a string that is given for a decimal can also be the decimal's raw bytes, as in Avro's
         JSON encoding.
+        """
+        ...
+
+    def write_passed(self, value: Any) -> tuple[bytes, str]:
+        """Serialize a value that a test has passed, as Confluent's serializer would. See `record_json.from_python`.
+
+        The second result is "", or says why a consumer may get something else than the test means. It begins with the
+        path, as in `.items[2]: ...`.
+        """
+        ...
+
+    def matches(self, data: bytes, wanted: Any) -> bool:
+        """Return whether `data` holds a value that a test has passed. It may have more fields than `wanted`.
+
+        Raises MismatchError if no value of this schema can match.
         """
         ...
 
@@ -82,12 +97,21 @@ def real_number(value: Any, *, is_single: bool) -> float:
     """
     if isinstance(value, str) and value in _NOT_FINITE:
         return _NOT_FINITE[value]
+    if isinstance(value, Number) and value.text in _NOT_FINITE:  # unlike 1e999, which overflows
+        return _NOT_FINITE[value.text]
     try:
         if isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value):
             return float(_FLOAT.unpack(_FLOAT.pack(float(value)))[0] if is_single else value)
     except OverflowError:
         pass
     raise expected("float" if is_single else "double", value)
+
+
+def is_same_scalar(first: object, second: object) -> bool:
+    """Compare two values of one field. Unlike with `==`, NaN equals NaN."""
+    if isinstance(first, float) and isinstance(second, float) and math.isnan(first):
+        return math.isnan(second)
+    return first == second
 
 
 def shown_real(number: float, *, is_single: bool) -> float | str:

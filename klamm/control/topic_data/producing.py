@@ -10,6 +10,7 @@ from klamm.client import configs, offsets, transactions
 from klamm.client.operation import ANY_BROKER, Operation, Send, error_of
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import NoSuchPartition, find_topic
+from klamm.control.arguments import doubt_about_unit
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX, NodeContext
@@ -73,6 +74,13 @@ class Rows(NamedTuple):
         return f"record {number} of {topic}"
 
 
+class Encoded(NamedTuple):
+    """Serialized records. `doubt` is "", or says why a consumer may get something else than the user means."""
+
+    records: list[NewRecord]
+    doubt: str
+
+
 async def produce(
     call: ControlCall,
     *,
@@ -98,7 +106,9 @@ async def produce(
     rows = Rows(
         items, records is not None, {name: each for name, each in defaults.items() if each is not None}, serialize
     )
-    encoded = await call.retry(lambda: call.run_on_any_broker(encode_rows, topic, rows))
+    encoded, doubt = await call.retry(lambda: call.run_on_any_broker(encode_rows, topic, rows))
+    if doubt:
+        call.warnings.append(f"produce: {doubt}")
     if not encoded:
         return {"topic": topic, "records": [], "transactional_id": ""}
 
@@ -138,18 +148,20 @@ async def _skip_on_leader(call: ControlCall, partition: TopicPartition, count: i
 # -- inside a broker --
 
 
-def encode_rows(context: NodeContext, topic: str, rows: Rows) -> Work[list[NewRecord]]:
+def encode_rows(context: NodeContext, topic: str, rows: Rows) -> Work[Encoded]:
     """Serialize records. Raises ControlError, which names the first invalid record."""
     schemas, encoded, step_bytes = None, list[NewRecord](), 0
+    first_doubt = ""  # one warning is enough for many records of one kind
     for number, item in enumerate(rows.items, 1):
+        doubts: list[str] = []
         try:
             if isinstance(item, NewRecord) and rows.has_fields:
                 encoded.append(item)
                 continue
-            row = _fields(item, rows)
+            row = _fields(item, rows, doubts)
             if any(row.get(f"{part}_schema") not in (None, "none") for part in PARTS):
                 schemas = schemas or schemas_of(context, "a record with a schema")
-                encoded.append((yield from _with_schemas(schemas, topic, row, serializes=rows.serializes)))
+                encoded.append((yield from _with_schemas(schemas, topic, row, doubts, serializes=rows.serializes)))
             elif not rows.serializes:
                 raise ValueError("serialize=false has no effect without value_schema")
             else:
@@ -160,18 +172,22 @@ def encode_rows(context: NodeContext, topic: str, rows: Rows) -> Work[list[NewRe
                 raise NotYet(f"the Schema Registry is not available: {error}") from None
             advice = f"; {DECODED_LINE_ADVICE}" if rows.line_numbers and status == _NOT_FOUND else ""
             raise ControlError(BAD_ARGUMENT, f"{rows.place(number, topic)}: {error}{advice}") from None
+        if doubts and not first_doubt:
+            first_doubt = f"{rows.place(number, topic)}: {doubts[0]}"
         step_bytes += len(encoded[-1].value or b"")
         if step_bytes > _BYTES_PER_STEP or not number % _RECORDS_PER_STEP:
             step_bytes = 0
             yield
-    return encoded
+    return Encoded(encoded, first_doubt)
 
 
-def _fields(item: object, rows: Rows) -> dict[str, Any]:
+def _fields(item: object, rows: Rows, doubts: list[str]) -> dict[str, Any]:
     """Return a record in the form of a parsed line of `klamm produce --json`. Raises ValueError."""
     own = item if rows.has_fields else {"value": item}
     if not isinstance(own, Mapping):
         raise ValueError(f'a record is a mapping such as {{"key": "a", "value": "b"}}, not {item!r:.80}; see values')
+    if "timestamp" in own and (doubt := doubt_about_unit("timestamp", own["timestamp"])):
+        doubts.append(doubt)
     row = from_python({"value": None, **rows.defaults, **own})
     for part in PARTS:
         if row.get(part) is None and f"{part}_schema" not in own:  # as in Confluent's serializers, null has no schema
@@ -179,15 +195,19 @@ def _fields(item: object, rows: Rows) -> dict[str, Any]:
     return row
 
 
-def _with_schemas(schemas: Schemas, topic: str, row: dict[str, Any], *, serializes: bool) -> Work[NewRecord]:
+def _with_schemas(
+    schemas: Schemas, topic: str, row: dict[str, Any], doubts: list[str], *, serializes: bool
+) -> Work[NewRecord]:
     from klamm.schemas.record_values import choice_in, encode, find_form
 
+    # A record with a topic is one that klamm has shown. It is read as such JSON, so that it gets its old bytes again.
+    passed = None if "topic" in row else doubts
     if serializes or row["value"] is None:
-        return (yield from encode(schemas, topic, row))
+        return (yield from encode(schemas, topic, row, doubts=passed))
     if (choice := choice_in(row, "value")) is None:
         raise ValueError("serialize=false has no effect without value_schema")
     form = yield from find_form(schemas, topic, "value", choice)
-    record = yield from encode(schemas, topic, row | {"value_schema": None})
+    record = yield from encode(schemas, topic, from_python(row | {"value_schema": None}), doubts=passed)
     return record._replace(value=form.prefix + (record.value or b""))
 
 

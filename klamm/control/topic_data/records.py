@@ -21,6 +21,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.declarations import Decoding
+    from klamm.control.record_filter import BlindSpots
     from klamm.schemas.lookup import Schemas
     from klamm.schemas.record_json import DecodedRecord
 
@@ -33,16 +34,13 @@ class _Query(NamedTuple):
 
 
 class _Progress(NamedTuple):
-    """How far a topic has been read. `last` is the last record read, whether or not it matches.
-
-    `undecoded` counts the records whose value the filter could not look into.
-    """
+    """How far a topic has been read. `last` is the last record read, whether or not it matches."""
 
     topic_id: bytes = b""
     positions: Mapping[TopicPartition, int] = {}
     total: int = 0
     last: Record | None = None
-    undecoded: int = 0
+    blind: BlindSpots | None = None
 
 
 async def records(
@@ -74,6 +72,8 @@ async def records(
             matching.setdefault(index, []).extend(of_partition)
         if (total := sum(map(len, matching.values()))) < wanted:
             reason = shortage(topic, total, wanted, None if where is None else (progress.total, progress.last))
+            if doubt := _doubt_about_misses(query, progress, has_found=bool(total)):
+                reason += f"; {doubt}"
             reason += await call.run_on_any_broker(held_back, list(progress.positions))
             raise NotYet(reason, {"topic": topic, "records": total})
         return [row for _, of_partition in sorted(matching.items()) for row in of_partition]
@@ -85,10 +85,18 @@ async def records(
 
         if doubt := doubt_about(where):
             call.warnings.append(f"records: {doubt}")
-        if not found and progress.total == progress.undecoded > 0:
-            reason = f"no value in {topic} is JSON or has a registered schema"
-            call.warnings.append(f"records: where cannot match any record, because {reason}")
+        # A wait that has ended has what it wanted, so a poison pill beside those records deserves no warning.
+        if not wanted and (doubt := _doubt_about_misses(query, progress, has_found=bool(found))):
+            call.warnings.append(f"records: {doubt}")
     return found
+
+
+def _doubt_about_misses(query: _Query, progress: _Progress, *, has_found: bool) -> str:
+    if query.where is None or progress.blind is None:
+        return ""
+    from klamm.control.record_filter import doubt_about_misses
+
+    return doubt_about_misses(query.where, query.topic, progress.total, progress.blind, has_found=has_found)
 
 
 def shortage(topic: str, count: int, wanted: int, filtered: tuple[int, Record | DecodedRecord | None] | None) -> str:
@@ -118,46 +126,50 @@ def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[
     schemas = schemas_of(context) if has_schemas else None
     partitions = yield from existing_partitions(context, query.topic, query.partition)
     topic_id = (yield from context.run(find_topic(query.topic))).topic_id
-    _, positions, count, last, undecoded = before if topic_id == before.topic_id else _Progress()
+    _, positions, count, last, blind = before if topic_id == before.topic_id else _Progress()
     reader = yield from context.run(committed_reader({each: positions.get(each, 0) for each in partitions}))
     rows: dict[int, list[Any]] = {}
     while not reader.is_done:
         for consumed in (yield from context.run(reader.read(1))):
             count, last = count + 1, _record(consumed)
-            row, is_undecoded = (yield from _selected(schemas, query, last)) if is_decoded else (last, False)
-            undecoded += is_undecoded
+            row, blind = (yield from _selected(schemas, query, last, blind)) if is_decoded else (last, None)
             if row is not None:
                 rows.setdefault(last.partition, []).append(row)
         yield
-    return _Progress(topic_id, reader.positions, count, last, undecoded), rows
+    return _Progress(topic_id, reader.positions, count, last, blind), rows
 
 
 def _selected(
-    schemas: Schemas | None, query: _Query, record: Record
-) -> Work[tuple[Record | DecodedRecord | None, bool]]:
+    schemas: Schemas | None, query: _Query, record: Record, blind: BlindSpots | None
+) -> Work[tuple[Record | DecodedRecord | None, BlindSpots | None]]:
     """Return a record in the form that the query asks for, or None if it does not match the query's filter.
 
-    The second result says whether the filter asks for fields of a value that could not be decoded.
+    The second result is `blind`, updated for this record.
     """
-    from klamm.control.record_filter import matches, wants_fields_of
-    from klamm.schemas.record_json import DecodedRecord, with_plain_json
-
-    decoded = DecodedRecord(*record, None, None, None) if schemas is None else (yield from _decoded(schemas, record))
-    as_json = decoded if query.decode is True and not query.where else with_plain_json(decoded)
-    if query.where and not matches(query.where, record, as_json):
-        return None, wants_fields_of(query.where, as_json)
-    return (as_json if query.decode == "json" else decoded if query.decode else record), False
-
-
-def _decoded(schemas: Schemas, record: Record) -> Work[DecodedRecord]:
+    from klamm.control.record_filter import BlindSpots, matches
     from klamm.schemas.lookup import NoSchemaError
-    from klamm.schemas.record_values import decode_record
 
-    yield
+    if schemas is not None:
+        yield
     try:
-        return (yield from decode_record(schemas, *record))
+        if query.where:
+            is_match, blind = yield from matches(schemas, query.where, record, blind or BlindSpots())
+            if not is_match:
+                return None, blind
+        return ((yield from _decoded(schemas, query.decode, record)) if query.decode else record), blind
     except NoSchemaError as error:
         raise NotYet(f"the Schema Registry is not available: {error}") from None
+
+
+def _decoded(schemas: Schemas | None, decode: Decoding, record: Record) -> Work[DecodedRecord]:
+    from klamm.schemas.record_json import DecodedRecord, with_plain_json
+    from klamm.schemas.record_values import decode_record
+
+    if schemas is None:
+        decoded = DecodedRecord(*record, None, None, None)
+    else:
+        decoded = yield from decode_record(schemas, *record)
+    return with_plain_json(decoded) if decode == "json" else decoded
 
 
 def _record(consumed: Consumed) -> Record:

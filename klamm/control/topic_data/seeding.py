@@ -95,7 +95,9 @@ def _produce(context: NodeContext, name: str, rows: Rows) -> Work[list[Write]]:
     partitions = yield from context.run(partitions_of([name]))
     if any(end.offset for end in (yield from context.run(offsets.list_offsets(partitions, offsets.LATEST))).values()):
         return []
-    records = yield from encode_rows(context, name, rows)
+    records, doubt = yield from encode_rows(context, name, rows)
+    if doubt:
+        log.warning("%s", doubt)
     for number, record in enumerate(records, 1):
         if record.partition is not None and (name, record.partition) not in partitions:
             place = f"{rows.place(number, name)}: " if rows.line_numbers else ""

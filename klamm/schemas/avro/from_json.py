@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import logging
+from decimal import Decimal
 from functools import cache
 from typing import Any, Final, Literal
 
 from klamm.schemas.avro import logical
 from klamm.schemas.avro.schema import AvroSchema
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
-from klamm.schemas.values import MismatchError, expected, real_number, whole_number
+from klamm.schemas.exact_json import decimal_of
+from klamm.schemas.values import MismatchError, expected, real_number, shown_real, whole_number
 from klamm.system.collector import without_frames
+from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 
 Decimals = Literal["number", "bytes", "either"]
 """How to interpret a string that is given for a decimal: as a number, as Avro's JSON bytes, or as whichever fits."""
 
+REALS: Final = ("float", "double")
 _BITS: Final = {"int": 31, "long": 63}
 BRANCH: Final = "branch"
 """The field name in the wrapper record of a union branch.
@@ -29,12 +33,19 @@ def branch_name(union: AvroSchema, branch: AvroSchema) -> str:
     return f"branch_{id(union)}_{id(branch)}"
 
 
+class Reading(NamedTuple):
+    """One way to read a union's value: as `value` of the type `branch`, without a wrapper that names it."""
+
+    branch: AvroSchema
+    value: Any
+
+
 class FromJson:
     """Converts one JSON value to a fastavro datum. Methods raise MismatchError if it does not match the schema."""
 
     def __init__(self, decimals: Decimals) -> None:
         self._decimals = decimals
-        self._chosen: dict[tuple[int, int], tuple[str, Any] | MismatchError] = {}
+        self._chosen: dict[tuple[int, int], tuple[Reading, Any] | MismatchError] = {}
         """A cache of the union branch that was chosen for a value, keyed by (id(union), id(value)).
 
         Without this cache, nested unions could take exponential time.
@@ -42,7 +53,8 @@ class FromJson:
 
     def datum(self, schema: AvroSchema, value: Any) -> Any:
         if schema.type_name == "union":
-            return self._union(schema, value)
+            reading, datum = self.choice(schema, value)
+            return branch_name(schema, reading.branch), {BRANCH: datum}
         if not (schema.is_record or schema.of):
             return _scalar(schema, value, self._decimals, is_lenient=True)
         if not isinstance(value, list if schema.type_name == "array" else dict):
@@ -72,13 +84,14 @@ class FromJson:
             raise MismatchError(f"{schema.full_name} has no field {unknown[:100]}")
         return parts
 
-    def _union(self, union: AvroSchema, value: Any) -> tuple[str, Any]:
+    def choice(self, union: AvroSchema, value: Any) -> tuple[Reading, Any]:
+        """Choose the branch of a union. Returns how the value is read, and its datum."""
         if not isinstance(value, dict | list):
             # In Avro's JSON, bytes would be wrapped.
             decimals: Decimals = "bytes" if self._decimals == "bytes" else "number"
-            for branch in fitting(union, value, decimals):
-                return branch_name(union, branch), {BRANCH: _scalar(branch, value, decimals, is_lenient=True)}
-            raise self._why_not(union, value)
+            if (branch := self._scalar_branch(union, value, decimals)) is None:
+                raise self._why_not(union, value)
+            return Reading(branch, value), _scalar(branch, value, decimals, is_lenient=True)
         key = id(union), id(value)
         if key not in self._chosen:
             self._chosen[key] = self._choose(union, value)
@@ -86,14 +99,26 @@ class FromJson:
             raise chosen.with_traceback(None)
         return chosen
 
-    def _choose(self, union: AvroSchema, value: Any) -> tuple[str, Any] | MismatchError:
-        attempts = [(branch, value) for branch in fitting(union, value)]
+    def _scalar_branch(self, union: AvroSchema, value: Any, decimals: Decimals) -> AvroSchema | None:
+        """Return the first fitting branch that does not round the value, or else the one that rounds it least."""
+        branches = fitting(union, value, decimals)
+        if len(branches) > 1 and decimals != "bytes":  # a default belongs to the first branch that fits
+            exact = [branch for branch in branches if not _rounds(branch, value)]
+            branches = exact or [branch for branch in branches if branch.type_name == "double"] or branches
+        return branches[0] if branches else None
+
+    def _readings(self, union: AvroSchema, value: Any) -> list[Reading]:
+        """Return the ways to read an object or a list, best first."""
+        readings = [Reading(branch, value) for branch in fitting(union, value)]
         if self._decimals != "bytes" and (named := named_branch(union, value)):  # defaults never name their branch
-            attempts.insert(0, (named, value[named.full_name]))
+            readings.insert(0, Reading(named, value[named.full_name]))
+        return readings
+
+    def _choose(self, union: AvroSchema, value: Any) -> tuple[Reading, Any] | MismatchError:
         errors = []
-        for branch, inner in attempts:
+        for reading in self._readings(union, value):
             try:
-                return branch_name(union, branch), {BRANCH: self.datum(branch, inner)}
+                return reading, self.datum(reading.branch, reading.value)
             except MismatchError as error:
                 errors.append(without_frames(error))
         return max(errors, key=lambda error: len(error.path)) if errors else self._why_not(union, value)
@@ -124,7 +149,7 @@ def fitting(union: AvroSchema, value: Any, decimals: Decimals = "number") -> lis
     if isinstance(value, list):
         return [branch for branch in union.branches if branch.type_name == "array"]
     if isinstance(value, dict):
-        return [branch for branch in union.branches if branch.type_name == "map" or _has_fields(branch, value)]
+        return [branch for branch in union.branches if branch.type_name == "map" or has_fields(branch, value)]
     scalars = [branch for branch in union.branches if (branch.type_name == "null") == (value is None)]
     for is_lenient in (False, True):
         if branches := [branch for branch in scalars if _fits(branch, value, decimals, is_lenient)]:
@@ -132,7 +157,16 @@ def fitting(union: AvroSchema, value: Any, decimals: Decimals = "number") -> lis
     return []
 
 
-def _has_fields(schema: AvroSchema, value: dict[str, Any]) -> bool:
+def _rounds(schema: AvroSchema, value: Any) -> bool:
+    """Return whether a value that fits a scalar type would be read back as another number."""
+    if schema.type_name not in REALS or (digits := decimal_of(value)) is None:
+        return False
+    is_single = schema.type_name == "float"
+    stored = real_number(value, is_single=is_single)
+    return digits not in (Decimal(stored), decimal_of(shown_real(stored, is_single=is_single)))
+
+
+def has_fields(schema: AvroSchema, value: dict[str, Any]) -> bool:
     if not schema.is_record or not value.keys() <= schema.fields_by_name.keys():
         return False
     spend(len(schema.fields) // 8)
@@ -157,13 +191,15 @@ def _scalar(schema: AvroSchema, value: Any, decimals: Decimals, *, is_lenient: b
     if isinstance(value, str):
         spend(len(value) // CHARACTERS_PER_ITEM)
         return _from_text(schema, value, meaning, decimals, is_lenient)
+    if isinstance(value, bytes):
+        return _from_bytes(schema, value)
     if meaning == "decimal":
         return logical.decimal_bytes(schema, value)
     if kind in _BITS:
         number = value if type(value) is int else whole_number(value) if is_lenient or repr(value) == "-0" else None
         if number is not None and -(1 << _BITS[kind]) <= number < 1 << _BITS[kind]:
             return number
-    elif kind in ("float", "double"):
+    elif kind in REALS:
         return real_number(value, is_single=kind == "float")
     elif (kind == "null" and value is None) or (kind == "boolean" and isinstance(value, bool)):
         return value
@@ -188,16 +224,22 @@ def _from_text(schema: AvroSchema, text: str, meaning: str, decimals: Decimals, 
         return logical.uuid_bytes(text)
     elif kind in _BITS and meaning and is_lenient:
         return _scalar(schema, logical.time_number(meaning, text), decimals, is_lenient=False)
-    elif kind in ("float", "double") and is_lenient:
+    elif kind in REALS and is_lenient:
         return real_number(text, is_single=kind == "float")
     if kind not in ("bytes", "fixed"):
         raise expected(schema.full_name, text)
-    if kind == "fixed" and len(text) != schema.size:
-        raise MismatchError(f"{schema.full_name} has {schema.size} bytes, not {len(text)}")
     try:
-        return text.encode("latin-1")
+        return _from_bytes(schema, text.encode("latin-1"))
     except UnicodeEncodeError:
         raise expected("bytes, with characters up to \\u00ff", text) from None
+
+
+def _from_bytes(schema: AvroSchema, data: bytes) -> bytes:
+    if schema.type_name not in ("bytes", "fixed"):
+        raise expected(schema.full_name, data)
+    if schema.type_name == "fixed" and len(data) != schema.size:
+        raise MismatchError(f"{schema.full_name} has {schema.size} bytes, not {len(data)}")
+    return data
 
 
 @cache

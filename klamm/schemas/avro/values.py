@@ -22,6 +22,8 @@ from fastavro.write import LOGICAL_WRITERS
 
 from klamm.schemas.avro import logical
 from klamm.schemas.avro.from_json import BRANCH, FromJson, branch_name, fitting, named_branch
+from klamm.schemas.avro.from_python import FromPython
+from klamm.schemas.avro.matching import Matcher
 from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
 from klamm.schemas.values import MismatchError, shown_real
@@ -70,7 +72,22 @@ class AvroCodec:
         return value
 
     def write(self, value: Any, *, is_standard: bool = False) -> bytes:
-        datum = FromJson("either" if is_standard else "number").datum(self._schema, value)
+        return self._serialized(FromJson("either" if is_standard else "number").datum(self._schema, value))
+
+    def write_passed(self, value: Any) -> tuple[bytes, str]:
+        converter = FromPython()
+        data = self._serialized(converter.datum(self._schema, value))
+        if self._is_bare and isinstance(value, str) and not value.isascii():
+            return (
+                data,
+                ": each character is written as one byte, whereas Confluent's serializer uses UTF-8; pass bytes",
+            )
+        return data, next(converter.doubts(self._schema, value), "")
+
+    def matches(self, data: bytes, wanted: Any) -> bool:
+        return Matcher().matches(self._schema, self.read(data, is_readable=True), wanted)
+
+    def _serialized(self, datum: Any) -> bytes:
         if self._is_bare:
             return bytes(datum)
         stream = io.BytesIO()

@@ -24,6 +24,7 @@ from referencing.jsonschema import specification_with
 
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
 from klamm.schemas.exact_json import decimal_of, json_bytes, read_exact, write_exact
+from klamm.schemas.json_matching import json_matches, read_like_python
 from klamm.schemas.json_schema.example import example
 from klamm.schemas.values import MismatchError
 
@@ -91,6 +92,13 @@ class JsonSchemaCodec:
         while error.context:  # report the alternative that matched furthest
             error = max(error.context, key=lambda inner: len(inner.path))
         raise reduce(MismatchError.at, reversed(error.absolute_path), MismatchError(error.message[:300]))
+
+    def write_passed(self, value: Any) -> tuple[bytes, str]:
+        return self.write(value), ""
+
+    def matches(self, data: bytes, wanted: Any) -> bool:
+        spend(len(data) // 8)
+        return json_matches(read_like_python(data.decode()), wanted)
 
     def example(self) -> Any:
         try:
@@ -161,6 +169,8 @@ class _List(list[Any]):
 
 def _brief(value: Any) -> Any:
     spend()
+    if isinstance(value, bytes):
+        raise MismatchError(f"JSON cannot express {value!r:.80}; pass a string, or for raw bytes serialize=False")
     if not isinstance(value, dict | list):
         return value
     enter()

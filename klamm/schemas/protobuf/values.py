@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import base64
 import re
+from functools import partial
 from operator import attrgetter
 from typing import Any, Final
 
@@ -23,8 +24,9 @@ from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
-from klamm.schemas.exact_json import Number, decimal_of, write_exact
-from klamm.schemas.values import MismatchError, expected, real_number, shown_real, whole_number
+from klamm.schemas.exact_json import FromObject, Number, decimal_of, write_exact
+from klamm.schemas.json_matching import json_matches
+from klamm.schemas.values import MismatchError, expected, is_same_scalar, real_number, shown_real, whole_number
 
 _ANY, _VALUE, _STRUCT, _LIST = (f"google.protobuf.{name}" for name in ("Any", "Value", "Struct", "ListValue"))
 _NULL: Final = "google.protobuf.NullValue"
@@ -72,6 +74,15 @@ class ProtobufCodec:
 
     def write(self, value: Any, *, is_standard: bool = False) -> bytes:
         return _serialized(self._descriptor, value)
+
+    def write_passed(self, value: Any) -> tuple[bytes, str]:
+        return self.write(value), ""
+
+    def matches(self, data: bytes, wanted: Any) -> bool:
+        try:
+            return _matches(_parsed(self._descriptor, data), wanted)
+        except Error as error:
+            raise ValueError(f"the data does not match its Protobuf schema: {error}") from None
 
     def example(self) -> Any:
         return _example(self._descriptor, ())
@@ -252,11 +263,15 @@ def _fill_well_known(message: Any, value: Any) -> None:
                 f"a {descriptor.name} such as {write_exact(_EXAMPLES[descriptor.full_name])}", value
             ) from None
     elif isinstance(value, dict) and (inner := _inner_type(descriptor, str(value["@type"]))):
-        fields = {name: item for name, item in value.items() if name != "@type"}
-        is_wrapped = inner.full_name in _WELL_KNOWN and fields.keys() == {"value"}
-        message.type_url, message.value = value["@type"], _serialized(inner, fields["value"] if is_wrapped else fields)
+        message.type_url, message.value = value["@type"], _serialized(inner, _content_of_any(inner, value))
     else:
         raise expected("an object whose @type is a message of the schema", value)
+
+
+def _content_of_any(inner: Descriptor, value: dict[str, Any]) -> Any:
+    fields = {name: item for name, item in value.items() if name != "@type"}
+    is_wrapped = inner.full_name in _WELL_KNOWN and fields.keys() == {"value"}
+    return fields["value"] if is_wrapped else fields
 
 
 def _with_doubles(value: Any) -> Any:
@@ -279,9 +294,7 @@ def _fill_fields(message: Any, value: dict[str, Any]) -> None:
     spend(len(value))
     for name, item in value.items():
         field = _field(descriptor, name)
-        is_value = field.message_type is not None and field.message_type.full_name == _VALUE
-        is_null = field.enum_type is not None and field.enum_type.full_name == _NULL
-        if item is None and (_is_repeated(field) or not (is_value or is_null)):
+        if _means_unset(field, item):
             continue
         if (other := seen.setdefault(field.containing_oneof or field, name)) != name:
             raise MismatchError(f"{descriptor.full_name} can have only one of {other} and {name}")
@@ -289,6 +302,13 @@ def _fill_fields(message: Any, value: dict[str, Any]) -> None:
             _set(message, field, item)
         except MismatchError as error:
             raise error.at(name) from None
+
+
+def _means_unset(field: Any, item: Any) -> bool:
+    """Return whether a JSON value leaves a field unset. That is so for null, unless the field's type can hold it."""
+    is_value = field.message_type is not None and field.message_type.full_name == _VALUE
+    is_null = field.enum_type is not None and field.enum_type.full_name == _NULL
+    return item is None and (_is_repeated(field) or not (is_value or is_null))
 
 
 def _field(descriptor: Any, name: str) -> Any:
@@ -357,6 +377,10 @@ def _scalar(field: Any, value: Any) -> Any:
         if (whole := number if type(number) is int else whole_number(number)) is not None and whole in _INTEGERS[kind]:
             return whole
     elif field.type == field.TYPE_BYTES:
+        if isinstance(value, bytes):
+            return value
+        if isinstance(value, FromObject):  # a UUID or a date would pass for base64
+            raise expected("bytes", value.source)
         if is_text and _BASE64.fullmatch(value) and len(value.rstrip("=")) % 4 != 1:
             return base64.urlsafe_b64decode(f"{value}==")
         raise expected("bytes in base64", value)
@@ -377,6 +401,66 @@ def _enum_number(enum: Any, value: Any) -> int:
     if number is not None and is_int32 and (not enum.is_closed or number in enum.values_by_number):
         return number
     raise expected(f"one of {', '.join(symbol.name for symbol in list(enum.values)[:50])}", value)
+
+
+# -- matching
+
+
+def _matches(message: Any, wanted: Any) -> bool:
+    """Compare the fields that `wanted` names. Each one is compared, so that a misfit in any of them is noticed."""
+    descriptor = message.DESCRIPTOR
+    if descriptor.full_name in _WELL_KNOWN:
+        return _well_known_matches(message, wanted)
+    if not isinstance(wanted, dict):
+        raise expected(f"an object for {descriptor.full_name}", wanted)
+    results = []
+    for name, item in wanted.items():
+        if name.isdecimal():
+            results.append(json_matches(_unknown(UnknownFieldSet(message)), {name: item}))
+            continue
+        field = _field(descriptor, name)
+        try:
+            results.append(_field_matches(message, field, item))
+        except MismatchError as error:
+            raise error.at(name) from None
+    return all(results)
+
+
+def _well_known_matches(message: Any, wanted: Any) -> bool:
+    descriptor = message.DESCRIPTOR
+    if descriptor.full_name == _ANY and isinstance(wanted, dict):
+        inner = _inner_type(descriptor, message.type_url)
+        if inner is not None and not wanted.keys() & {"type_url", "typeUrl"}:
+            is_same_type = wanted.get("@type", message.type_url) == message.type_url
+            return is_same_type and _matches(_parsed(inner, message.value), _content_of_any(inner, wanted))
+    other = type(message)()
+    _fill(other, wanted)
+    return json_matches(_shown(message, True), _shown(other, True))
+
+
+def _field_matches(message: Any, field: Any, wanted: Any) -> bool:
+    is_set = field in dict(message.ListFields())
+    if _means_unset(field, wanted):
+        return not is_set
+    stored = message.Extensions[field] if field.is_extension else getattr(message, field.name)
+    if entry := _entry_of(field):
+        if not isinstance(wanted, dict):
+            raise expected("an object", wanted)
+        items = {_map_key(entry[1], key): item for key, item in wanted.items()}
+        return all(key in stored and _item_matches(entry[2], stored[key], item) for key, item in items.items())
+    if _is_repeated(field):
+        if not isinstance(wanted, list):
+            raise expected("a list", wanted)
+        return len(stored) == len(wanted) and all(map(partial(_item_matches, field), stored, wanted))
+    return _item_matches(field, stored, wanted) and (is_set or not field.has_presence)
+
+
+def _item_matches(field: Any, stored: Any, wanted: Any) -> bool:
+    spend()
+    if field.message_type is not None:
+        return _matches(stored, wanted)
+    item = _scalar(field, wanted)
+    return json_matches(stored, wanted) if isinstance(item, str) else is_same_scalar(stored, item)
 
 
 # -- examples

@@ -35,7 +35,7 @@ AWARE = [
     datetime(1969, 7, 20, 20, 17, 40, 500_000, tzinfo=UTC),
 ]
 JSON_SCALARS = [None, True, False, *LONGS, *FLOATS, *STRINGS]
-ANY_KIND = [[None, True, False, [], {}], LONGS, FLOATS, DECIMALS, UUIDS, STRINGS, BYTES, DATES, TIMES, NAIVE, AWARE]
+ANY_KIND = [[None, True, [], {"x": 1}], LONGS, FLOATS, DECIMALS, UUIDS, STRINGS, BYTES, DATES, TIMES, NAIVE, AWARE]
 MISFIT_RATE = 0.12
 FIELD_NAMES = ["id", "order_id", "totalCents", "string"]
 

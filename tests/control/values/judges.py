@@ -62,7 +62,7 @@ def new_subject(registry: SchemaRegistryClient, kind: str, random: Random) -> Su
         write(message(), context)  # registers the schema
         return Subject(
             kind, topic, part, [(each.name, each.type) for each in message.DESCRIPTOR.fields], draw,
-            lambda value: write(json_format.ParseDict(_as_protobuf_json(value), message()), context),
+            lambda value: write(_as_message(value, message()), context),
             lambda data: read(data, context),
         )  # fmt: skip
     schema, draw = generated.AvroSchemas(random).root() if kind == "AVRO" else generated.json_schema(random)
@@ -75,19 +75,29 @@ def new_subject(registry: SchemaRegistryClient, kind: str, random: Random) -> Su
     return Subject(kind, topic, part, schema, draw, partial(write, ctx=context), partial(read, ctx=context))
 
 
-def _as_protobuf_json(value: Any) -> Any:
-    """Spell a Python value as Protobuf's JSON mapping wants it, because the serializer only takes messages."""
+def _with_scalars(convert: Callable[[Any], Any], value: Any) -> Any:
     if isinstance(value, dict):
-        return {name: _as_protobuf_json(item) for name, item in value.items()}
+        return {name: _with_scalars(convert, item) for name, item in value.items()}
     if isinstance(value, list):
-        return [_as_protobuf_json(item) for item in value]
+        return [_with_scalars(convert, item) for item in value]
+    return convert(value)
+
+
+def _as_message(value: Any, message: Any) -> Any:
+    """Fill a message by Protobuf's JSON mapping, because Confluent's serializer only takes messages."""
+    return json_format.ParseDict(_with_scalars(_as_protobuf_json, value), message)
+
+
+def _as_protobuf_json(value: Any) -> Any:
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
     if isinstance(value, float) and not math.isfinite(value):
         return json.dumps(value)
     if isinstance(value, Decimal):
         return float(value)
-    return value.isoformat() if isinstance(value, datetime) else value
+    if isinstance(value, UUID):
+        return str(value)
+    return value.isoformat() if isinstance(value, date | time) else value
 
 
 # -- comparisons
@@ -173,21 +183,10 @@ def _reads_as(text: str, received: Any) -> bool:
 
 def _message_spells(passed: Any, message: Any) -> bool:
     """Compare the fields that `passed` names, in the standard JSON mapping."""
-    with suppress(json_format.ParseError, TypeError):
-        wanted = json_format.ParseDict(_as_protobuf_json(_as_text(passed)), type(message)())
+    with suppress(json_format.ParseError, TypeError, FutureWarning):
+        wanted = _as_message(passed, type(message)())
         return spells(json_format.MessageToDict(wanted), json_format.MessageToDict(message), "JSON")
     return False
-
-
-def _as_text(value: Any) -> Any:
-    """Turn dates, times and UUIDs into strings, as documented."""
-    if isinstance(value, dict):
-        return {name: _as_text(item) for name, item in value.items()}
-    if isinstance(value, list):
-        return [_as_text(item) for item in value]
-    if isinstance(value, UUID):
-        return str(value)
-    return value.isoformat() if isinstance(value, date | time) else value
 
 
 # -- calls
@@ -235,8 +234,8 @@ def judge_produce(cluster: Cluster, subject: Subject) -> Iterator[Fault]:
         expected = REFUSED if theirs == REFUSED else _attempt(subject.deserialize, theirs, UNREADABLE)
         ours, warned = _produce(cluster, subject, value)
         if ours == REFUSED or warned:
-            may_name_a_branch = "{'string': " in repr(value)
-            if is_same(expected, value) and not may_name_a_branch:
+            is_ambiguous = "fits both" in str(warned)  # Python reads both branches as a dict, but Java does not
+            if is_same(expected, value) and not is_ambiguous:
                 yield Fault("a correct value is refused or warned of", subject.schema, value, warned or ours)
             continue
         received = _attempt(subject.deserialize, ours, UNREADABLE)
@@ -273,13 +272,28 @@ def judge_where(cluster: Cluster, subject: Subject) -> Iterator[Fault]:
     for value in _values(subject):
         if _produce(cluster, subject, value)[0] != REFUSED:
             passed.append(value)
-        if (data := _attempt(subject.serialize, value, REFUSED)) != REFUSED:
+        elif subject.kind == "PROTOBUF":  # `_as_message` takes more than any serializer, such as bytes for a string
+            continue
+        if (data := _attempt(subject.serialize, value, REFUSED)) != REFUSED and _has_kept(subject, value, data):
             cluster.produce(subject.topic, **{subject.part: data})
             passed.append(value)
     stored = [getattr(record, subject.part) for record in cluster.records(subject.topic)]
     received = [_attempt(subject.deserialize, data, UNREADABLE) for data in stored]
     written = [_Written(*pair) for pair in zip(passed, received, strict=True)]
     yield from _judge_filters(cluster, subject.topic, subject.part, subject.kind, subject.schema, written)
+
+
+def _has_kept(subject: Subject, value: Any, data: bytes) -> bool:
+    """Return whether Confluent's serializer has written the value. It also turns any object into null or true."""
+    received = _attempt(subject.deserialize, data, UNREADABLE)
+    forms = value, _with_scalars(_in_milliseconds, value)
+    return any(spells(form, received, subject.kind) for form in forms)
+
+
+def _in_milliseconds(value: Any) -> Any:
+    if isinstance(value, datetime | time):
+        return value.replace(microsecond=value.microsecond // 1000 * 1000)
+    return value
 
 
 def judge_where_in_plain_json(cluster: Cluster, random: Random) -> Iterator[Fault]:

@@ -1,0 +1,124 @@
+"""Compares a stored Avro value with the value that a test's filter asks for.
+
+Both are converted as for writing, so every form of a value finds it: `Decimal("12.5")`, 12.5 and "12.50".
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, time
+from typing import Any
+
+from klamm.schemas.avro import logical
+from klamm.schemas.avro.from_json import FromJson, Reading, named_branch
+from klamm.schemas.avro.from_python import FromPython, as_local, has_type_of, tuple_reading
+from klamm.schemas.avro.schema import AvroSchema
+from klamm.schemas.budget import spend
+from klamm.schemas.exact_json import FromDecimal, FromObject
+from klamm.schemas.json_matching import json_matches
+from klamm.schemas.values import MismatchError, expected, is_same_scalar
+
+
+class Matcher:
+    """Compares one value in its readable form. Methods raise MismatchError if no value of the schema can match."""
+
+    def __init__(self) -> None:
+        self._stored, self._wanted = FromJson("number"), FromPython()
+
+    def matches(self, schema: AvroSchema, shown: Any, wanted: Any) -> bool:
+        spend()
+        if schema.type_name == "union":
+            stored, _ = self._stored.choice(schema, shown)
+            if isinstance(wanted, dict | list):
+                return self._container_in_union(schema, stored, wanted)
+            return self._scalar_in_union(schema, stored, wanted)
+        if not schema.is_record and schema.of is None:
+            return self._scalar(schema, shown, wanted)
+        if not isinstance(wanted, list if schema.type_name == "array" else dict):
+            raise expected(schema.full_name, wanted)
+        if schema.of is None:
+            return self._record(schema, shown, wanted)
+        if isinstance(wanted, list):
+            pairs = zip(shown, wanted, strict=True)
+            return len(shown) == len(wanted) and all(self.matches(schema.of, *pair) for pair in pairs)
+        return all(key in shown and self.matches(schema.of, shown[key], item) for key, item in wanted.items())
+
+    def _record(self, schema: AvroSchema, shown: dict[str, Any], wanted: dict[str, Any]) -> bool:
+        results = []  # each field is compared, so that a misfit in any of them is noticed
+        for name, item in wanted.items():
+            if name not in schema.fields_by_name:
+                raise MismatchError(f"{schema.full_name} has no field {name[:100]}")
+            try:
+                results.append(self.matches(schema.fields_by_name[name].schema, shown[name], item))
+            except MismatchError as error:
+                raise error.at(name) from None
+        return all(results)
+
+    def _container_in_union(self, union: AvroSchema, stored: Reading, wanted: Any) -> bool:
+        readings = [Reading(branch, wanted) for branch in union.branches if _may_hold(branch, wanted)]
+        if named := named_branch(union, wanted):
+            readings.append(Reading(named, wanted[named.full_name]))
+        if pair := tuple_reading(union, wanted):
+            readings.append(pair)
+        if not readings:
+            raise expected(" or ".join(branch.full_name for branch in union.branches[:20]), wanted)
+        for branch, inner in readings:
+            try:
+                if branch is stored.branch and self.matches(branch, stored.value, inner):
+                    return True
+            except MismatchError:
+                if len(readings) == 1:
+                    raise
+        return False
+
+    def _scalar_in_union(self, union: AvroSchema, stored: Reading, wanted: Any) -> bool:
+        if isinstance(wanted, FromObject | FromDecimal | bytes) and has_type_of(stored.branch, wanted):
+            try:
+                return self._scalar(stored.branch, stored.value, wanted)
+            except MismatchError:  # the value may fit another branch, such as a longer decimal
+                return False
+        try:
+            reading, _ = self._wanted.choice(union, wanted)
+        except MismatchError:
+            if any(has_type_of(branch, wanted) for branch in union.branches) and isinstance(wanted, FromObject):
+                return False  # `produce` refuses a time that is too precise, but Confluent's serializer does not
+            raise
+        if reading.branch is stored.branch:
+            return self._scalar(stored.branch, stored.value, wanted)
+        # Another serializer may have chosen another branch. Nothing is rounded for it: 2**53 + 1 is not a double.
+        return not isinstance(wanted, FromObject | bytes) and json_matches(stored.value, wanted)
+
+    def _scalar(self, schema: AvroSchema, shown: Any, wanted: Any) -> bool:
+        stored, meaning = self._stored.datum(schema, shown), logical.logical_type(schema)
+        if isinstance(wanted, FromObject) and (texts := _as_confluent_writes(meaning, wanted.source)):
+            return any(stored == self._wanted.datum(schema, text) for text in texts)
+        datum = self._wanted.datum(schema, wanted)
+        if meaning == "decimal":  # a number has several encodings
+            return int.from_bytes(stored, "big", signed=True) == int.from_bytes(datum, "big", signed=True)
+        return json_matches(stored, wanted) if schema.type_name == "string" else is_same_scalar(stored, datum)
+
+
+def _may_hold(branch: AvroSchema, wanted: Any) -> bool:
+    if isinstance(wanted, list):
+        return branch.type_name == "array"
+    return branch.type_name == "map" or (branch.is_record and wanted.keys() <= branch.fields_by_name.keys())
+
+
+def _as_confluent_writes(meaning: str, source: object) -> list[str]:
+    """Return the times that a datetime or time can be stored as. The list is empty for other types.
+
+    Confluent's serializer cuts off what the field cannot hold, such as the microseconds of `datetime.now(UTC)`. It
+    takes a datetime without a zone as local time, and `produce` takes it as UTC.
+    """
+    precision = "milliseconds" if meaning.endswith("-millis") else "auto"
+    if isinstance(source, time) and meaning.startswith("time-"):
+        return [source.replace(tzinfo=None).isoformat(precision)]
+    if not isinstance(source, datetime):
+        return []
+    if meaning == "date":
+        return [source.date().isoformat()]
+    if meaning.startswith("local-timestamp"):
+        return [source.replace(tzinfo=None).isoformat(timespec=precision)]
+    if meaning.startswith("timestamp"):
+        moments = [source] if source.tzinfo else [source, as_local(source)]
+        return [moment.isoformat(timespec=precision) for moment in moments]
+    return []
