@@ -110,20 +110,36 @@ class FromPython(FromJson):
         A JSON form that keeps the value's meaning, such as "12.50" for a decimal, is no misfit.
         """
         datum, meaning = self.datum(schema, value), logical.logical_type(schema)
-        name = meaning or schema.type_name
         if isinstance(value, FromObject) and not has_type_of(schema, value):
-            kind = type(value.source).__name__
-            return (
-                f"the {kind} is converted to Avro's {name}, which Confluent's serializer refuses; convert it yourself"
-            )
-        if meaning == "decimal" and isinstance(precision := schema.props.get("precision"), int):
-            if abs(int.from_bytes(datum, "big", signed=True)) >= 10 ** min(precision, 2 * logical.DIGITS_MAX):
-                return f"{value!r:.80} exceeds the precision of {precision} digits, so consumers may round it or fail"
-        elif _is_uuid_string(schema) and not _is_uuid(value):
+            conversion = f"the {type(value.source).__name__} is converted to Avro's {meaning or schema.type_name}"
+            return f"{conversion}, which Confluent's serializer refuses to do; convert it yourself"
+        if meaning == "decimal":
+            return _precision_misfit(schema, value, datum)
+        if meaning and schema.type_name in _INTEGERS:
+            return _time_misfit(meaning, value, datum)
+        if _is_uuid_string(schema) and not _is_uuid(value):
             return f"{value!r:.80} is not a UUID, so consumers cannot read it"
-        elif schema.type_name in _INTEGERS and isinstance(value, str) and value.isdecimal() and meaning != "date":
-            return f"the digits {value!r:.80} are read as {logical.shown_time(meaning, datum)}; pass a number instead"
         return ""
+
+
+def _precision_misfit(schema: AvroSchema, value: Any, datum: bytes) -> str:
+    precision = schema.props.get("precision")
+    if not isinstance(precision, int) or not 0 < precision <= logical.DIGITS_MAX:
+        return ""
+    if abs(int.from_bytes(datum, "big", signed=True)) < 10**precision:
+        return ""
+    return f"{value!r:.80} exceeds the precision of {precision} digits, so consumers may round it or fail"
+
+
+def _time_misfit(meaning: str, value: Any, datum: int) -> str:
+    if type(value) is int or isinstance(value, FromObject):  # Confluent's serializer writes the same number
+        return ""
+    shown = logical.shown_time(meaning, datum)
+    if isinstance(shown, int):
+        return f"{value!r:.80} is out of the range of a {meaning} that Python's consumers can read"
+    if isinstance(value, str) and value.isdecimal() and meaning != "date":  # "1701011200000" is ISO 8601 for 1701
+        return f"the digits {value!r:.80} are read as {shown}; pass a number instead"
+    return ""
 
 
 def _first_of_each(readings: list[Reading]) -> list[Reading]:
@@ -162,9 +178,9 @@ def has_type_of(schema: AvroSchema, value: Any) -> bool:
 
 
 def _has_shape(schema: AvroSchema, value: Any) -> bool:
-    if not isinstance(value, list if schema.type_name == "array" else dict):
-        return False
-    return not schema.is_record or has_fields(schema, value)
+    if schema.is_record:
+        return isinstance(value, dict) and has_fields(schema, value)
+    return isinstance(value, list if schema.type_name == "array" else dict)
 
 
 def _parts(schema: AvroSchema, value: Any) -> Iterator[tuple[str | int, AvroSchema, Any]]:

@@ -31,18 +31,20 @@ class Matcher:
             if isinstance(wanted, dict | list):
                 return self._container_in_union(schema, stored, wanted)
             return self._scalar_in_union(schema, stored, wanted)
-        if not schema.is_record and schema.of is None:
-            return self._scalar(schema, shown, wanted)
-        if not isinstance(wanted, list if schema.type_name == "array" else dict):
-            raise expected(schema.full_name, wanted)
-        if schema.of is None:
+        if schema.is_record:
             return self._record(schema, shown, wanted)
-        if isinstance(wanted, list):
+        if schema.of is None:
+            return self._scalar(schema, shown, wanted)
+        if schema.type_name == "array" and isinstance(wanted, list):
             pairs = zip(shown, wanted, strict=True)
             return len(shown) == len(wanted) and all(self.matches(schema.of, *pair) for pair in pairs)
-        return all(key in shown and self.matches(schema.of, shown[key], item) for key, item in wanted.items())
+        if schema.type_name == "map" and isinstance(wanted, dict):
+            return all(key in shown and self.matches(schema.of, shown[key], item) for key, item in wanted.items())
+        raise expected(schema.full_name, wanted)
 
-    def _record(self, schema: AvroSchema, shown: dict[str, Any], wanted: dict[str, Any]) -> bool:
+    def _record(self, schema: AvroSchema, shown: dict[str, Any], wanted: Any) -> bool:
+        if not isinstance(wanted, dict):
+            raise expected(schema.full_name, wanted)
         results = []  # each field is compared, so that a misfit in any of them is noticed
         for name, item in wanted.items():
             if name not in schema.fields_by_name:
@@ -71,16 +73,21 @@ class Matcher:
         return False
 
     def _scalar_in_union(self, union: AvroSchema, stored: Reading, wanted: Any) -> bool:
-        if isinstance(wanted, FromObject | FromDecimal | bytes) and has_type_of(stored.branch, wanted):
+        own_branches = []
+        if isinstance(wanted, FromObject | FromDecimal | bytes):  # JSON lacks these types, so they are not ambiguous
+            own_branches = [branch for branch in union.branches if has_type_of(branch, wanted)]
+        if stored.branch in own_branches:
+            # Confluent's serializer cuts off a time only for the first branch, so a later one must have all digits.
+            is_exact = isinstance(wanted, FromObject) and stored.branch is not own_branches[0]
             try:
-                return self._scalar(stored.branch, stored.value, wanted)
+                return self._scalar(stored.branch, stored.value, str(wanted) if is_exact else wanted)
             except MismatchError:  # the value may fit another branch, such as a longer decimal
                 return False
         try:
             reading, _ = self._wanted.choice(union, wanted)
         except MismatchError:
-            if any(has_type_of(branch, wanted) for branch in union.branches) and isinstance(wanted, FromObject):
-                return False  # `produce` refuses a time that is too precise, but Confluent's serializer does not
+            if own_branches:  # `produce` refuses a time that is too precise, but Confluent's serializer does not
+                return False
             raise
         if reading.branch is stored.branch:
             return self._scalar(stored.branch, stored.value, wanted)

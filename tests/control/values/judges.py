@@ -163,7 +163,7 @@ def _is_avro_form(passed: Any, received: Any) -> bool:
     if isinstance(passed, datetime) and isinstance(received, datetime):  # a time without a zone is ambiguous
         return passed.tzinfo is None and received in (passed.astimezone(UTC), passed.replace(tzinfo=UTC))
     # The plain form of a date or time is a number. Confluent's serializer judges its unit.
-    return _is_number(passed) and isinstance(received, date | time)
+    return _is_number(passed) and passed % 1 == 0 and isinstance(received, date | time)
 
 
 def _reads_as(text: str, received: Any) -> bool:
@@ -261,8 +261,11 @@ def _is_closer(passed: Any, received: Any, expected: Any) -> bool:
 
 
 class _Written(NamedTuple):
+    """A record. `by_confluent` is what a consumer gets if Confluent's serializer writes the passed value."""
+
     passed: Any
     received: Any
+    by_confluent: Any = REFUSED
 
 
 def judge_where(cluster: Cluster, subject: Subject) -> Iterator[Fault]:
@@ -279,7 +282,8 @@ def judge_where(cluster: Cluster, subject: Subject) -> Iterator[Fault]:
             passed.append(value)
     stored = [getattr(record, subject.part) for record in cluster.records(subject.topic)]
     received = [_attempt(subject.deserialize, data, UNREADABLE) for data in stored]
-    written = [_Written(*pair) for pair in zip(passed, received, strict=True)]
+    by_confluent = [_attempt(lambda each: subject.deserialize(subject.serialize(each)), v, REFUSED) for v in passed]
+    written = [_Written(*row) for row in zip(passed, received, by_confluent, strict=True)]
     yield from _judge_filters(cluster, subject.topic, subject.part, subject.kind, subject.schema, written)
 
 
@@ -323,7 +327,7 @@ def judge_where_in_plain_json(cluster: Cluster, random: Random) -> Iterator[Faul
 def _judge_filters(
     cluster: Cluster, topic: str, part: str, kind: str, schema: Any, written: list[_Written]
 ) -> Iterator[Fault]:
-    for value in {id(each.passed): each.passed for each in written}.values():
+    for value, _, by_confluent in {id(each.passed): each for each in written}.values():
         found, warned = _warned(partial(cluster.records, topic, where={part: value}, count=0))
         own = {offset: each.received for offset, each in enumerate(written) if each.passed is value}
         if found == REFUSED:
@@ -335,9 +339,10 @@ def _judge_filters(
                 yield Fault("where misses the value", schema, value, own[offset])
         for offset in offsets - own.keys():
             other = written[offset].received
-            if kind == "PLAIN" and value == json.dumps(other):  # a string also matches the same bytes
+            if kind == "PLAIN" and value == json.dumps(other, default=str):  # a string also matches the same bytes
                 continue
-            is_alike = any(is_same(each, other) or spells(each, other, kind) for each in [value, *own.values()])
+            forms = value, by_confluent, *own.values()
+            is_alike = any(is_same(each, other) or spells(each, other, kind) for each in forms)
             if not is_alike and not spells(value, written[offset].passed, kind) and not warned:
                 yield Fault("where finds another value", schema, value, other)
 

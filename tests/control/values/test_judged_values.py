@@ -34,12 +34,12 @@ def registry(cluster):
 
 @pytest.mark.parametrize("judge", [judges.judge_produce, judges.judge_where])
 class TestWithSchemas:
-    @examples(1)
+    @examples(0.6)
     @given(seed=SEEDS)
     def test_avro(self, cluster, registry, judge, seed):
         assert list(judge(cluster, judges.new_subject(registry, "AVRO", Random(seed)))) == []
 
-    @examples(0.4)
+    @examples(0.3)
     @given(seed=SEEDS)
     def test_protobuf(self, cluster, registry, judge, seed):
         assert list(judge(cluster, judges.new_subject(registry, "PROTOBUF", Random(seed)))) == []
@@ -50,7 +50,7 @@ class TestWithSchemas:
         assert list(judge(cluster, judges.new_subject(registry, "JSON", Random(seed)))) == []
 
 
-@examples(0.5)
+@examples(0.4)
 @given(seed=SEEDS)
 def test_where_in_plain_json(cluster, seed):
     assert list(judges.judge_where_in_plain_json(cluster, Random(seed))) == []

@@ -1,0 +1,241 @@
+"""Single values that `produce`, `where` and `decode` must get right, and the warnings about doubtful ones."""
+
+import io
+import json
+import time
+import urllib.request
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from itertools import count
+from uuid import UUID
+
+import fastavro
+import pytest
+
+from klamm.testing import Cluster, ControlError, ControlTimeoutError, KlammWarning
+from tests.schemas.converting import Converter, logical, record
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.usefixtures("two_hours_east"),
+    pytest.mark.filterwarnings("error::klamm.testing.KlammWarning"),
+]
+
+NOON = datetime(2026, 3, 4, 12, tzinfo=UTC)
+TIMESTAMP = logical("long", "timestamp-millis")
+MONEY = logical("bytes", "decimal", precision=9, scale=2)
+PROTO = """syntax = "proto3";
+import "google/protobuf/any.proto";
+import "google/protobuf/timestamp.proto";
+message Order {
+  int64 order_id = 1; google.protobuf.Timestamp at = 2; State state = 3; bytes token = 4; optional int32 cups = 5;
+  google.protobuf.Any more = 6;
+}
+enum State { OPEN = 0; PAID = 1; }"""
+_numbers = count()
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(registry=True, control=True) as cluster:
+        yield cluster
+
+
+def post(url, body):
+    request = urllib.request.Request(url, json.dumps(body).encode(), {"Content-Type": "application/json"})
+    with urllib.request.urlopen(request) as response:
+        return json.load(response), response.headers
+
+
+def topic_with(cluster, schema, kind="AVRO"):
+    topic, text = f"t{next(_numbers)}", schema if isinstance(schema, str) else json.dumps(schema)
+    post(f"{cluster.registry_url}/subjects/{topic}-value/versions", {"schemaType": kind, "schema": text})
+    return topic
+
+
+def received(cluster, kind, value):
+    """Return what a consumer gets for a field of this Avro type, after checking that `where` finds it."""
+    topic = topic_with(cluster, record(f=kind))
+    cluster.produce(topic, {"f": value}, value_schema="latest")
+    (found,) = cluster.records(topic, where={"value": {"f": value}}, count=0)
+    return fastavro.schemaless_reader(io.BytesIO(found.value[5:]), record(f=kind))["f"]
+
+
+def offsets(cluster, topic, **where):
+    return [each.offset for each in cluster.records(topic, where=where, count=0)]
+
+
+KEPT = [
+    (["null", "float", "double"], 52.520008123),
+    (["null", "double", "long"], 2**53 + 1),
+    (["null", "bytes", "string"], "café"),
+    (["null", "string", "bytes"], b"\xff"),
+    (["null", TIMESTAMP, "string"], NOON),
+    ([record("A", at=TIMESTAMP), record("B", at="string")], {"at": "2026-03-04"}),
+    (MONEY, Decimal("12.50")),
+    (TIMESTAMP, NOON),
+    ("double", float("inf")),
+]
+
+
+@pytest.mark.parametrize(("kind", "value"), KEPT, ids=repr)
+def test_an_avro_value_arrives_unchanged_and_is_found(cluster, kind, value):
+    assert repr(received(cluster, kind, value)) == repr(value)
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "expected"),
+    [
+        (MONEY, "12.5", Decimal("12.50")),
+        (MONEY, 12.5, Decimal("12.50")),
+        (TIMESTAMP, "2026-03-04T12:00:00", NOON),
+        (["null", TIMESTAMP], 1772625600000, NOON),
+        ("bytes", "\xff", b"\xff"),
+        (["string", "bytes"], {"bytes": "a"}, b"a"),
+        (["string", {"type": "map", "values": "string"}], ("map", {"string": "a"}), {"string": "a"}),
+    ],
+    ids=repr,
+)
+def test_a_documented_form_gets_no_warning(cluster, kind, value, expected):
+    assert received(cluster, kind, value) == expected
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "message"),
+    [
+        (TIMESTAMP, datetime(2026, 3, 4, 12), "has no time zone, and is written as UTC"),
+        (TIMESTAMP, date(2026, 3, 4), "the date is converted to Avro's timestamp-millis"),
+        (TIMESTAMP, "1701011200000", "are read as 1701-01-12"),
+        ("string", NOON, "the datetime is converted to Avro's string"),
+        (MONEY, Decimal("12345678.90"), "exceeds the precision of 9 digits"),
+        (logical("string", "uuid"), "a", "is not a UUID"),
+        (["string", {"type": "map", "values": "string"}], {"string": "a"}, "fits both string and map"),
+    ],
+    ids=repr,
+)
+def test_a_misleading_conversion_gets_one_warning(cluster, kind, value, message):
+    topic = topic_with(cluster, record(f=kind))
+    with pytest.warns(KlammWarning, match=f"produce: record 1 of {topic}: value.f: .*{message}") as caught:
+        cluster.produce(topic, values=[{"f": value}] * 2, value_schema="latest")
+    assert (len(caught), len(cluster.records(topic))) == (1, 2)
+
+
+@pytest.mark.parametrize("text", ["52.520008123", "9007199254740993", "0.1"])
+def test_commands_do_not_round_a_number_that_another_branch_keeps(text):
+    codec = Converter("AVRO", ["float", "double", "long"])
+    assert text in codec.read(codec.write(text))
+
+
+def test_a_record_that_klamm_has_shown_gets_its_bytes_again(cluster):
+    topic = topic_with(cluster, record(a=["bytes", "string"], b=["float", "double"]))
+    cluster.produce(topic, {"a": b"a", "b": ("float", 0.1)}, value_schema="latest")
+    lines, _ = post(f"{cluster.control_url}/control/records", {"topic": topic, "decode": True})
+    cluster.produce(topic, records=lines)
+    first, second = cluster.records(topic)
+    assert first.value == second.value
+
+
+def test_bytes_that_do_not_fit_are_refused_with_a_hint(cluster):
+    topic = topic_with(cluster, {"type": "object"}, "JSON")
+    for options in {}, {"value_schema": "latest"}, {"value_schema": "latest", "serialize": False}:
+        with pytest.raises(ControlError, match=r"JSON cannot express.*; pass a string"):
+            cluster.produce(topic, {"f": b"a"}, **options)
+    with pytest.raises(ControlError, match=r"value\.token: expected bytes, not UUID"):
+        cluster.produce(topic_with(cluster, PROTO, "PROTOBUF"), {"token": UUID(int=1)}, value_schema="latest")
+
+
+def test_where_takes_each_form_of_a_protobuf_value(cluster):
+    topic = topic_with(cluster, PROTO, "PROTOBUF")
+    order = {"orderId": 7, "at": NOON, "state": 1, "token": b"\xff", "cups": 0}
+    more = {"@type": "type.googleapis.com/Order", "orderId": 8}
+    cluster.produce(topic, values=[order, {"more": more | {"cups": 1}}], value_schema="latest")
+    for name, item in [*order.items(), ("order_id", "7"), ("state", "PAID"), ("token", "/w=="), ("more", None)]:
+        assert offsets(cluster, topic, value={name: item}) == [0], name
+    assert offsets(cluster, topic, value={"more": more}) == offsets(cluster, topic, value={"state": 0}) == [1]
+
+
+def test_where_finds_a_time_that_confluents_serializer_has_cut_off(cluster):
+    topic = topic_with(cluster, record(f=["null", TIMESTAMP]))
+    cluster.produce(topic, values=[{"f": None}, {"f": NOON}], value_schema="latest")
+    assert offsets(cluster, topic, value={"f": NOON.replace(microsecond=999)}) == [1]
+    assert offsets(cluster, topic, value={"f": NOON.replace(microsecond=1000)}) == []
+
+
+def test_where_compares_plain_json_exactly(cluster):
+    texts = ["12345678901234567.88", "12345678901234567.89", "0.10000000000000001", "NaN", '"2026-03-04T12:00:00Z"']
+    cluster.produce("plain", values=[f'{{"f": {text}}}' for text in texts], key='"a"')
+    for offset, item in enumerate([Decimal(texts[0]), Decimal(texts[1]), 0.1, float("nan"), NOON]):
+        assert offsets(cluster, "plain", key="a", value={"f": item}) == [offset]
+
+
+def test_where_warns_of_what_it_cannot_look_into(cluster):
+    cluster.produce("jobs", records=[{"key": "a", "value": {"status": "done"}}, {"key": "b", "value": b"\xff"}])
+    assert offsets(cluster, "jobs", value={"status": "done"}) == [0]
+    assert offsets(cluster, "jobs", key="a", value={"status": "failed"}) == []
+    with pytest.raises(KlammWarning, match="skipped the value at offset 1 of jobs-0, which cannot be decoded"):
+        offsets(cluster, "jobs", value={"status": "failed"})
+    cluster.produce("jobs", repr({"status": "done"}))
+    with pytest.raises(KlammWarning, match="at offset 1 of jobs-0 and 1 more"):
+        offsets(cluster, "jobs", value={"status": "done"})
+    assert len(cluster.records("jobs", where={"value": {"status": "done"}})) == 1
+
+
+def test_where_warns_if_it_fits_no_schema(cluster):
+    topic = topic_with(cluster, record(cups="long"))
+    cluster.produce(topic, values=[{"cups": 1}, None], value_schema="latest")
+    with pytest.raises(KlammWarning, match="value: R has no field cup"):
+        offsets(cluster, topic, value={"cup": 1})
+    with pytest.raises(ControlTimeoutError, match=r"value\.cups: expected long, not '1'"):
+        cluster.records(topic, where={"value": {"cups": "1"}}, timeout=0)
+    assert offsets(cluster, topic, value=b"other bytes") == []
+    cluster.produce(topic, {"cup": 2})
+    assert offsets(cluster, topic, value={"cup": 1}) == []
+
+
+def test_decoded_json_keeps_null_and_binary_numbers_apart(cluster):
+    values = [None, b"null", (49).to_bytes(4, "big"), '{"a": 1}'.encode("utf-16")]
+    cluster.produce("users", values=values)
+    records = cluster.records("users", decode="json")
+    assert [each.value for each in records] == [*values[:3], {"a": 1}]
+    assert records[1].error == "the value is JSON's null, which is not a tombstone"
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda cluster, time: cluster.requests(since=time),
+        lambda cluster, time: cluster.report(since=time),
+        lambda cluster, time: cluster.events(unasked_since=time),
+        lambda cluster, time: cluster.produce("times", "a", timestamp=time),
+        lambda cluster, time: cluster.produce("times", records=[{"value": "a", "timestamp": time}]),
+        lambda cluster, time: cluster.records("times", where={"timestamp": time + 1}, count=0),
+    ],
+    ids=["requests", "report", "events", "produce", "records of produce", "where"],
+)
+def test_seconds_in_place_of_milliseconds_get_a_warning(cluster, call):
+    cluster.produce("times", "a")
+    for milliseconds in 0, 5, int(time.time() * 1000):
+        call(cluster, milliseconds)
+    with pytest.warns(KlammWarning, match="looks like seconds"):
+        call(cluster, 1_700_000_000)
+
+
+def test_a_warning_reaches_other_languages(cluster):
+    topic = topic_with(cluster, record(f=MONEY))
+    body = {"topic": topic, "value": {"f": "12345678.90"}, "value_schema": "latest"}
+    assert "exceeds the precision" in str(post(f"{cluster.control_url}/control/produce", body)[1])
+    found, _ = post(f"{cluster.control_url}/control/records", {"topic": topic, "where": {"value": {"f": 12345678.9}}})
+    assert len(found) == 1
+
+
+def test_python_types_reach_a_node_in_a_child_process():
+    kind = ["string", TIMESTAMP, "bytes"]
+    seed = {
+        "schemas": [{"subject": "t-value", "schema": record(f=kind)}],
+        "topics": {"t": {"value_schema": "latest", "records": [{"value": {"f": NOON}}, {"value": {"f": b"a"}}]}},
+    }
+    with Cluster(registry=True, process=True, seed=seed) as cluster:
+        assert (offsets(cluster, "t", value={"f": NOON}), offsets(cluster, "t", value={"f": b"a"})) == ([0], [1])
+        assert (received(cluster, kind, NOON), received(cluster, MONEY, Decimal(1))) == (NOON, 1)
+        with pytest.raises(KlammWarning, match="has no time zone"):
+            received(cluster, kind, datetime(2026, 3, 4))
