@@ -114,7 +114,7 @@ class FromPython(FromJson):
             conversion = f"the {type(value.source).__name__} is converted to Avro's {meaning or schema.type_name}"
             return f"{conversion}, which Confluent's serializer refuses to do; convert it yourself"
         if meaning == "decimal":
-            return _precision_misfit(schema, value, datum)
+            return _decimal_misfit(schema, value, datum)
         if meaning and schema.type_name in _INTEGERS:
             return _time_misfit(meaning, value, datum)
         if _is_uuid_string(schema) and not _is_uuid(value):
@@ -122,7 +122,9 @@ class FromPython(FromJson):
         return ""
 
 
-def _precision_misfit(schema: AvroSchema, value: Any, datum: bytes) -> str:
+def _decimal_misfit(schema: AvroSchema, value: Any, datum: bytes) -> str:
+    if isinstance(value, bytes):
+        return f"the bytes are read as the decimal {logical.shown_decimal(schema, value)}; pass a Decimal"
     precision = schema.props.get("precision")
     if not isinstance(precision, int) or not 0 < precision <= logical.DIGITS_MAX:
         return ""

@@ -9,7 +9,7 @@ from datetime import datetime, time
 from typing import Any
 
 from klamm.schemas.avro import logical
-from klamm.schemas.avro.from_json import FromJson, Reading, named_branch
+from klamm.schemas.avro.from_json import FromJson, Reading, fitting, named_branch
 from klamm.schemas.avro.from_python import FromPython, as_local, has_type_of, tuple_reading
 from klamm.schemas.avro.schema import AvroSchema
 from klamm.schemas.budget import spend
@@ -27,7 +27,7 @@ class Matcher:
     def matches(self, schema: AvroSchema, shown: Any, wanted: Any) -> bool:
         spend()
         if schema.type_name == "union":
-            stored, _ = self._stored.choice(schema, shown)
+            stored = _stored_reading(schema, shown)
             if isinstance(wanted, dict | list):
                 return self._container_in_union(schema, stored, wanted)
             return self._scalar_in_union(schema, stored, wanted)
@@ -95,13 +95,27 @@ class Matcher:
         return not isinstance(wanted, FromObject | bytes) and json_matches(stored.value, wanted)
 
     def _scalar(self, schema: AvroSchema, shown: Any, wanted: Any) -> bool:
-        stored, meaning = self._stored.datum(schema, shown), logical.logical_type(schema)
+        meaning = logical.logical_type(schema)
+        if type(shown) is int and meaning != "decimal":  # not converted, because fastavro can overflow an `int` field
+            if type(wanted) is int:
+                return shown == wanted
+            stored: Any = shown
+        else:
+            stored = self._stored.datum(schema, shown)
         if isinstance(wanted, FromObject) and (texts := _as_confluent_writes(meaning, wanted.source)):
             return any(stored == self._wanted.datum(schema, text) for text in texts)
         datum = self._wanted.datum(schema, wanted)
         if meaning == "decimal":  # a number has several encodings
             return int.from_bytes(stored, "big", signed=True) == int.from_bytes(datum, "big", signed=True)
         return json_matches(stored, wanted) if schema.type_name == "string" else is_same_scalar(stored, datum)
+
+
+def _stored_reading(union: AvroSchema, shown: Any) -> Reading:
+    """Return the branch of a value that klamm has read, which names it unless no earlier branch fits."""
+    if named := named_branch(union, shown):
+        return Reading(named, shown[named.full_name])
+    branches = [branch for branch in union.branches if (branch.type_name == "null") == (shown is None)]
+    return Reading(branches[0] if len(branches) == 1 else fitting(union, shown)[0], shown)
 
 
 def _may_hold(branch: AvroSchema, wanted: Any) -> bool:

@@ -161,6 +161,14 @@ def test_where_finds_a_time_that_confluents_serializer_has_cut_off(cluster):
     assert offsets(cluster, topic, value={"f": NOON.replace(microsecond=1000)}) == []
 
 
+def test_where_finds_a_record_with_an_int_that_has_overflowed(cluster):
+    narrow, wide = (record(f=["null", record("Inner", small=kind, name="string")]) for kind in ("int", "long"))
+    topic, stream = topic_with(cluster, narrow), io.BytesIO()
+    fastavro.schemaless_writer(stream, wide, {"f": {"small": 2**40, "name": "a"}})
+    cluster.produce(topic, stream.getvalue(), value_schema="latest", serialize=False)
+    assert offsets(cluster, topic, value={"f": {"small": 2**40, "name": "a"}}) == [0]
+
+
 def test_where_compares_plain_json_exactly(cluster):
     texts = ["12345678901234567.88", "12345678901234567.89", "0.10000000000000001", "NaN", '"2026-03-04T12:00:00Z"']
     cluster.produce("plain", values=[f'{{"f": {text}}}' for text in texts], key='"a"')
