@@ -19,8 +19,6 @@ from klamm.system.durations import DURATIONS, parse_duration_ms
 _INT_MAX: Final = (1 << 63) - 1
 _SECONDS_MAX: Final = 10**11
 """A time below this is in seconds by mistake: as milliseconds, it would be before 1974."""
-_RECENT_SECONDS: Final = range(10**9, 4 * 10**9)
-"""The years 2001 to 2096 in seconds. As milliseconds, they are five weeks of 1970, which a test hardly means."""
 
 
 def duration_ms(name: str, value: object) -> int:
@@ -57,18 +55,11 @@ def checked_arguments(
 def doubts_about_times(parameters: Sequence[inspect.Parameter], given: Mapping[str, Any]) -> list[str]:
     """Return a warning for each argument that takes milliseconds since the epoch, and seems to have seconds."""
     names = [each.name for each in parameters if each.annotation in ("Timestamp | None", "Instant | None")]
+    if not given.keys() & names:
+        return []
+    from klamm.schemas.record_json import doubt_about_unit
+
     return [doubt for name in names if (doubt := doubt_about_unit(name, given.get(name)))]
-
-
-def doubt_about_unit(name: str, value: object) -> str:
-    """Return a warning if a time in milliseconds would be a recent time in seconds, or else "".
-
-    It is not refused, because a test may use any number as a timestamp.
-    """
-    number = int(value) if isinstance(value, str) and re.fullmatch("[0-9]{1,19}", value) else value
-    if type(number) is not int or number not in _RECENT_SECONDS:
-        return ""
-    return f"{name} takes milliseconds since the epoch, but {number} looks like seconds; multiply it by 1000"
 
 
 def _string(name: str, value: object) -> str:

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.arguments import doubt_about_unit
 from klamm.schemas.json_matching import json_matches, read_like_python
 from klamm.schemas.lookup import NoSchemaError
-from klamm.schemas.record_json import PARTS, as_bytes, from_python, json_text_of
+from klamm.schemas.record_json import PARTS, as_bytes, doubt_about_unit, from_python, json_text_of
 from klamm.schemas.values import MismatchError
 from klamm.tuples import NamedTuple
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import binascii
 import json
 import math
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, date, datetime, time
@@ -39,6 +40,8 @@ SCHEMA_TYPES: Final = {".avsc": "AVRO", ".proto": "PROTOBUF", ".json": "JSON"}
 _OF_SCHEMAS: Final = ("key_schema", "value_schema", "error")
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
 _BINARY_NUMBER_BYTES: Final = 8
+_RECENT_SECONDS: Final = range(10**9, 4 * 10**9)
+"""The years 2001 to 2096 in seconds. As milliseconds, they are five weeks of 1970, which a test hardly means."""
 
 
 def to_json(consumed: Consumed) -> str:
@@ -134,6 +137,17 @@ def time_ms(moment: str | datetime) -> int:
         moment = datetime.fromisoformat(moment)
         moment = moment if moment.tzinfo else moment.replace(tzinfo=UTC)
     return math.floor(round(moment.timestamp() * 1000, 3))
+
+
+def doubt_about_unit(name: str, value: object) -> str:
+    """Return a warning if a time in milliseconds would be a recent time in seconds, or else "".
+
+    It is not refused, because a test may use any number as a timestamp.
+    """
+    number = int(value) if isinstance(value, str) and re.fullmatch("[0-9]{1,19}", value) else value
+    if type(number) is not int or number not in _RECENT_SECONDS:
+        return ""
+    return f"{name} takes milliseconds since the epoch, but {number} looks like seconds; multiply it by 1000"
 
 
 def _header(header: Any) -> Any:

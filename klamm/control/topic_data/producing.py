@@ -10,7 +10,6 @@ from klamm.client import configs, offsets, transactions
 from klamm.client.operation import ANY_BROKER, Operation, Send, error_of
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import NoSuchPartition, find_topic
-from klamm.control.arguments import doubt_about_unit
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX, NodeContext
@@ -23,7 +22,7 @@ from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.records import build_batch
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
-from klamm.schemas.record_json import PARTS, from_object, from_python
+from klamm.schemas.record_json import PARTS, doubt_about_unit, from_object, from_python
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

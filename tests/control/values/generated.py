@@ -79,6 +79,7 @@ class AvroSchemas:
 
     def any(self, depth: int) -> Generated:
         choices = [self._scalar, self._scalar, self._union, self._union, self._record, self._array, self._map]
+        choices.append(self._numeric_union)
         return self._scalar(depth) if depth > 2 else self._random.choice(choices)(depth)
 
     def _name(self) -> str:
@@ -104,6 +105,11 @@ class AvroSchemas:
             (logical("long", "local-timestamp-millis"), NAIVE),
         ])  # fmt: skip
         return _of_pool(self._random, schema, pool)
+
+    def _numeric_union(self, depth: int) -> Generated:
+        """Generate a union in which every number fits several branches. `_union` rarely has two such types."""
+        kinds = self._random.sample(["float", "double", "int", "long"], self._random.randint(2, 3))
+        return _of_pool(self._random, kinds, FLOATS + LONGS)
 
     def _array(self, depth: int) -> Generated:
         item = self.any(depth + 1)
