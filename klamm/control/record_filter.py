@@ -83,9 +83,9 @@ def matches(
         except MismatchError as error:
             may_match = False
             blind = blind._replace(misfits={part: f"{part}{error.path}: {error.reason}", **blind.misfits})
-        except ValueError as error:
-            if isinstance(error, NoSchemaError) and error.status != _NOT_FOUND:
-                raise
+        except NoSchemaError:
+            raise
+        except ValueError:
             undecoded = f"the {part} at offset {record.offset} of {record.topic}-{record.partition}"
             is_structured = getattr(record, part).lstrip().startswith((b"{", b"[", b"\0"))
         else:
@@ -105,6 +105,7 @@ def _is_same(schemas: Schemas | None, record: Record, part: str, wanted: _Wanted
     """Compare a key or value. None matches only a missing one, and not JSON's `null`, which is no tombstone.
 
     Raises MismatchError if the filter does not fit the record's schema, and ValueError if the data cannot be decoded.
+    Raises NoSchemaError if the registry fails.
     """
     data: bytes | None = getattr(record, part)
     if data == wanted.data or data is None or wanted.data is None:
@@ -112,10 +113,13 @@ def _is_same(schemas: Schemas | None, record: Record, part: str, wanted: _Wanted
     try:
         if schemas is not None and (form := (yield from schemas.of_record(record.topic, part, data, record.headers))):
             return (yield from schemas.convert(lambda: form.matches(data, wanted.content), len(data)))
-    except ValueError as error:
-        if wanted.is_raw and not isinstance(error, NoSchemaError):  # the bytes have been compared, and differ
+    except MismatchError:
+        if wanted.is_raw:  # the bytes have been compared, and differ
             return False
         raise
+    except ValueError as error:  # the data may still be JSON, beside a header that names an unknown schema
+        if isinstance(error, NoSchemaError) and error.status != _NOT_FOUND:
+            raise
     if isinstance(wanted.content, bytes):
         return False
     try:

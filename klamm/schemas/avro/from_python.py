@@ -51,12 +51,20 @@ class FromPython(FromJson):
     def _rival(self, union: AvroSchema, value: dict[str, Any], chosen: Reading) -> AvroSchema | None:
         """Return the branch that Confluent's serializer would give an object, if that is not the chosen one."""
         is_wrapped = chosen.value is not value
-        if not is_wrapped and not any(branch.type_name == "map" for branch in union.branches):
+        if not is_wrapped and sum(branch.is_record or branch.type_name == "map" for branch in union.branches) < 2:
             return None
         branches = [reading.branch for reading in self._native_readings(union, value)]
         maps = [branch for branch in branches if branch.type_name == "map"]  # fastavro prefers a map to any record
-        rivals = maps or branches
+        rivals = maps or branches or [each for each in union.branches if self._fits_with_nulls(each, value)]
         return rivals[0] if rivals and (is_wrapped or rivals[0] is not chosen.branch) else None
+
+    def _fits_with_nulls(self, schema: AvroSchema, value: dict[str, Any]) -> bool:
+        """Return whether an object is native to a record if its missing fields are null, as fastavro assumes."""
+        if not schema.is_record or not value.keys() <= schema.fields_by_name.keys():
+            return False
+        spend(len(schema.fields))
+        fields = [field for field in schema.fields if field.name in value or not field.has_default]
+        return all(self._is_native(field.schema, value.get(field.name)) for field in fields)
 
     def _scalar_branch(self, union: AvroSchema, value: Any, decimals: Decimals) -> AvroSchema | None:
         spend(len(union.branches) // 2)

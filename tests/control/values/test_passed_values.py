@@ -110,6 +110,7 @@ def test_a_documented_form_gets_no_warning(cluster, kind, value, expected):
         (MONEY, Decimal("12345678.90"), "exceeds the precision of 9 digits"),
         (logical("string", "uuid"), "a", "is not a UUID"),
         (["string", {"type": "map", "values": "string"}], {"string": "a"}, "fits both string and map"),
+        ([record("A", n="double", note=["null", "string"]), record("B", n="long")], {"n": 1.0}, "fits both B and A"),
     ],
     ids=repr,
 )
@@ -167,6 +168,11 @@ def test_where_finds_a_record_with_an_int_that_has_overflowed(cluster):
     fastavro.schemaless_writer(stream, wide, {"f": {"small": 2**40, "name": "a"}})
     cluster.produce(topic, stream.getvalue(), value_schema="latest", serialize=False)
     assert offsets(cluster, topic, value={"f": {"small": 2**40, "name": "a"}}) == [0]
+
+
+def test_where_reads_json_beside_a_header_with_an_unknown_schema(cluster):
+    cluster.produce("headed", {"a": 1, "b": 2}, headers={"__value_schema_id": b"\0\0\1\0\0"})
+    assert offsets(cluster, "headed", value={"a": 1}) == [0]
 
 
 def test_where_compares_plain_json_exactly(cluster):
