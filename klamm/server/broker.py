@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from klamm.server.network.node_listeners import NodeListeners
     from klamm.server.network.policies import Observer, Policies
     from klamm.server.producer_ids import ProducerIds
+    from klamm.server.quotas.client_quotas import MetadataQuotas
     from klamm.server.replication.replicas import Replicas
     from klamm.server.replication.transaction_verification import TransactionVerification
     from klamm.server.security.sasl.token_expiry import TokenExpiry
@@ -59,6 +60,7 @@ class Broker:
         "_transactions",
         "brokers",
         "channels",
+        "client_quotas",
         "clock",
         "cluster_id",
         "config",
@@ -74,6 +76,7 @@ class Broker:
         "lifecycle",
         "listeners",
         "log_dirs",
+        "log_levels",
         "metadata",
         "new_groups",
         "new_share_coordinator",
@@ -107,6 +110,10 @@ class Broker:
     listeners: NodeListeners
     policies: Policies | None
     """The authorizer, quotas, fault rules and observers that apply to requests, or None if there are none."""
+    client_quotas: MetadataQuotas | None
+    """The clients' quota usage, or None if there has never been a quota. It outlasts changes of the quotas."""
+    log_levels: Mapping[str, int]
+    """The log levels that clients have set on this node (`config/log_levels.py`)."""
     token_expiries: Sequence[TokenExpiry]
     """The OAuth tokens that a test has expired with the `expire_tokens` control."""
     registry_port: HttpPort | None
@@ -171,6 +178,8 @@ class Broker:
         self._streams_topics = None
         self._transactions = None
         self.policies = None
+        self.client_quotas = None
+        self.log_levels = {}
         self.registry_port = None
         self.token_expiries = ()
         self.fetch_max_wait_ms = 0x7FFFFFFF
@@ -199,6 +208,13 @@ class Broker:
         policies = (self.policies or NO_POLICIES)._replace(**changes)
         self.policies = None if policies == NO_POLICIES else policies
 
+    def clear_log_levels(self) -> None:
+        """Undo the clients' changes of log levels."""
+        if self.log_levels:
+            from klamm.server.config.log_levels import replace_levels
+
+            replace_levels(self, {})
+
     def observe(self, observer: Observer, is_on: bool) -> None:
         """Add or remove an observer of requests."""
         others = tuple(each for each in (self.policies or NO_POLICIES).observers if each is not observer)
@@ -225,6 +241,11 @@ class Broker:
 
             self._streams_topics = StreamsTopics(self.controller, self.clock)
         return self._streams_topics
+
+    @property
+    def has_streams_topics(self) -> bool:
+        """Whether `streams_topics` has been created."""
+        return self._streams_topics is not None
 
     @property
     def transactions(self) -> TransactionCoordinator:

@@ -33,6 +33,7 @@ from klamm.log.disk.log_ages import LogAges
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import MetadataImage
 from klamm.server.broker import Broker
+from klamm.server.config.log_levels import replace_levels
 from klamm.server.topic_listing import INTERNAL_TOPICS
 from klamm.tuples import NamedTuple
 
@@ -52,11 +53,12 @@ class NodeInMemory(ControlledNode, Protocol):
 
 
 class Snapshot(NamedTuple):
-    """One snapshot. `disks` is keyed by node id. A restore uses copies, so the snapshot can be restored again."""
+    """One snapshot. `disks` and `log_levels` are keyed by node id. A restore uses copies, so it can be repeated."""
 
     disks: Mapping[int, MemoryDisk]
     image: MetadataImage
     ages: LogAges
+    log_levels: Mapping[int, Mapping[str, int]]
 
 
 class Snapshots:
@@ -79,7 +81,8 @@ async def snapshot(call: ControlCall) -> results.SnapshotId:
             node.node.log_dirs.checkpoint_log_start_offsets()
             node.node.log_dirs.checkpoint_high_watermarks()
         disks = {node.serving.node_id: node.disk.copy() for node in nodes}
-        return Snapshot(disks, _latest_image(nodes), call.cluster.singleton(ClusterAges).ages)
+        levels = {node.serving.node_id: node.node.broker.log_levels for node in nodes}
+        return Snapshot(disks, _latest_image(nodes), call.cluster.singleton(ClusterAges).ages, levels)
 
     taken = call.cluster.singleton(Snapshots).taken
     async with released_at_exit(call):
@@ -108,6 +111,8 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
             node.disk = wanted.disks[node.serving.node_id].copy()
         call.waits_for("the nodes are starting")
         await _start_all(call.cluster, nodes)
+        for node in nodes:
+            replace_levels(node.node.broker, wanted.log_levels[node.serving.node_id])
         connections.attach(_brokers(nodes))
         await restore_fixups.continue_metadata(call, known, wanted.image, snapshots.epochs)
         await restore_fixups.continue_producers(call, known)

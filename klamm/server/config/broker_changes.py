@@ -159,7 +159,7 @@ def alter_loggers(broker: Broker, name: str, changes: Sequence[Alteration], vali
     """Set or reset the levels of this broker's loggers (KIP-412). Raises KafkaError."""
     _check_form(changes)
     check_own_id(broker, name, "Node", "Unexpected node id. Expected {}, but received {}")
-    known = log_levels.loggers()
+    known = log_levels.loggers(broker)
     for logger, op, level in changes:
         if op in OPERATION_NAMES:
             message = f"{OPERATION_NAMES[op]} operation is not allowed for the BROKER_LOGGER resource"
@@ -176,4 +176,4 @@ def alter_loggers(broker: Broker, name: str, changes: Sequence[Alteration], vali
             raise KafkaError(errors.INVALID_REQUEST, "Removing the log level of the root logger is not allowed")
     if not validate_only:
         for logger, op, level in changes:
-            log_levels.set_level(logger, level if op == SET else None)
+            log_levels.set_level(broker, logger, level if op == SET else None)

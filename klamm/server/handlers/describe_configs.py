@@ -145,7 +145,7 @@ def _check(broker: Broker, image: MetadataImage, requested: Requested) -> None:
 def _describe(broker: Broker, image: MetadataImage, requested: Requested, names: set[str]) -> list[ConfigEntry]:
     kind, name = requested.resource_type, requested.resource_name
     if kind == BROKER_LOGGER_RESOURCE:
-        return _loggers(names)
+        return _loggers(broker, names)
     layers = broker.settings.layers(image, kind, name)
     if kind == BROKER_RESOURCE and not name:
         return describe_default_broker(layers, names)
@@ -167,11 +167,11 @@ def _registry(broker: Broker, names: set[str]) -> list[ConfigEntry]:
     ]
 
 
-def _loggers(names: set[str]) -> list[ConfigEntry]:
-    """Describe this process's log levels (KIP-412). As in Kafka, they have neither a type nor synonyms."""
+def _loggers(broker: Broker, names: set[str]) -> list[ConfigEntry]:
+    """Describe this node's log levels (KIP-412). As in Kafka, they have neither a type nor synonyms."""
     return [
         ConfigEntry(name, level, DYNAMIC_BROKER_LOGGER_CONFIG, _NO_TYPE, False, False, ())
-        for name, level in log_levels.loggers().items()
+        for name, level in log_levels.loggers(broker).items()
         if not names or name in names
     ]
 

@@ -26,7 +26,6 @@ from klamm.launch.runner import NO_LIMIT_S
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.io_thread import owner_thread
 from klamm.schemas.exact_json import Number, write_exact
-from klamm.server.config import log_levels
 from klamm.system.collector import PERIOD_MIN_S, collect_fully, collector_paused
 from klamm.system.stand_in import StandIn, allow_waiting
 from klamm.testing.cluster_thread import ClusterThread, stop_limit_s
@@ -192,7 +191,6 @@ class _Clusters:
         self._surroundings, self._warnings = Surroundings(), _StartupWarnings()
         logging.root.addHandler(self._warnings)
         logging.lastResort = None  # later warnings are in each cluster's report
-        log_levels.separate_by_thread()
 
     def send(self, response: Mapping[str, Any]) -> None:
         with self._writing, contextlib.suppress(OSError, ValueError):  # the program has exited
