@@ -67,6 +67,8 @@ class _State(NamedTuple):
 class _Baseline:
     state: _State
     features: Mapping[str, int]
+    log_levels: dict[int, dict[str, str | None]]
+    """The level of each logger, by broker id."""
     has_users: bool
     """Whether the cluster has the SCRAM test users that the `secure` option creates.
 
@@ -85,6 +87,9 @@ async def remember(call: ControlCall, *, has_users: bool) -> None:
         await _run(call, _create_users)
         await call.wait_for_metadata()
     baseline.state = await _run(call, _state)
+    baseline.log_levels = {}
+    for broker_id in [node.serving.node_id for node in call.brokers]:
+        baseline.log_levels[broker_id] = await _run(call, partial(_log_levels, broker_id))
     baseline.features = await call.retry(lambda: call.brokers[0].call(KafkaNodeContext.feature_levels, ()))
 
 
@@ -102,6 +107,7 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
         await call.wait_for_metadata()
         if "settings" not in (keep or ()):
             await call.retry(lambda: call.run_on_any_broker(restore_features, baseline.features))
+            await _restore_log_levels(call, baseline)
         await _run(call, partial(_restore, baseline, keep or ()))
         await _run(call, partial(_abort_transactions, aborted))
         awaited = await call.retry(lambda: call.brokers[0].call(_awaited_topics, ()))
@@ -198,6 +204,32 @@ def _changes(current: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str,
         **{key: None for key in current if key not in wanted},
         **{k: v for k, v in wanted.items() if current.get(k) != v},
     }
+
+
+def _log_levels(broker_id: int) -> Operation[dict[str, str | None]]:
+    described = yield from configs.describe_configs(configs.BROKER_LOGGER, [str(broker_id)])
+    return {row.name: row.value for row in described[str(broker_id)]}
+
+
+async def _restore_log_levels(call: ControlCall, baseline: _Baseline) -> None:
+    for broker_id in [node.serving.node_id for node in call.brokers]:
+        await _run(call, partial(_restore_loggers, broker_id, baseline.log_levels[broker_id]))
+
+
+def _restore_loggers(broker_id: int, wanted: Mapping[str, str | None]) -> Operation[None]:
+    """Set a broker's loggers back to their levels at startup.
+
+    Kafka lists only effective levels. So this restores a parent before it looks at its children, which may inherit from
+    it. A logger that Kafka has created since startup should have the level of its closest ancestor.
+    """
+    current = yield from _log_levels(broker_id)
+    for name in sorted(current, key=lambda name: (name != "root", name)):
+        ancestor = name
+        while ancestor not in wanted:
+            ancestor = ancestor.rpartition(".")[0] or "root"
+        if current[name] != wanted[ancestor]:
+            yield from configs.alter_configs(configs.BROKER_LOGGER, str(broker_id), [(name, wanted[ancestor])])
+            current = yield from _log_levels(broker_id)
 
 
 def _create_users() -> Operation[None]:

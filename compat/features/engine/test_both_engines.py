@@ -288,6 +288,21 @@ def test_a_reset(cluster):
         wait_until(lambda: read == [b"next"], "the record after the reset")
 
 
+def test_a_reset_restores_log_levels(cluster):
+    with Client([cluster.bootstrap_servers], real_time) as admin:
+
+        def levels():
+            return {
+                row.name: row.value for row in admin.run(configs.describe_configs(configs.BROKER_LOGGER, ["1"]))["1"]
+            }
+
+        before = levels()
+        changes = [("root", "FATAL"), (max(before.keys() - {"root"}), "ERROR")]
+        admin.run(configs.alter_configs(configs.BROKER_LOGGER, "1", changes))
+        cluster.reset()
+        assert before.items() - levels().items() == set()
+
+
 def test_the_report_has_requests_with_errors(cluster):
     assert send({**cluster.client_config, "message.max.bytes": 9_000_000}, "orders", bytes(2_000_000), partition=0)
     assert "from rdkafka at node 1: MESSAGE_TOO_LARGE" in cluster.report()["text"]
