@@ -49,6 +49,9 @@ class StreamsTopics:
         self._failures = {name: failure for name, failure in self._failures.items() if failure[0] > now_ms}
         return {name: self._failures[name][1] for name in names if name in self._failures}
 
+    def forget_failures(self) -> None:
+        self._failures.clear()
+
     def _created(self, names: Sequence[str], result: Message | Exception, keep_ms: int) -> None:
         self._creating.difference_update(names)
         until_ms = self._clock.time_ms() + keep_ms

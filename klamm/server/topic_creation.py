@@ -94,6 +94,10 @@ class TopicCreation:
         image = self._wait.respond(missing, lambda: self._metadata.image)
         return (yield image) if isinstance(image, Reply) else image
 
+    def forget_deletions(self) -> None:
+        """Treat the deleted topics like topics that have never existed."""
+        self._deleted.clear()
+
     def _created(self, names: Sequence[str], result: Message | Exception) -> None:
         self.creating.difference_update(names)
         self._wait.set_available(not isinstance(result, Exception))
@@ -141,7 +145,7 @@ class TopicCreation:
             replication_factor=self._config.int(replicas),
             assignments=[],
             configs=[
-                Creatable.CreatableTopicConfig(name=key, value=value) for key, value in self._internal_configs(name)
+                Creatable.CreatableTopicConfig(name=key, value=value) for key, value in self.internal_configs(name)
             ],
         )
 
@@ -152,7 +156,7 @@ class TopicCreation:
         """
         return self._config.int(name) if self._config.is_set(name) else -1
 
-    def _internal_configs(self, name: str) -> list[tuple[str, str]]:
+    def internal_configs(self, name: str) -> list[tuple[str, str]]:
         """Return the configs that Kafka's coordinators use for their internal topics."""
         config = self._config
         if name == "__consumer_offsets":

@@ -1,6 +1,7 @@
 """Remembers the cluster's metadata at startup, and restores it during a reset.
 
-This covers settings, ACLs, quotas, SCRAM users, delegation tokens and feature levels.
+This covers settings, ACLs, quotas, SCRAM users, delegation tokens and feature levels. Of the topics' settings it covers
+only those of the internal topics, because a reset deletes all other topics.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from klamm.control.node_context import per_engine
 from klamm.kproto.formats import metadata_records as m
 from klamm.metadata.image.image import EMPTY, TOPIC_RESOURCE, MetadataImage
 from klamm.runtime.steps import Work, in_parts, waited
+from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlCall
@@ -45,12 +47,21 @@ async def remember_metadata(call: ControlCall) -> None:
 def _without_topics(context: NodeContext) -> MetadataImage:
     image = context.broker.metadata.image
     configs = {resource: values for resource, values in image.configs.items() if resource[0] != TOPIC_RESOURCE}
+    for name in sorted(INTERNAL_TOPICS):
+        if name in image.topics.by_name:
+            configs[TOPIC_RESOURCE, name] = image.config(TOPIC_RESOURCE, name)
+        else:
+            configs[TOPIC_RESOURCE, name] = dict(context.broker.topics.internal_configs(name))
     return image._replace(cluster=EMPTY.cluster, topics=EMPTY.topics, configs=configs)
 
 
 async def restore_metadata(call: ControlCall, baseline: Baseline, keep: Collection[KeptKind]) -> None:
+    topics = call.cluster.seed.topics if call.cluster.seed else ()
+    declared = {(TOPIC_RESOURCE, topic.name): topic.config for topic in topics if topic.name in INTERNAL_TOPICS}
+    wanted = baseline.image._replace(configs={**baseline.image.configs, **declared})
+
     async def attempt() -> None:
-        if not any([await call.run_on(node, _restore, baseline.image, keep) for node in call.running]):
+        if not any([await call.run_on(node, _restore, wanted, keep) for node in call.running]):
             raise NotYet("the cluster has no active controller: a majority of the controllers must be running")
 
     if "settings" not in keep:
@@ -108,7 +119,8 @@ def _restore(context: NodeContext, wanted: MetadataImage, keep: Collection[KeptK
 
 def _changes(current: MetadataImage, wanted: MetadataImage) -> Iterator[Message]:
     for resource in {**current.configs, **wanted.configs}:
-        if resource[0] != TOPIC_RESOURCE:
+        is_internal_topic = resource[1] in INTERNAL_TOPICS and resource[1] in current.topics.by_name
+        if resource[0] != TOPIC_RESOURCE or is_internal_topic:
             for name, value in _different(current.config(*resource), wanted.config(*resource)):
                 yield m.ConfigRecord(resource_type=resource[0], resource_name=resource[1], name=name, value=value)
     for entity in {**current.client_quotas, **wanted.client_quotas}:

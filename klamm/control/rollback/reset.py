@@ -24,6 +24,7 @@ from klamm.control.rollback.baseline import Baseline, restore_metadata
 from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.deletion_report import report_deletion
 from klamm.control.rollback.hold import hold_requests, released_at_exit
+from klamm.control.rollback.node_memory import clear_node_memory
 from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
 from klamm.control.rollback.recreated_topics import remember_topics
 from klamm.control.rollback.schema_ids import reserve_schema_ids
@@ -58,6 +59,7 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
         await reserve_schema_ids(call)
         deleted_topics, deleted_groups = await call.uninterrupted(_replace_state(call, seed))
         await transactions.reject(deleted_groups)
+        await clear_node_memory(call, keep or ())
         await hold_requests(call, held_for_members(seed))
         held_ms = cluster.clock.monotonic_ms() - held_since_ms
         await call.retry(lambda: call.run_on_brokers(_check_aware, held_ms))

@@ -258,6 +258,12 @@ class FetchSessions:
         del self._sessions[session.id]
         session.closed()
 
+    def allow_eviction(self) -> None:
+        """Let new sessions evict those of consumers, as if they had been idle for long, until they are used again."""
+        for session in self._sessions.values():
+            if session.replica_id < 0:
+                session.last_used_ms -= self._min_eviction_ms
+
     def __len__(self) -> int:
         return len(self._sessions)
 

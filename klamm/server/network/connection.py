@@ -559,10 +559,15 @@ class Connection(Stream):
         if until_ms > self._muted_until_ms:
             self._muted_until_ms = until_ms
             self.pause(_MUTED)
-            clock.call_later(wait_ms, lambda: self._unmute(until_ms))
+            clock.call_later(wait_ms, lambda: self._end_mute(until_ms))
 
-    def _unmute(self, until_ms: float) -> None:
+    def _end_mute(self, until_ms: float) -> None:
         if until_ms == self._muted_until_ms:
+            self.unmute()
+
+    def unmute(self) -> None:
+        if self._muted_until_ms:
+            self._muted_until_ms = 0.0
             self.resume(_MUTED)
 
     def resume_reading(self) -> None:

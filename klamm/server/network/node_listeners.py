@@ -147,6 +147,14 @@ class NodeListeners:
         """Return the connections of clients and other brokers, each with its listener's name."""
         return [(listener.name, each) for listener in self._brokers.values() for each in listener.connections]
 
+    def end_throttling(self) -> None:
+        """Resume the connections and listeners that have exceeded a quota, and forget the connection rates."""
+        self._quotas.clear_usage()
+        self._controller_quotas.clear_usage()
+        for listener in self.all:
+            for connection in listener.connections:
+                connection.unmute()
+
     @property
     def all(self) -> list[Listener]:
         """The open listeners."""

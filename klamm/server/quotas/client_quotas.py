@@ -87,6 +87,10 @@ class MetadataQuotas:
         self._rates: dict[tuple[str, _Client], Rate] = {}
         self._buckets: dict[_Client, TokenBucket] = {}
 
+    def clear_usage(self) -> None:
+        self._rates.clear()
+        self._buckets.clear()
+
     def limits(self, context: RequestContext) -> bool:
         user, client_id = context.principal.partition(":")[2], context.client_id or ""
         return any(limit_of(self._limits(), key, user, client_id) for key in KEYS)

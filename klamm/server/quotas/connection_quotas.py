@@ -213,6 +213,16 @@ class ConnectionQuotas:
 
     # -- limits --
 
+    def clear_usage(self) -> None:
+        """Forget the measured creation rates, and resume the listeners that have exceeded theirs."""
+        self._rate.clear()
+        self._address_rates.clear()
+        for name, listener in self._listeners.items():
+            listener.rate.clear()
+            if listener.timer is not None:
+                listener.timer.cancel()
+                self._waited(name, listener)
+
     def _limit_of(self, name: str) -> ConnectionLimit:
         return self._limits.listeners.get(name, self._limits.broker)
 

@@ -30,6 +30,9 @@ class Rate:
         """Undo the last `add`."""
         self._windows[-1][1] -= amount
 
+    def clear(self) -> None:
+        self._windows.clear()
+
     def is_over(self, now_ms: float) -> bool:
         """Return whether all windows have expired."""
         return not self._windows or now_ms - self._windows[-1][0] >= self._window_count * self._window_ms

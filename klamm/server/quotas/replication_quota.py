@@ -69,6 +69,9 @@ class ReplicationQuota:
         """Add `size_bytes` of throttled replication traffic to the measured rate."""
         self._rate.add(self._clock.monotonic_ms(), size_bytes)
 
+    def clear_usage(self) -> None:
+        self._rate.clear()
+
     @property
     def rate(self) -> float:
         """The current rate in bytes per second."""

@@ -19,7 +19,6 @@ class ClientQuotaService(Service):
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
-        self._quotas: MetadataQuotas | None = None
 
     async def start(self, image: MetadataImage) -> None:
         self._apply(image)
@@ -39,18 +38,18 @@ class ClientQuotaService(Service):
 
         It is reused so that measured rates survive quota changes.
         """
-        if self._quotas is None:
+        broker = self._broker
+        if broker.client_quotas is None:
             from klamm.server.quotas.client_quotas import MetadataQuotas
 
-            broker = self._broker
-            self._quotas = MetadataQuotas(
+            broker.client_quotas = MetadataQuotas(
                 broker.clock,
                 lambda: broker.metadata.image.client_quotas,
                 _windows(broker.config, "quota"),
                 _windows(broker.config, "controller.quota"),
                 broker.is_lenient,
             )
-        return self._quotas
+        return broker.client_quotas
 
 
 def _windows(config: BrokerConfig, kind: str) -> Windows:

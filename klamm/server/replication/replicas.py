@@ -96,6 +96,11 @@ class Replicas(ReplicaIndex):
         """The throttle for followers that fetch from this broker."""
         return self._context.leader_quota
 
+    def clear_throttle_usage(self) -> None:
+        """Forget the traffic that the replication throttles have measured."""
+        for quota in (self._context.leader_quota, self._context.follower_quota, self._context.moving_quota):
+            quota.clear_usage()
+
     @property
     def fetcher_requests(self) -> dict[str, int]:
         """The number of Fetch requests that each replica fetcher has sent."""

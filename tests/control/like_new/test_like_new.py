@@ -6,6 +6,7 @@ docs/reference/reset.md.
 """
 
 import contextlib
+import functools
 import logging
 from typing import NamedTuple
 
@@ -27,6 +28,7 @@ CONFIG = {
     "group.share.max.share.sessions": 1,
     "group.share.max.size": 1,
 }
+THREE_IN_SOAK = pytest.param(3, marks=pytest.mark.soak("takes several seconds more"))
 EXCEPTIONS = {
     **dict.fromkeys(["SaslHandshake", "SaslAuthenticate"], "it changes only its connection, which stays open"),
     **dict.fromkeys(
@@ -72,24 +74,23 @@ def python_levels():
     return {name: each.level for name, each in loggers if name.startswith("klamm") and getattr(each, "level", 0)}
 
 
-@pytest.fixture(scope="module", params=[1, 3])
-def brokers(request):
-    return request.param
-
-
-@pytest.fixture(scope="module")
-def new(brokers):
+@functools.cache
+def responses_of_new(brokers):
     with new_cluster(brokers) as cluster:
         return responses_of(cluster)
 
 
-def test_every_api_is_read_or_changed(new):
+@pytest.mark.parametrize("brokers", [1, 3])
+def test_every_api_is_read_or_changed(brokers):
+    new = responses_of_new(brokers)
     assert [line for line in new.told if line.startswith(changes.FAILED)] == []
     for_clients = {apis.APIS[key].name for key in ROWS if apis.APIS[key].listeners & apis.BROKER}
     assert for_clients - new.apis == EXCEPTIONS.keys(), "add a new API to changes.py or readings.py"
 
 
-def test_a_reset_cluster_is_like_a_new_one(brokers, new):
+@pytest.mark.parametrize("brokers", [1, 3])
+def test_a_reset_cluster_is_like_a_new_one(brokers):
+    new = responses_of_new(brokers)
     with new_cluster(brokers) as cluster:
         read_everything(cluster)
         with changed(cluster) as earlier:
@@ -108,7 +109,9 @@ def responds(visitor, node_id, client):
         return False
 
 
-def test_a_restored_cluster_is_like_its_snapshot(brokers, new):
+@pytest.mark.parametrize("brokers", [1, THREE_IN_SOAK])
+def test_a_restored_cluster_is_like_its_snapshot(brokers):
+    new = responses_of_new(brokers)
     with new_cluster(brokers) as cluster:
         read_everything(cluster)
         empty = cluster.snapshot()
@@ -130,7 +133,9 @@ def without_members(told):
     }
 
 
-def test_a_cluster_does_not_affect_others_or_its_process(brokers, new):
+@pytest.mark.parametrize("brokers", [1, THREE_IN_SOAK])
+def test_a_cluster_does_not_affect_others_or_its_process(brokers):
+    new = responses_of_new(brokers)
     levels = python_levels()
     with new_cluster(brokers) as cluster:
         untouched = read_everything(cluster).told
