@@ -587,7 +587,7 @@ class Node:
     async def _close_listeners(self) -> None:
         if self._listeners is not None:
             await self._listeners.close()
-        self.broker.clear_log_levels()  # no client can set one any more
+            self.broker.clear_log_levels()  # no client can set one any more
         self.runtime.close()  # no batch validation may complete after the logs are closed
 
 
