@@ -82,6 +82,10 @@ class Watcher:
     def inspected(self, cluster: Cluster, rule_ids: list[int]) -> None:
         """Note that the test has got the hits of these rules."""
 
+    def reports_if_passed(self, failure: str, *, is_certain: bool) -> bool:
+        """Return whether this watcher reports a failed check if the current test passes. See `report_if_caught`."""
+        return False
+
     def lacks(self, reason: str) -> None:
         """Handle a test's use of a feature that Apache Kafka lacks. If this returns, the test gets an error."""
 

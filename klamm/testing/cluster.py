@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from klamm.testing.applications.application import Application
     from klamm.testing.applications.supervisor import Supervisor
     from klamm.testing.cluster_process import ClusterProcess
+    from klamm.testing.rule_checks import RuleChecks
 
 R = TypeVar("R")
 
@@ -238,6 +239,9 @@ class Cluster(Controls["testing.Fault"]):
             cluster.wait(topic="orders", records=10)
         ```
     """
+
+    _rule_checks: RuleChecks | None = None
+    """The fault rules to check when the cluster stops, if there is no pytest plugin to do so."""
 
     def __init__(
         self,
@@ -472,6 +476,8 @@ class Cluster(Controls["testing.Fault"]):
             self._nodes = {node_id: ClusterNode(host, node) for node_id, node in host.nodes().items()}
             for watcher in testing.hook.watchers:
                 watcher.started(self)
+            if self._spec.faults and not testing.hook.watchers:
+                self._own_rule_checks()
         return self
 
     def stop(self) -> None:
@@ -491,6 +497,10 @@ class Cluster(Controls["testing.Fault"]):
         try:
             for watcher in testing.hook.watchers if self._host is not None and os.getpid() == self._owner else ():
                 watcher.stopping(self)
+            rules, self._rule_checks = self._rule_checks, None
+            if rules is not None and os.getpid() == self._owner:
+                rules.discover(is_shared=True)
+                rules.warn_of_shared()
         finally:
             host, self._host = self._host, None
             if host is not None and os.getpid() == self._owner:
@@ -505,7 +515,15 @@ class Cluster(Controls["testing.Fault"]):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         __tracebackhide__ = True
-        self.stop()
+        try:
+            if error is not None and self._supervisor is not None and os.getpid() == self._owner:
+                from klamm.testing.doubts import keeping
+
+                supervisor, self._supervisor = self._supervisor, None
+                with keeping(error, "an application"):
+                    supervisor.close()
+        finally:
+            self.stop()
 
     async def __aenter__(self) -> Self:
         def start() -> None:
@@ -520,7 +538,7 @@ class Cluster(Controls["testing.Fault"]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await in_background(self.stop, is_cleanup=True)
+        await in_background(partial(Cluster.__exit__, self, kind, error, trace), is_cleanup=True)
 
     def create_topic(  # type: ignore[override]  # it has a released signature, result and exception of its own
         self,
@@ -769,7 +787,15 @@ class Cluster(Controls["testing.Fault"]):
         fault = testing.Fault(self, rule_id)
         for watcher in testing.hook.watchers:
             watcher.added(fault, is_by_name=is_by_name)
+        if not testing.hook.watchers:
+            self._own_rule_checks().add(fault, is_shared=True)
         return fault
+
+    def _own_rule_checks(self) -> RuleChecks:
+        from klamm.testing.rule_checks import RuleChecks
+
+        self._rule_checks = self._rule_checks or RuleChecks(self)
+        return self._rule_checks
 
     def _explain_blocked_loop(self, name: str, error: ControlError) -> None:
         effect = f"the test's event loop, so async clients could not run meanwhile: use `await cluster.aio.{name}(...)`"

@@ -7,6 +7,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 from klamm.control.errors import ClusterError
+from klamm.testing.doubts import report_if_caught
 from klamm.testing.threads import in_background
 
 if TYPE_CHECKING:
@@ -18,8 +19,9 @@ class Fault:
     """A fault rule that `Cluster.fault` has added.
 
     Used with `with` or `async with`, the rule is removed at the end of the block. If it was never applied, leaving the
-    block raises AssertionError, unless the rule is `optional` or the block itself has raised. The pytest plugin makes
-    the same check for rules that are used without a block.
+    block raises AssertionError, unless the rule is `optional`. If the block raises an exception itself, that gets a
+    note instead, and the pytest plugin fails a test that catches it. The plugin also checks rules that have no block.
+    Without the plugin, both cases give a warning.
 
     Example:
         ```python
@@ -32,6 +34,8 @@ class Fault:
     def __init__(self, cluster: Controls[Fault], rule_id: int) -> None:
         self.cluster, self.id = cluster, rule_id
         self.has_block = False
+        self._is_checked = False
+        """Whether the rule's failure, if it has one, has been reported."""
         self._removed: RuleState | None = None
 
     def __repr__(self) -> str:
@@ -67,10 +71,14 @@ class Fault:
         __tracebackhide__ = True
         with contextlib.nullcontext() if error is None else contextlib.suppress(ClusterError):
             self.clear()
-            if failure := self.failure():
-                if error is None:
-                    raise AssertionError(failure)
-                error.add_note(failure)
+            self._is_checked = True
+            if not (failure := self.failure()):
+                return
+            if error is None:
+                report_if_caught(f"a check has failed, even if the test passes: {failure}", is_certain=False)
+                raise AssertionError(failure)
+            error.add_note(failure)
+            report_if_caught(f"{failure}. Its block has raised {error!r}", is_certain=True)
 
     async def __aenter__(self) -> Self:
         return self.__enter__()

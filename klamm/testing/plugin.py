@@ -198,7 +198,7 @@ def _cluster(request: pytest.FixtureRequest, given: Any = None) -> Iterator[Clus
         yield cluster
         if request.scope != "function" and (failures := unused(faults)):
             for fault in failures:
-                fault.has_block = True  # they need no warning as well
+                fault._is_checked = True  # they need no warning as well
             pytest.fail("\n".join(failures.values()), False)
 
 
@@ -250,8 +250,8 @@ class _Watcher(testing.Watcher):
         """The fault rules of each running cluster."""
         self._applications: list[Application] = []
         """The applications that the current test and its function-scoped fixtures have started."""
-        self._shared_applications = WeakKeyDictionary["Application", str]()
-        """The other applications, each with the name of the fixture that has started it, or an empty string."""
+        self._shared_applications = WeakKeyDictionary["Application", Any]()
+        """The other applications, each with the definition of the active fixture that has started it, or None."""
         self._crashed: list[Application] = []
         """The shared applications that have crashed before the current test."""
         self._item: pytest.Item | None = None
@@ -259,8 +259,12 @@ class _Watcher(testing.Watcher):
         self.is_tearing_down = False
         """Whether the current test is over, so that only its teardown can still fail."""
         self._failures: list[str] = []
-        self._fixture = ""
-        """The name of the fixture that is being set up."""
+        """The failed checks that the current test has not seen."""
+        self._doubts: list[str] = []
+        """The failed checks that were raised in the current test, which may have caught them by accident."""
+        self._is_in_test = self._has_passed = False
+        self._fixture: Any = None
+        """The definition of the fixture that is being set up."""
         self._wider_fixtures = 0
         """The number of class, module or session fixtures that are being set up at the moment.
 
@@ -300,6 +304,11 @@ class _Watcher(testing.Watcher):
     def inspected(self, cluster: Cluster, rule_ids: list[int]) -> None:
         if cluster in self._rules:
             self._rules[cluster].inspected(rule_ids)
+
+    def reports_if_passed(self, failure: str, *, is_certain: bool) -> bool:
+        if self._is_in_test:
+            (self._failures if is_certain else self._doubts).append(failure)
+        return self._is_in_test
 
     def launched(self, application: Application) -> None:
         """Arrange for a test's application to stop before the fixtures that it may use are torn down."""
@@ -352,11 +361,18 @@ class _Watcher(testing.Watcher):
         """Remove the fault rules of a failed or skipped test, and raise a crash that the test has not seen."""
         self._item = None
         outcome = yield
+        has_passed = self._has_passed and outcome.excinfo is None
         for rules in list(self._rules.values()):
-            rules.discover(is_shared=False)
+            if has_passed:
+                self._failures += rules.failures()  # of the rules that the teardown has added
+            else:
+                rules.discover(is_shared=False)
             rules.end_test()
+        self._is_in_test = False
         try:
             self._raise_crash()
+            if has_passed:
+                self._warn_of_late_checks()
         except (Exception, pytest.fail.Exception, pytest.skip.Exception) as crash:
             if outcome.excinfo is None:
                 outcome.force_exception(crash)
@@ -364,8 +380,16 @@ class _Watcher(testing.Watcher):
                 outcome.excinfo[1].add_note(f"Also, an application has crashed: {crash!r}")
         self._applications = []
 
+    def _warn_of_late_checks(self) -> None:
+        """Warn of the failed checks that a passed test has caught, or that belong to its teardown."""
+        for text in (*self._doubts, *self._failures):
+            from klamm.testing.doubts import warn
+
+            warn(text)
+
     def pytest_runtest_logstart(self) -> None:
-        self._reports, self._failures, self.skip_reason = [], [], ""
+        self._reports, self._failures, self._doubts, self.skip_reason = [], [], [], ""
+        self._is_in_test, self._has_passed = True, False
         for rules in self._rules.values():
             rules.keep()  # those that were added outside any test
         self._before_reset, self.is_tearing_down = {}, False
@@ -383,19 +407,25 @@ class _Watcher(testing.Watcher):
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         self._item = item
-        used = [each for each, name in self._shared_applications.items() if name in getattr(item, "fixturenames", ())]
+        used = [each for each, fixture in self._shared_applications.items() if _uses(item, fixture)]
         self._crashed = [each for each in used if each._has_reported_crash]
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any) -> Generator[None, Any, None]:
         is_wider = fixturedef.scope != "function"
         self._wider_fixtures += is_wider
-        outer, self._fixture = self._fixture, fixturedef.argname
+        outer, self._fixture = self._fixture, fixturedef
         yield
         self._fixture = outer
         for rules in list(self._rules.values()) if is_wider else ():
             rules.discover(is_shared=True)
         self._wider_fixtures -= is_wider
+
+    def pytest_fixture_post_finalizer(self, fixturedef: Any) -> None:
+        """Detach the applications from a fixture that has ended, because it can be set up again."""
+        for application, fixture in list(self._shared_applications.items()):
+            if fixture is fixturedef:
+                self._shared_applications[application] = None
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_call(self, item: pytest.Item) -> None:
@@ -414,6 +444,7 @@ class _Watcher(testing.Watcher):
             self._failures.append(f"the marker klamm has no effect on this test: {_USE_OWN}")
         if self._failures:
             pytest.fail("\n".join(self._failures), False)
+        self._has_passed = True
         for rules in self._rules.values():
             rules.keep()
 
@@ -422,6 +453,13 @@ class _Watcher(testing.Watcher):
         self.is_tearing_down = False
         earlier = [f"before the reset, {text}" for text in self._before_reset.values() if text]
         return "\n\n".join(filter(None, [*earlier, *self._reports, *map(self._report, list(self._running))]))
+
+
+def _uses(item: pytest.Item, fixturedef: Any) -> bool:
+    """Return whether a test uses a fixture, and not just another module's fixture with the same name."""
+    if fixturedef is None:
+        return False
+    return fixturedef.argname in getattr(item, "fixturenames", ()) and item.nodeid.startswith(fixturedef.baseid)
 
 
 def _failure_before_skip(error: BaseException) -> BaseException | None:

@@ -1,7 +1,8 @@
-"""Finds a cluster's fault rules that were never applied, however they were added. The pytest plugin uses this.
+"""Finds a cluster's fault rules that were never applied, however they were added.
 
 A rule that a test has added must apply during that test. A rule of a shared fixture, of `Cluster(faults=...)` or of
-another process may be meant for tests that have not run, so it gets only a warning when its cluster stops.
+another process may be meant for tests that have not run, so it gets only a warning when its cluster stops. Without
+the pytest plugin, that holds for all rules.
 """
 
 from __future__ import annotations
@@ -63,7 +64,9 @@ class RuleChecks:
         """Describe the current test's unused rules, and remove them, or they would affect its teardown."""
         self.discover(is_shared=False)
         unchecked, self._unchecked = self._unchecked, {}
-        failures = unused(unchecked.values())
+        # A block can outlast the test, as in a fixture. If it never ends, its rule is checked with the shared ones.
+        self._shared |= {fault.id: fault for fault in unchecked.values() if fault.has_block and not fault._is_checked}
+        failures = unused(fault for fault in unchecked.values() if not fault.has_block)
         _clear(failures)
         return list(failures.values())
 
@@ -86,7 +89,7 @@ def unused(faults: Iterable[Fault]) -> dict[Fault, str]:
     failures = {}
     for fault in faults:
         with contextlib.suppress(ClusterError):  # the cluster has stopped or hangs
-            if not fault.has_block and (text := fault.failure()):
+            if not fault._is_checked and (text := fault.failure()):
                 failures[fault] = text
     return failures
 

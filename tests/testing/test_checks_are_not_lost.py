@@ -36,7 +36,8 @@ USES = {
     "bare": "it = cluster.{call}\n{action}\n{end}",
     "block": "with cluster.{call} as it:\n    {action}\n    {end}",
     "open_block": "it = cluster.{call}.__enter__()\n{action}\n{end}",
-    "aio": "async def main():\n    async with {aio}.{call} as it:\n        {action}\n        {end}\nasyncio.run(main())",
+    "aio": "async def main():\n    async with {aio}.{call} as it:\n"
+    "        {action}\n        {end}\nasyncio.run(main())",
 }
 """The ways to use a check. `end` is where the test's own code may raise an exception."""
 
@@ -72,8 +73,8 @@ PLACES = {
             ("module", "klamm_module_cluster"),
         ]
     },
-    "session_fixture": "@pytest.fixture(scope='session')\ndef fixture():\n    with Cluster() as klamm_cluster:\n{deeper}\n"
-    "def test(fixture): ...",
+    "session_fixture": "@pytest.fixture(scope='session')\ndef fixture():\n"
+    "    with Cluster() as klamm_cluster:\n{deeper}\ndef test(fixture): ...",
 }
 WITHOUT_PLUGIN = ("own_cluster", "unittest")
 HEADER = """
@@ -166,10 +167,10 @@ def run_pytest(folder, sources, has_plugin, root):
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("has_plugin", [True, False], ids=["plugin", "no_plugin"])
 @pytest.mark.parametrize(
-    "step", [pytest.param(11, id="sample"), pytest.param(1, id="all", marks=pytest.mark.soak("runs 1,800 tests"))]
+    "step", [pytest.param(19, id="sample"), pytest.param(1, id="all", marks=pytest.mark.soak("runs 1,800 tests"))]
 )
 def test_each_way_of_writing_a_test(tmp_path, pytestconfig, has_plugin, step):
-    """`step` is a prime that divides no dimension, so that the sample has every check in every place and catcher."""
+    """`step` is a prime that divides no dimension, so that the sample varies all of them."""
     places = PLACES if has_plugin else WITHOUT_PLUGIN
     cases = [Case(*names) for names in product(places, CATCHERS, USES, CHECKS)][::step]
     by_name = {"test_" + "__".join(case): case for case in cases}
