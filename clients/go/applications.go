@@ -195,7 +195,10 @@ func (a *Application) IsRunning() bool {
 // Stop cancels a function's context, or sends SIGTERM to a command and its children, and waits until they have ended.
 // It waits until the context's deadline, or else for 10 s, and then kills a command and returns an error.
 // A failure during the shutdown is a crash, such as a panic. If klamm cannot tell, it prints a warning.
-func (a *Application) Stop(ctx context.Context) error {
+// It also prints the error that it returns, because a deferred call discards it.
+func (a *Application) Stop(ctx context.Context) error { return warnOfFailure(a.stop(ctx)) }
+
+func (a *Application) stop(ctx context.Context) error {
 	l := a.current.Load()
 	a.lookForCrash(ctx, l)
 	if a.IsRunning() && l.isStopping.CompareAndSwap(false, true) {
@@ -253,7 +256,7 @@ func (a *Application) Kill() error {
 func (a *Application) Restart(ctx context.Context) error {
 	a.restarting.Lock()
 	defer a.restarting.Unlock()
-	if err := a.Stop(ctx); err != nil {
+	if err := a.stop(ctx); err != nil {
 		return err
 	}
 	return a.start()
@@ -361,7 +364,7 @@ func (c *Cluster) stopApplications(isDue func(*Application) bool) (failures erro
 	slices.Reverse(all)
 	for _, a := range all {
 		if isDue(a) {
-			failures = errors.Join(failures, a.Stop(context.Background()))
+			failures = errors.Join(failures, a.stop(context.Background()))
 		}
 	}
 	return failures

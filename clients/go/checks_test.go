@@ -229,3 +229,30 @@ func TestASharedApplicationFailsTheTestDuringWhichItCrashed(t *testing.T) {
 	equal(t, test.end(), "")
 	contains(t, failuresOf(t, c, func() {}), "has crashed: broken")
 }
+
+// This test is not parallel, because it replaces the standard error.
+func TestDeferAndRecoverCannotHideAFailedCheck(t *testing.T) {
+	c, ctx := klamm.Start(t), within(t, 5*time.Minute)
+	recovering := func(body func()) func() {
+		return func() {
+			defer func() { equal(t, recover(), "the test's own panic") }()
+			body()
+		}
+	}
+	rule := klamm.Rule{Do: klamm.Count, ClientID: "absent"}
+	shared := launch(t, klamm.Options{})
+	failures := failuresOf(t, shared, recovering(func() {
+		defer shared.Clear(ctx, must(shared.Fault(ctx, rule)))
+		panic("the test's own panic")
+	}))
+	equal(t, strings.Contains(failures, "never applied"), true)
+	printed := standardError(t, recovering(func() {
+		defer c.Close()
+		must(c.Fault(ctx, rule))
+		defer c.Run(func(context.Context) error { return errors.New("broken") }).Stop(ctx)
+		panic("the test's own panic")
+	}))
+	equal(t, strings.Contains(printed, "never applied"), true)
+	equal(t, strings.Contains(printed, "broken"), true)
+	equal(t, standardError(t, func() { defer klamm.Start(t).Close() }), "")
+}

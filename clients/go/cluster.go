@@ -164,7 +164,10 @@ func (c *Cluster) Services() Services { return c.ready.Services }
 
 // Close stops the applications and ends the cluster, or detaches from an attached one. Later calls return nil.
 // It returns an error if a rule never applied, a rule's control has failed, or an application or klamm has crashed.
-func (c *Cluster) Close() (err error) {
+// It also prints that error, because a deferred call discards it.
+func (c *Cluster) Close() error { return warnOfFailure(c.close()) }
+
+func (c *Cluster) close() (err error) {
 	c.closing.Do(func() {
 		_, unused := c.check(c.take(anyRule), true)
 		c.mu.Lock()
@@ -177,10 +180,18 @@ func (c *Cluster) Close() (err error) {
 
 func (c *Cluster) closeAfter(t testing.TB) {
 	t.Cleanup(func() {
-		if err := c.Close(); err != nil {
+		if err := c.close(); err != nil {
 			t.Error(err)
 		}
 	})
+}
+
+// warnOfFailure prints and returns a failed check that the caller may discard.
+func warnOfFailure(err error) error {
+	if err != nil {
+		warn("a check has failed, even if the test passes: %v", err)
+	}
+	return err
 }
 
 func warn(format string, args ...any) { fmt.Fprintf(os.Stderr, "klamm: "+format+"\n", args...) }

@@ -9,7 +9,7 @@ const { embed } = require("./lib/embedded.js");
 const { ApplicationError } = require("./lib/launches.js");
 const { matchingRecords } = require("./lib/record-waits.js");
 const { IS_INTERNAL } = require("./lib/rule-checks.js");
-const { warn } = require("./lib/warnings.js");
+const { warn, warnAndThrow } = require("./lib/warnings.js");
 const { watcherOf } = require("./lib/watcher.js");
 const { camelCase, isObject, toArguments, toRecord, toSpec } = require("./lib/wire.js");
 
@@ -212,7 +212,7 @@ class Cluster {
   }
 
   [DISPOSE]() {
-    return this.stop();
+    return this.stop().catch(warnAndThrow);
   }
 
   async #stop() {

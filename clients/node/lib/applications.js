@@ -6,7 +6,7 @@ const path = require("node:path");
 const { ControlError } = require("./control-port.js");
 const { ApplicationError, CommandLaunch, FunctionLaunch } = require("./launches.js");
 const { now, resolvesWithin, timeoutMs } = require("./time.js");
-const { warn } = require("./warnings.js");
+const { warn, warnAndThrow } = require("./warnings.js");
 const { wellFormed } = require("./wire.js");
 
 const DISPOSE = Symbol.asyncDispose ?? Symbol.for("nodejs.asyncDispose");
@@ -251,7 +251,7 @@ class Application {
   }
 
   [DISPOSE]() {
-    return this.stop();
+    return this.stop().catch(warnAndThrow);
   }
 
   async #start() {

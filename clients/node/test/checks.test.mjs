@@ -7,7 +7,7 @@ import net from "node:net";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { start } from "klamm";
+import { attach, start } from "klamm";
 import { Supervisor } from "../lib/applications.js";
 import { watcherOf } from "../lib/watcher.js";
 
@@ -110,6 +110,22 @@ test("a predicate that looks up a function gets only a warning", async (t) => {
 test("a filter warns of a field that is undefined", async (t) => {
   const where = { value: { cups: undefined } };
   assert.match(await warningsOf(t, () => cluster.records("orders", { where, count: 0, ...slow })), /where.value.cups is undefined/);
+});
+
+test("an expected rejection cannot hide a failed check", async (t) => {
+  /** Does what `await using` does if its block throws, and expects any rejection. */
+  const rejectsUsing = (resource) =>
+    assert.rejects(Promise.reject(new Error("the block's own error")).finally(() => resource[Symbol.asyncDispose]()));
+  const usingRule = (optional) => async () => rejectsUsing(await cluster.fault("hold", { api: "EndTxn", optional, ...slow }));
+  assert.match(await failuresOf(usingRule(false)), /never applied/);
+  assert.equal(await warningsOf(t, async () => assert.equal(await failuresOf(usingRule(true)), "")), "");
+
+  const application = await cluster.run(() => Promise.reject(new Error("broken")));
+  assert.match(await warningsOf(t, () => rejectsUsing(application)), /broken/);
+
+  const attached = await attach(cluster.controlUrl);
+  await attached.fault("hold", { api: "EndTxn", ...slow });
+  assert.match(await warningsOf(t, () => rejectsUsing(attached)), /never applied/);
 });
 
 test("an unused rule fails its own test, and only a test that passes can leave a rule for later tests", async () => {

@@ -144,6 +144,9 @@ public final class Application implements AutoCloseable {
         boolean wasInterrupted = Thread.interrupted(); // as after a test's timeout
         try {
             stop();
+        } catch (RuntimeException | AssertionError error) {
+            Controls.warnOfFailedClose(error.getMessage());
+            throw error;
         } finally {
             if (wasInterrupted) {
                 Thread.currentThread().interrupt();

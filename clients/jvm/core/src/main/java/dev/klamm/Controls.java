@@ -478,6 +478,14 @@ public abstract class Controls {
         System.err.println("klamm: " + text);
     }
 
+    /**
+     * Prints a failure that a close is about to throw. If the block has thrown too, try-with-resources only attaches
+     * the failure to that exception, which assertThrows or a catch may discard. A close cannot tell.
+     */
+    static void warnOfFailedClose(String failure) {
+        warn("a check has failed, even if the test passes: " + failure);
+    }
+
     /** Runs a control, and passes each of its warnings to {@code onWarning}. */
     Object send(String name, Map<String, ?> arguments, Consumer<String> onWarning) {
         Map<String, Object> all = new LinkedHashMap<>(arguments);

@@ -66,6 +66,7 @@ public final class Fault implements AutoCloseable {
         if (failsTest(lastState) && onlyWarns && isUnused(lastState)) {
             Controls.warn(text + ". If that is intended, make the rule optional");
         } else if (failsTest(lastState)) {
+            Controls.warnOfFailedClose(text);
             throw new AssertionError(text);
         }
     }

@@ -114,6 +114,26 @@ class ChecksTest {
     }
 
     @Test
+    void anExpectedExceptionCannotHideAFailedCheck() {
+        Klamm attached = Klamm.attach(klamm.controlUrl());
+        attached.fault(Rule.hold().api("EndTxn"));
+        assertTrue(printedWhileThrowing(klamm.fault(Rule.hold().api("Produce"))).contains("Produce"));
+        assertTrue(printedWhileThrowing(attached).contains("never applied"));
+        assertTrue(printedWhileThrowing(klamm.run(() -> {
+            throw new IllegalStateException("broken");
+        })).contains("broken"));
+        assertEquals("", printedWhileThrowing(klamm.fault(Rule.hold().api("Produce").optional())));
+    }
+
+    private static String printedWhileThrowing(AutoCloseable resource) {
+        return printedBy(() -> assertThrows(IOException.class, () -> {
+            try (resource) {
+                throw new IOException("the block's own exception");
+            }
+        }));
+    }
+
+    @Test
     void anUnusedRuleFails() throws IOException {
         Map.ofEntries(entry("fault.error", Rule.error("NOT_ENOUGH_REPLICAS")), entry("fault.hold", Rule.hold()),
                 entry("fault.lose_request", Rule.loseRequest()), entry("fault.lose_response", Rule.loseResponse()),
