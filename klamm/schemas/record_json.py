@@ -39,6 +39,7 @@ SCHEMA_TYPES: Final = {".avsc": "AVRO", ".proto": "PROTOBUF", ".json": "JSON"}
 """Schema types by file extension."""
 _OF_SCHEMAS: Final = ("key_schema", "value_schema", "error")
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
+JSON_NULL: Final = "the value is JSON's null, which is not a tombstone"
 _BINARY_NUMBER_BYTES: Final = 8
 _RECENT_SECONDS: Final = range(10**9, 4 * 10**9)
 """The years 2001 to 2096 in seconds. As milliseconds, they are five weeks of 1970, which a test hardly means."""
@@ -83,8 +84,8 @@ class DecodedRecord(NamedTuple):
 def with_plain_json(record: DecodedRecord) -> DecodedRecord:
     """Deserialize a key and value that have no schema as JSON.
 
-    A key must be an object or array, so that the keys `a` and `1` both stay bytes. The value `null` stays bytes too,
-    because None means a tombstone.
+    A key must be an object or array, so that the keys `a` and `1` both stay bytes. The value `null` becomes None
+    like a tombstone, so `error` tells them apart.
     """
     if record.key_schema is None and record.key is not None and record.key.lstrip()[:1] in (b"{", b"["):
         with suppress(ValueError):
@@ -95,7 +96,7 @@ def with_plain_json(record: DecodedRecord) -> DecodedRecord:
         except ValueError as error:
             return record._replace(error=record.error or f"the value is not JSON: {error}")
         if value is None:
-            return record._replace(error=record.error or "the value is JSON's null, which is not a tombstone")
+            return record._replace(value=None, error=record.error or JSON_NULL)
         return record._replace(value=value)
     return record
 

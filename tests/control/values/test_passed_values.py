@@ -209,8 +209,9 @@ def test_where_warns_if_it_fits_no_schema(cluster):
 def test_decoded_json_keeps_null_and_binary_numbers_apart(cluster):
     values = [None, b"null", (49).to_bytes(4, "big"), '{"a": 1}'.encode("utf-16")]
     cluster.produce("users", values=values)
-    records = cluster.records("users", decode="json")
-    assert [each.value for each in records] == [*values[:3], {"a": 1}]
+    with pytest.warns(KlammWarning, match="at offset 1 of users-0, the value is JSON's null"):
+        records = cluster.records("users", decode="json")
+    assert [each.value for each in records] == [None, None, values[2], {"a": 1}]
     assert records[1].error == "the value is JSON's null, which is not a tombstone"
 
 
