@@ -257,7 +257,15 @@ class ControlCall:
         self._deadline_ms = cluster.clock.monotonic_ms() + 1000 * timeout_s
         self.missing: NotYet | None = None
         self.warnings: list[str] = []
+        self.hard_limit: asyncio.Timeout | None = None
+        """Cancels the call if a step runs far beyond the deadline. `dispatch.py` sets it."""
         self._retry_depth = 0
+
+    def extend(self, time_s: float) -> None:
+        """Postpone the deadline."""
+        self._deadline_ms += 1000 * time_s
+        if self.hard_limit is not None and (when_s := self.hard_limit.when()) is not None:
+            self.hard_limit.reschedule(when_s + time_s)
 
     @property
     def remaining_ms(self) -> float:

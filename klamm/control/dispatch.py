@@ -89,7 +89,7 @@ async def _remember_failure(cluster: ControlledCluster, began_ms: int) -> None:
 async def _run(call: ControlCall, name: str, function: Callable[[ControlCall], Awaitable[Any]]) -> Any:
     cluster, timeout_s = call.cluster, call.timeout_s
     try:
-        async with asyncio.timeout(timeout_s + _LAST_STEP_S):
+        async with asyncio.timeout(timeout_s + _LAST_STEP_S) as call.hard_limit:
             async with cluster.exclusive if CONTROLS[name].is_exclusive else contextlib.nullcontext():
                 return await function(call)
     except TimeoutError:

@@ -240,13 +240,22 @@ class Rule:
         """Whether the rule can never apply again, because `times` or `nth` is exhausted."""
         return 0 < self.times <= self.applied or (self.nth is not None and not self.nth.reaches(self.matched + 1))
 
+    @property
+    def applies_next(self) -> bool:
+        """Whether the next matching request is certain to get the fault, unless an earlier rule takes it."""
+        return self.probability >= 1 and self._selects_next
+
+    @property
+    def _selects_next(self) -> bool:
+        return not self.is_used_up and (self.nth is None or self.matched + 1 in self.nth)
+
     def count(self, *, is_free: bool = True) -> bool:
         """Count a matching request, and return whether it gets the fault.
 
         `is_free` is False if an earlier rule already applies to the request.
         """
         is_drawn = self._entropy is None or self._entropy.random() < self.probability
-        applies = is_free and is_drawn and not self.is_used_up and (self.nth is None or self.matched + 1 in self.nth)
+        applies = is_free and is_drawn and self._selects_next
         self.matched += 1
         self.applied += applies
         return applies

@@ -40,7 +40,7 @@ SCHEMA_TYPES: Final = {".avsc": "AVRO", ".proto": "PROTOBUF", ".json": "JSON"}
 _OF_SCHEMAS: Final = ("key_schema", "value_schema", "error")
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
 JSON_NULL: Final = "the value is JSON's null, which is not a tombstone"
-_BINARY_NUMBER_BYTES: Final = 8
+_BINARY_NUMBER_BYTES: Final = (2, 4, 8)
 _RECENT_SECONDS: Final = range(10**9, 4 * 10**9)
 """The years 2001 to 2096 in seconds. As milliseconds, they are five weeks of 1970, which a test hardly means."""
 
@@ -104,9 +104,14 @@ def with_plain_json(record: DecodedRecord) -> DecodedRecord:
 def json_text_of(data: bytes) -> str:
     """Decode JSON from UTF-8, UTF-16 or UTF-32. Raises ValueError.
 
-    Short data must be UTF-8, because it may be a binary number: the 32-bit integer 49 is also "1" in UTF-32.
+    Data that may be a binary number is read as UTF-8: the 32-bit integer 49 is also "1" in UTF-32.
     """
-    return data.decode("utf-8-sig" if len(data) <= _BINARY_NUMBER_BYTES else json.detect_encoding(data))
+    encoding = json.detect_encoding(data)
+    text = data.decode(encoding)
+    lacks_byte_order_mark = encoding.endswith(("-le", "-be"))
+    if lacks_byte_order_mark and len(data) in _BINARY_NUMBER_BYTES and not text.startswith(("{", "[")):
+        return data.decode()
+    return text
 
 
 def from_python(fields: Mapping[str, Any], *, is_filter: bool = False) -> dict[str, Any]:

@@ -82,8 +82,8 @@ class Watcher:
     def inspected(self, cluster: Cluster, rule_ids: list[int]) -> None:
         """Note that the test has got the hits of these rules."""
 
-    def reports_if_passed(self, failure: str, *, is_certain: bool) -> bool:
-        """Return whether this watcher reports a failed check if the current test passes. See `report_if_caught`."""
+    def warns_if_passed(self, failure: str, *, may_raise: bool) -> bool:
+        """Return whether this watcher warns of a failed check if the current test passes. See `warn_if_caught`."""
         return False
 
     def lacks(self, reason: str) -> None:

@@ -516,14 +516,11 @@ class Cluster(Controls["testing.Fault"]):
     ) -> None:
         __tracebackhide__ = True
         try:
-            if error is not None and self._supervisor is not None and os.getpid() == self._owner:
-                from klamm.testing.doubts import keeping
-
-                supervisor, self._supervisor = self._supervisor, None
-                with keeping(error, "an application"):
-                    supervisor.close()
-        finally:
             self.stop()
+        except Exception as crash:
+            if error is not None and error is not crash:  # a crash has its own context, which would hide `error`
+                crash.add_note(f"Also, the cluster's block has raised {type(error).__name__}: {error}")
+            raise
 
     async def __aenter__(self) -> Self:
         def start() -> None:
@@ -538,7 +535,7 @@ class Cluster(Controls["testing.Fault"]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await in_background(partial(Cluster.__exit__, self, kind, error, trace), is_cleanup=True)
+        await in_background(self.stop, is_cleanup=True)
 
     def create_topic(  # type: ignore[override]  # it has a released signature, result and exception of its own
         self,

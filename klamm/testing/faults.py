@@ -7,7 +7,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 from klamm.control.errors import ClusterError
-from klamm.testing.doubts import report_if_caught
+from klamm.testing.doubts import warn_if_caught
 from klamm.testing.threads import in_background
 
 if TYPE_CHECKING:
@@ -20,8 +20,8 @@ class Fault:
 
     Used with `with` or `async with`, the rule is removed at the end of the block. If it was never applied, leaving the
     block raises AssertionError, unless the rule is `optional`. If the block raises an exception itself, that gets a
-    note instead, and the pytest plugin fails a test that catches it. The plugin also checks rules that have no block.
-    Without the plugin, both cases give a warning.
+    note instead, and a test that catches it gets a warning. The pytest plugin fails a test with an unused rule that has
+    no block. Without the plugin, that gives a warning too.
 
     Example:
         ```python
@@ -75,10 +75,10 @@ class Fault:
             if not (failure := self.failure()):
                 return
             if error is None:
-                report_if_caught(f"a check has failed, even if the test passes: {failure}", is_certain=False)
+                warn_if_caught(f"a check has failed, even if the test passes: {failure}", may_be_expected=True)
                 raise AssertionError(failure)
             error.add_note(failure)
-            report_if_caught(f"{failure}. Its block has raised {error!r}", is_certain=True)
+            warn_if_caught(f"{failure}. Its block has raised {error!r}")
 
     async def __aenter__(self) -> Self:
         return self.__enter__()

@@ -260,8 +260,8 @@ class _Watcher(testing.Watcher):
         """Whether the current test is over, so that only its teardown can still fail."""
         self._failures: list[str] = []
         """The failed checks that the current test has not seen."""
-        self._doubts: list[str] = []
-        """The failed checks that were raised in the current test, which may have caught them by accident."""
+        self._doubts: dict[str, bool] = {}
+        """The failed checks that the current test may have caught, each with whether its warning may be an error."""
         self._is_in_test = self._has_passed = False
         self._fixture: Any = None
         """The definition of the fixture that is being set up."""
@@ -305,9 +305,9 @@ class _Watcher(testing.Watcher):
         if cluster in self._rules:
             self._rules[cluster].inspected(rule_ids)
 
-    def reports_if_passed(self, failure: str, *, is_certain: bool) -> bool:
+    def warns_if_passed(self, failure: str, *, may_raise: bool) -> bool:
         if self._is_in_test:
-            (self._failures if is_certain else self._doubts).append(failure)
+            self._doubts[failure] = may_raise
         return self._is_in_test
 
     def launched(self, application: Application) -> None:
@@ -382,13 +382,13 @@ class _Watcher(testing.Watcher):
 
     def _warn_of_late_checks(self) -> None:
         """Warn of the failed checks that a passed test has caught, or that belong to its teardown."""
-        for text in (*self._doubts, *self._failures):
+        for text, may_raise in (self._doubts | dict.fromkeys(self._failures, True)).items():
             from klamm.testing.doubts import warn
 
-            warn(text)
+            warn(text, may_raise=may_raise)
 
     def pytest_runtest_logstart(self) -> None:
-        self._reports, self._failures, self._doubts, self.skip_reason = [], [], [], ""
+        self._reports, self._failures, self._doubts, self.skip_reason = [], [], {}, ""
         self._is_in_test, self._has_passed = True, False
         for rules in self._rules.values():
             rules.keep()  # those that were added outside any test

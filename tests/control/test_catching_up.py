@@ -70,8 +70,9 @@ def test_a_stalled_follower_is_awaited_only_after_its_rule_is_gone(cluster, rule
     assert values(cluster) == [b"v"]
 
 
-def test_a_follower_that_has_failed_only_once_is_awaited(cluster):
-    cluster.fault("error", 1, follower="*", node=cluster.leader("t"), topic="t", error="KAFKA_STORAGE_ERROR")
+@pytest.mark.parametrize("limit", [{"times": 1}, {"nth": [1, 100_000]}])
+def test_a_follower_that_has_failed_only_once_is_awaited(cluster, limit):
+    cluster.fault("error", follower="*", node=cluster.leader("t"), topic="t", error="KAFKA_STORAGE_ERROR", **limit)
     write(cluster)
     assert values(cluster) == [b"v"]
 
@@ -100,6 +101,8 @@ def test_a_control_answers_with_a_warning_at_its_timeout(cluster):
     with pytest.warns(KlammWarning, match="the followers of t-0 have not replicated all records"):
         assert values(cluster, timeout=0.3) == [b"old"]
     assert values(cluster, "u") == []
+    with pytest.warns(KlammWarning, match="have not replicated all records"):
+        assert cluster.advance("1s", timeout=2)["deleted_records"] == 0
     assert "the followers of t-0 have not replicated all records" in cluster.report(timeout=1)["text"]
 
 
@@ -155,7 +158,8 @@ def test_a_frozen_node_causes_a_warning():
         frozen = follower_of(cluster)
         os.kill(frozen.pid, signal.SIGSTOP)
         try:
-            with pytest.warns(KlammWarning, match=f"node {frozen.node_id} has not responded"):
+            with pytest.warns(KlammWarning, match=f"node {frozen.node_id} does not respond"):
                 assert values(cluster, timeout=1) == [b"old"]
         finally:
             os.kill(frozen.pid, signal.SIGCONT)
+        assert cluster.produce("t", "new", timeout=60)["records"][0]["offset"] == 1

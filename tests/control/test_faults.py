@@ -108,6 +108,8 @@ def test_a_rule_that_never_applied_names_what_came_instead(cluster, client):
         listed(cluster)
     with pytest.raises(AssertionError, match="matched 1 request, but nth"), cluster.fault("error", **LISTING, nth=2):
         listed(cluster)
+    with pytest.raises(KeyError), cluster.fault("hold"):
+        raise KeyError
     with cluster.fault("count", optional=True) as fault:
         cluster.create_topic("own")
         assert (cluster.topics(), cluster.leader("t"), cluster.records("t", 0)) == (["own", "t"], 1, [])

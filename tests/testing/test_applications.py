@@ -17,7 +17,7 @@ from aiokafka import AIOKafkaConsumer
 from confluent_kafka import Consumer
 
 from compat.harness.waiting import wait_until
-from klamm.testing import ApplicationError, Cluster, KlammWarning
+from klamm.testing import ApplicationError, Cluster
 
 pytestmark = pytest.mark.slow
 
@@ -112,14 +112,12 @@ async def test_a_task_runs_in_the_event_loop_of_the_test(cluster):
     assert {type(each.exception()) for each in done} == {ValueError, ApplicationError}
 
 
-def test_a_crash_that_no_wait_has_raised_is_not_lost(cluster, monkeypatch):
+def test_a_crash_that_no_wait_has_raised_is_not_lost(cluster):
     with pytest.raises(ZeroDivisionError), cluster.run(lambda: 1 / 0) as application:
         wait_until(lambda: not application.is_running)
-    with monkeypatch.context() as without_plugin, pytest.warns(KlammWarning, match="ZeroDivisionError"):
-        without_plugin.setattr("klamm.testing.hook.watchers", [])  # the plugin would fail this test
-        with pytest.raises(KeyError) as raised, cluster.run(lambda: 1 / 0) as application:
-            wait_until(lambda: not application.is_running)
-            raise KeyError
+    with pytest.raises(KeyError) as raised, cluster.run(lambda: 1 / 0) as application:
+        wait_until(lambda: not application.is_running)
+        raise KeyError
     assert "ZeroDivisionError" in raised.value.__notes__[0]
     application = cluster.run(sys.exit, 3)
     wait_until(lambda: not application.is_running)

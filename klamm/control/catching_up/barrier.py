@@ -22,6 +22,7 @@ from klamm.control.engine_interface import NodeProgress
 from klamm.control.errors import NotYet
 from klamm.control.node_context import per_engine
 from klamm.kproto.errors import KafkaError
+from klamm.runtime.tasks import spawn
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlCall, ControlledNode
@@ -34,6 +35,8 @@ _LEAST_S: Final = 0.25
 """The time for catching up if the control has less left. Otherwise `timeout=0` would warn on any busy cluster."""
 _LAST_STEP_S: Final = 0.5
 """How long the last attempt may overrun the deadline. The control itself needs the rest of its own extra time."""
+_AFTERWARDS_S: Final = 3.0
+"""The time that a control gets for its own work if catching up has timed out."""
 _SILENT_S: Final = 2.0
 """The time after which a node that has not responded counts as dead, such as a process that got SIGSTOP."""
 
@@ -62,6 +65,7 @@ async def catch_up(call: ControlCall, *finders: PartitionFinder) -> set[TopicPar
 
                 hidden |= await await_partitions(waiting, await find(waiting), absent)
     except TimeoutError:
+        call.extend(min(call.timeout_s, _AFTERWARDS_S))
         call.missing = waiting.missing or NotYet("the nodes did not respond")
         waiting.warnings.append(f"after {waiting.timeout_s:.2g} s, {call.missing.reason}")
     except KafkaError as error:
@@ -76,23 +80,42 @@ async def metadata_only(call: ControlCall, **_: object) -> None:
     await catch_up(call)
 
 
+class _Questions:
+    """The questions that nodes have not answered yet, each with the time at which it was asked."""
+
+    def __init__(self) -> None:
+        self.unanswered: dict[asyncio.Task[None], tuple[ControlledNode, float]] = {}
+
+    def is_silent(self, node: ControlledNode, now_ms: float) -> bool:
+        """Return whether a node has been silent for so long that another control need not wait for it again."""
+        return any(
+            each is node and now_ms - asked_ms >= 1000 * _SILENT_S for each, asked_ms in self.unanswered.values()
+        )
+
+
 async def _progress_of_nodes(call: ControlCall) -> dict[int, NodeProgress]:
     """Return the progress of each node that responds, by its id. Warns of a running node that stays silent."""
     progress: dict[int, NodeProgress] = {}
-    own_ids, limit_s = list(call.cluster.nodes), min(_SILENT_S, call.timeout_s)
+    questions, now_ms = call.cluster.singleton(_Questions), call.cluster.clock.monotonic_ms()
 
     async def ask(node: ControlledNode) -> None:
         with contextlib.suppress(KafkaError):  # the node has just stopped
-            progress[node.serving.node_id] = await node.call(_progress, [own_ids])
+            progress[node.serving.node_id] = await node.call(_progress, [list(call.cluster.nodes)])
 
-    try:
-        async with asyncio.timeout(limit_s):
-            await asyncio.gather(*map(ask, call.running))
-    except TimeoutError:
-        for node in call.running:
-            if node.serving.node_id not in progress:
-                call.warnings.append(f"node {node.serving.node_id} has not responded within {limit_s:.2g} s")
-    return progress
+    tasks = []
+    for node in call.running:
+        if not questions.is_silent(node, now_ms):
+            task = spawn(ask(node), "ask a node for its progress")
+            questions.unanswered[task] = node, now_ms
+            task.add_done_callback(questions.unanswered.pop)
+            tasks.append(task)
+    if tasks:
+        await asyncio.wait(tasks, timeout=min(_SILENT_S, call.timeout_s))
+    for node, _ in questions.unanswered.values():
+        warning = f"node {node.serving.node_id} does not respond"
+        if node.serving.node_id not in progress and warning not in call.warnings:
+            call.warnings.append(warning)
+    return dict(progress)  # a late answer must not change the result
 
 
 def _is_idle(progress: Mapping[int, NodeProgress], node_count: int) -> bool:

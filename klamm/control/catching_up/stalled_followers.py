@@ -1,7 +1,7 @@
 """Finds the stalled followers, which do not replicate until the test acts, and the partitions that they block.
 
-A follower is stalled if it is dead, or if a fault rule holds its fetches or makes them fail. A follower behind a
-`delay` or a `throttle` is only slow.
+A follower is stalled if it is dead, or if a fault rule holds its fetches or makes them all fail. A follower behind
+a `delay` or a `throttle` is only slow, and so is one that fails now and then.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ def _stalling_rules(call: ControlCall) -> dict[int, Rule]:
     stalling = {}
     for rule in call.cluster.fault_rules:
         waits_for_response = rule.do in (rules.HOLD, rules.DROP)
-        fails_again = rule.do in (rules.ERROR, rules.CLOSE, rules.CUT) and not rule.is_used_up
+        fails_again = rule.do in (rules.ERROR, rules.CLOSE, rules.CUT) and rule.applies_next
         if rule.followers is not None and (waits_for_response or fails_again):
             stalling[rule.id] = rule
     return stalling

@@ -13,7 +13,7 @@ from klamm.control.arguments import duration_ms
 from klamm.control.errors import ApplicationError
 from klamm.system import real_time
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd
-from klamm.testing.doubts import keeping, warn
+from klamm.testing.doubts import warn, warn_if_caught
 from klamm.testing.threads import in_background
 
 if TYPE_CHECKING:
@@ -267,8 +267,13 @@ class Application:
 
     def __exit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
         __tracebackhide__ = True
-        with keeping(error, self._name):
+        try:
             self.close()
+        except Exception as later:
+            if error is None or _is_skip(error):
+                raise
+            error.add_note(f"Also, {self._name} has failed: {later!r}")
+            warn_if_caught(f"{self._name} has failed while its block raised {error!r}: {later!r}")
 
     async def __aenter__(self) -> Self:
         return self
@@ -276,6 +281,11 @@ class Application:
     async def __aexit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
         __tracebackhide__ = True
         await in_background(partial(self.__exit__, kind, error, trace), is_cleanup=True)
+
+
+def _is_skip(error: BaseException) -> bool:
+    """Return whether an exception skips a test under pytest or unittest, which would hide a note on it."""
+    return type(error).__name__ in ("Skipped", "SkipTest")
 
 
 class AsyncApplication:

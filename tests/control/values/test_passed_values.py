@@ -206,6 +206,17 @@ def test_where_warns_if_it_fits_no_schema(cluster):
     assert offsets(cluster, topic, value={"cup": 1}) == []
 
 
+def test_a_key_in_bytes_matches_only_those_bytes(cluster):
+    cluster.produce("keys", records=[{"key": key, "value": "v"} for key in (b"1", b"1.0", b'"1"')])
+    assert offsets(cluster, "keys", key=b"1") == [0]
+    assert offsets(cluster, "keys", key=1) == [0, 1]
+
+
+def test_short_json_in_utf_16_is_decoded(cluster):
+    cluster.produce("short", values=["{}".encode("utf-16"), "1".encode("utf-16"), "[]".encode("utf-16-le")])
+    assert [each.value for each in cluster.records("short", decode="json")] == [{}, 1, []]
+
+
 def test_decoded_json_keeps_null_and_binary_numbers_apart(cluster):
     values = [None, b"null", (49).to_bytes(4, "big"), '{"a": 1}'.encode("utf-16")]
     cluster.produce("users", values=values)
