@@ -76,6 +76,8 @@ class Committed(NamedTuple):
     offset: int
     metadata: str = ""
     lag: int | None = None
+    leader_epoch: int = -1
+    """Set only for a share group."""
 
 
 class PartitionLag(NamedTuple):
@@ -197,7 +199,9 @@ def committed_offsets(group_id: str, group_type: str = CLASSIC) -> Operation[dic
         request = DescribeShareGroupOffsetsRequest(groups=[shared])
         (group,) = (yield from send_to_coordinator(group_id, request, lambda response: response.groups)).groups
         return {
-            (topic.topic_name, row.partition_index): Committed(row.start_offset, "", row.lag if row.lag >= 0 else None)
+            (topic.topic_name, row.partition_index): Committed(
+                row.start_offset, "", row.lag if row.lag >= 0 else None, row.leader_epoch
+            )
             for topic in group.topics
             for row in topic.partitions
             if row.start_offset >= 0

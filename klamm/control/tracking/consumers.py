@@ -30,7 +30,14 @@ if TYPE_CHECKING:
     from klamm.server.network.call import RequestCall
 
 NOTED_APIS: Final = frozenset(
-    {apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.DELETE_GROUPS}
+    {
+        apis.FIND_COORDINATOR,
+        apis.JOIN_GROUP,
+        apis.CONSUMER_GROUP_HEARTBEAT,
+        apis.SHARE_GROUP_HEARTBEAT,
+        apis.STREAMS_GROUP_HEARTBEAT,
+        apis.DELETE_GROUPS,
+    }
 )
 _KEPT_MAX: Final = 10_000
 """The maximum number of entries in each table of `ConsumerNotes`.
@@ -127,6 +134,8 @@ def _put(entries: dict[Any, Any], key: Hashable, value: object) -> None:
 
 
 def _topics_of(api_key: int, request: Any, response: Any) -> Sequence[str | bytes]:
+    if api_key == apis.STREAMS_GROUP_HEARTBEAT:
+        return [] if request.topology is None else _sources_of(request.topology)
     if api_key != apis.JOIN_GROUP:
         # The coordinator resolves a regular expression, so only the assignment shows the topics that match it.
         assigned = response.assignment.topic_partitions if response.assignment else ()
@@ -137,6 +146,14 @@ def _topics_of(api_key: int, request: Any, response: Any) -> Sequence[str | byte
         with contextlib.suppress(ProtocolError):  # the coordinator does not check the bytes either
             return ConsumerProtocolSubscription.decode_from(request.protocols[0].metadata, 2, 0)[0].topics
     return []
+
+
+def _sources_of(topology: Any) -> list[str]:
+    """Return the topics that a streams topology reads by name."""
+    names = []
+    for part in topology.subtopologies:
+        names += [*part.source_topics, *(topic.name for topic in part.repartition_source_topics)]
+    return names
 
 
 class ConsumerObserver:

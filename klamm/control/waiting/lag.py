@@ -8,7 +8,7 @@ too.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from klamm.client import offsets
@@ -49,9 +49,15 @@ class Lag(NamedTuple):
 
 
 def lags_of(
-    partitions: Collection[TopicPartition], committed: Mapping[TopicPartition, Committed], limit: int | None
+    partitions: Collection[TopicPartition],
+    committed: Mapping[TopicPartition, Committed],
+    finished: Mapping[TopicPartition, Sequence[range]],
+    limit: int | None,
 ) -> Operation[dict[TopicPartition, Lag]]:
-    """Return the lag of each partition. Counting stops soon after `limit` readable records of a partition."""
+    """Return the lag of each partition. Counting stops soon after `limit` readable records of a partition.
+
+    `finished` has the offsets that a share group has processed beyond its committed one, in ascending order.
+    """
     # The last stable offset, high watermark and log end only grow, so reading them in this order misses no record.
     ranges = yield from offsets.log_ranges(partitions, is_committed=True)
     watermarks = yield from offsets.list_offsets(partitions, offsets.LATEST)
@@ -64,12 +70,23 @@ def lags_of(
         watermark, log_end = watermarks[partition].offset, log_ends[partition].offset
         # A consumer without a valid offset may start from the beginning.
         position = start if offset is None or offset > log_end else max(offset, start)
-        readable = yield from count_records(
-            Reader({partition: position}, {partition: stable_end}, is_committed=True), limit
-        )
-        blocked = yield from _count_blocked(partition, max(position, stable_end), watermark, ongoing)
+        readable = blocked = 0
+        for part in _without(range(position, watermark), finished.get(partition, ())):
+            reader = Reader({partition: part.start}, {partition: min(part.stop, stable_end)}, is_committed=True)
+            readable += yield from count_records(reader, limit)
+            blocked += yield from _count_blocked(partition, max(part.start, stable_end), part.stop, ongoing)
         lags[partition] = Lag(offset, position, log_end, readable, blocked, max(log_end - max(position, watermark), 0))
     return lags
+
+
+def _without(whole: range, removed: Sequence[range]) -> list[range]:
+    """Return the parts of `whole` that lie outside the `removed` ranges, which are in ascending order."""
+    parts, start = [], whole.start
+    for each in removed:
+        parts.append(range(start, min(each.start, whole.stop)))
+        start = max(start, each.stop)
+    parts.append(range(start, whole.stop))
+    return [part for part in parts if part]
 
 
 def _count_blocked(partition: TopicPartition, offset: int, end: int, ongoing: set[int]) -> Operation[int]:

@@ -14,6 +14,7 @@ from typing import Final
 from klamm.client import groups, offsets
 from klamm.client.operation import FindLeaders, Operation
 from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
+from klamm.client.share_progress import finished_offsets
 from klamm.client.topics import list_topics
 from klamm.control import results
 from klamm.control.call import ControlCall
@@ -467,17 +468,12 @@ def group_lags(
     kind = yield from _group_type(context, group_id)
     # Read the offsets before the log ends: a consumer that writes to its own input topic does so before it commits.
     committed = yield from context.run(groups.committed_offsets(group_id, kind))
-    lags = yield from context.run(lags_of(sorted(partitions), committed, limit))
-    if kind == groups.SHARE:
-        # Share consumers also acknowledge records beyond the start offset, so use the coordinator's own lag. That lag
-        # ends at the high watermark, which may have advanced since the first read, so read it again.
-        later = yield from context.run(groups.committed_offsets(group_id, kind))
-        for partition in lags.keys() & committed.keys() & later.keys():
-            if (first := committed[partition].lag) is not None and (second := later[partition].lag) is not None:
-                lag, left = lags[partition], max(first, second)
-                readable = min(lag.readable, left)
-                lags[partition] = lag._replace(readable=readable, blocked=min(lag.blocked, left - readable))
-    return lags
+    finished = {}
+    if kind == groups.SHARE:  # its members also acknowledge records beyond the start offset
+        for partition in sorted(partitions & committed.keys()):
+            reading = finished_offsets(group_id, partition, committed[partition].leader_epoch)
+            finished[partition] = yield from context.run(reading)
+    return (yield from context.run(lags_of(sorted(partitions), committed, finished, limit)))
 
 
 def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[results.GroupLag]:

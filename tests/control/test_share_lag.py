@@ -1,0 +1,67 @@
+"""The lag of share groups and streams groups, whose progress and subscriptions differ from those of consumers."""
+
+from contextlib import closing
+
+import pytest
+from confluent_kafka import AcknowledgeType, ShareConsumer
+
+from compat.harness.waiting import wait_until
+from klamm.client import configs
+from klamm.control.tracking.consumers import ConsumerNotes
+from klamm.kproto import apis
+from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse
+from klamm.metadata.image.image import GROUP_RESOURCE
+from klamm.testing import Cluster
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(params=["klamm", pytest.param("kafka", marks=pytest.mark.soak("starts real Kafka"))])
+def cluster(request, monkeypatch, tmp_path):
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path / 'none.sock'}")
+    with Cluster(topics=["t", "u"], engine=request.param) as running:
+        with running._client() as client:
+            client.run(configs.alter_configs(GROUP_RESOURCE, "g", [("share.auto.offset.reset", "earliest")]))
+        yield running
+
+
+def member_of(cluster, *topics):
+    config = {"group.id": "g", "share.acknowledgement.mode": "explicit", "fetch.wait.max.ms": 20, "log_level": 0}
+    member = ShareConsumer(cluster.client_config | config)
+    member.subscribe(list(topics))
+    return closing(member)
+
+
+def accept(member, *, released=()):
+    """Poll one batch of records, and accept them except for the `released` values."""
+    for record in wait_until(lambda: list(member.poll(0.1)), timeout_s=60):
+        member.acknowledge(record, AcknowledgeType.RELEASE if record.value() in released else AcknowledgeType.ACCEPT)
+    assert not any(member.commit_sync(30.0).values())
+
+
+def test_only_unfinished_committed_records_count(cluster):
+    cluster.produce("t", values=["a", "b", "c"])
+    with member_of(cluster, "t") as member:
+        accept(member, released=[b"b"])
+    assert cluster.offsets("g")["lag"] == 1
+    cluster.produce("t", "d", transaction="committed")
+    cluster.produce("t", "e", transaction="aborted")
+    cluster.produce("t", "f", transaction="open")
+    assert cluster.offsets("g")["lag"] == 2
+
+
+def test_a_topic_that_a_former_member_has_not_read_counts(cluster):
+    cluster.produce("u", "a")
+    with member_of(cluster, "t", "u") as member:
+        accept(member)
+    cluster.produce("t", values=["b", "c"])
+    assert cluster.offsets("g")["lag"] == 2
+
+
+def test_the_source_topics_of_a_streams_group_are_remembered():
+    part = StreamsGroupHeartbeatRequest.Topology.Subtopology(source_topics=["t"], repartition_source_topics=[])
+    topology = StreamsGroupHeartbeatRequest.Topology(subtopologies=[part])
+    notes, response = ConsumerNotes(), StreamsGroupHeartbeatResponse(error_code=0)
+    for request in (StreamsGroupHeartbeatRequest(group_id="g", topology=each) for each in (topology, None)):
+        notes.note("connection", apis.STREAMS_GROUP_HEARTBEAT, request, response)
+    assert list(notes.topics["g"]) == ["t"]
