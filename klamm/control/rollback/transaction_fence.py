@@ -2,7 +2,8 @@
 
 An exactly-once application can hold old records while the control runs, and write its output afterwards. The group
 coordinator stops that transaction if its TxnOffsetCommit has the generation of an expelled member. But aiokafka and
-kafka-python send no generation, so the previous test's output would be committed to the new topics.
+kafka-python send no generation, so the previous test's output would be committed to the new topics. And offsets of a
+deleted topic never reach the coordinator: Kafka Streams would retry them after UNKNOWN_TOPIC_ID instead of rejoining.
 
 No member can read new input until the control ends. So a transaction that tries to begin during the control has old
 input, and its offsets are rejected as if they had an old generation. Transactions without offsets are not affected.
@@ -51,8 +52,10 @@ class TransactionFence:
         else:
             producer = request.transactional_id, request.producer_epoch
         if api_key == apis.TXN_OFFSET_COMMIT:
-            is_stale = state.is_watching or (producer in state.producers and producer not in self._seen.rejected)
-            if is_stale and request.generation_id_or_member_epoch < 0 and request.group_id in state.groups:
+            began_during_control = producer in state.producers and producer not in self._seen.rejected
+            lacks_generation = request.generation_id_or_member_epoch < 0
+            is_stale = state.is_watching or (began_during_control and lacks_generation)
+            if is_stale and request.group_id in state.groups:
                 self._seen.rejected.add(producer)
                 return _REJECTION
         elif state.is_watching:
@@ -72,7 +75,7 @@ class FencedTransactions:
         self._has_ended = False
 
     async def reject(self, groups: Collection[str]) -> None:
-        """Reject all transactional offsets without a generation for these groups. Client requests must be paused."""
+        """Reject all transactional offsets for these groups. Client requests must be paused."""
         self._groups = frozenset(groups)
         await self._change(FenceState(True, self._groups))
 
