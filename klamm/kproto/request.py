@@ -95,6 +95,7 @@ class RequestContext:
         "connection_id",
         "is_encrypted",
         "is_forwarded",
+        "is_own",
         "is_token",
         "listener_name",
         "long_poll",
@@ -119,6 +120,7 @@ class RequestContext:
         is_encrypted: bool = False,
         is_token: bool = False,
         is_forwarded: bool = False,
+        is_own: bool = False,
         long_poll: LongPoll | None = None,
     ) -> None:
         """Create a request context.
@@ -129,6 +131,7 @@ class RequestContext:
           views of memory-mapped files.
         - `is_token` means that the client has authenticated with a delegation token.
         - `is_forwarded` means that a broker has forwarded the request in an Envelope.
+        - `is_own` means that the broker asks itself on behalf of no user, as for a control. No ACL applies then.
         - `long_poll` lets the request stop waiting early. If it is None, the request waits as long as in Kafka.
         """
         self.api_key = api_key
@@ -143,6 +146,7 @@ class RequestContext:
         self.is_encrypted = is_encrypted
         self.is_token = is_token
         self.is_forwarded = is_forwarded
+        self.is_own = is_own
         self.long_poll = long_poll
         self.may_be_native = False
         """Whether native code may encode the response.

@@ -192,7 +192,7 @@ class ClusterClient:
         yield
         # A lookup lists only the brokers that have the request's listener.
         listener = broker.config.listeners.inter_broker if api.key in (apis.METADATA, apis.FIND_COORDINATOR) else ""
-        context = RequestContext(api.key, version, self._client_id, "", listener, connection_id=-1)
+        context = RequestContext(api.key, version, self._client_id, "", listener, connection_id=-1, is_own=True)
         policies = NO_POLICIES
         if self._user is not None:
             context = context_of(self._user, self._client_id, api.key, version)

@@ -130,6 +130,8 @@ def test_a_dead_follower_is_not_awaited():
         producer.produce("t", b"after")
         assert producer.flush(30) == 0
         assert values(cluster) == [b"before"]
+        cluster.nodes[cluster.leader("t")].kill()
+        assert "omit the partitions without a running leader, in t" in cluster.report(timeout=2)["text"]
 
 
 def test_too_few_replicas_for_the_minimum_are_not_awaited():

@@ -157,6 +157,11 @@ def remove_members(context: NodeContext, group_id: str, client_id: str = "*") ->
     return rows
 
 
+def groups_with_unaware_members(context: NodeContext) -> set[str]:
+    """Return the groups from which a member was expelled that has not noticed it yet, and so will come back."""
+    return {group_id for group_id, _ in tracker_of(context.broker).unaware(0)}
+
+
 def _expel(group_id: str, member_id: str, shard: GroupShard) -> Decision[None, Any]:
     return shard.expel(group_id, member_id, "expelled by a control")
 

@@ -78,6 +78,19 @@ class Overview:
         self.transactions: list[transactions.Transaction] = []
         """The open transactions. They are looked up only if one holds back records."""
 
+    def omissions(self) -> list[str]:
+        """Say which topics, records and groups could not be read."""
+        if not self.has_broker:  # the report says that, and has nothing that could be mistaken for complete
+            return []
+        texts = []
+        if self.topic_names is None:
+            texts.append("the topics could not be listed")
+        if partial := [name for name, each in self.topics.items() if len(each.ranges) < each.partition_count]:
+            texts.append(f"the record counts omit the partitions without a running leader, in {', '.join(partial)}")
+        if self.group_ids is None:
+            texts.append("some groups may be missing, because their coordinator has not responded")
+        return texts
+
     async def add_topics(self, call: ControlCall, preferred: Collection[str]) -> None:
         self.foreign_addresses = [each for own in await call.run_on_brokers(_foreign_addresses) for each in own]
         self.topic_names, described = await call.run_on_any_broker(_topics, preferred)

@@ -66,7 +66,7 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     has_requests, doubts = False, list[str]()
     if call.timeout_s:
         doubts = await _catch_up(call)
-        has_requests = await _diagnose(call, result, since, recorded)
+        has_requests = await _diagnose(call, result, since, recorded, doubts)
     waits = failed_waits(each for each in entries if each.is_after(first_ms))
     errors = _merged(_listed_errors(recorded, has_failed=waits.has_failed))
     result["errors"] = [row for row in errors if row.get("api") not in OTHER_APIS][-_SHOWN:]
@@ -117,9 +117,12 @@ async def _catch_up(call: ControlCall) -> list[str]:
 
 
 async def _diagnose(
-    call: ControlCall, result: results.Report, since_ms: int, recorded: Mapping[str, list[ReportRow]]
+    call: ControlCall, result: results.Report, since_ms: int, recorded: Mapping[str, list[ReportRow]], doubts: list[str]
 ) -> bool:
-    """Add the topics, groups, causes and observations. Returns whether a client has sent a request after `since_ms`."""
+    """Add the topics, groups, causes and observations, and add to `doubts` what is missing from them.
+
+    Returns whether a client has sent a request after `since_ms`.
+    """
     from klamm.control.reporting.causes import Diagnosis
     from klamm.control.reporting.client_errors import ClientErrors
     from klamm.control.reporting.observing import observations
@@ -129,6 +132,7 @@ async def _diagnose(
     from klamm.control.requests.listing import last_request_ms
 
     timeline, overview = call.cluster.singleton(Timeline), await take_overview(call)
+    doubts += overview.omissions()
     result["topics"] = [
         {"topic": name, "partitions": each.partition_count, "records": each.records, "is_automatic": each.is_automatic}
         for name, each in overview.topics.items()

@@ -16,7 +16,7 @@ from klamm.client import groups, topics
 from klamm.control import results
 from klamm.control.call import ControlCall
 from klamm.control.declarations import KeptKind
-from klamm.control.disruptions.groups import commit, group_of, remove_members
+from klamm.control.disruptions.groups import commit, group_of, groups_with_unaware_members, remove_members
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.node_context import NodeContext
 from klamm.control.rollback import sequences
@@ -151,7 +151,9 @@ async def _dissolve_groups(call: ControlCall, done: set[str], expelled: set[Memb
     for node in call.brokers:
         members = await call.run_on(node, _groups)
         # Tell all brokers, because the coordinator can move before the next heartbeat.
-        await call.run_on_brokers(_note_dissolved, [group_id for group_id, ids in members.items() if ids])
+        in_use = {group_id for group_id, ids in members.items() if ids}
+        in_use |= await call.run_on(node, groups_with_unaware_members)
+        await call.run_on_brokers(_note_dissolved, sorted(in_use))
         expelled.update((group_id, each) for group_id in members.keys() - done for each in members[group_id])
         for group_id in members:
             if group_id not in done:

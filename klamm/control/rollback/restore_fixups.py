@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.call import ControlCall
 from klamm.control.disruptions import faults, group_timers
-from klamm.control.disruptions.groups import commit, remove_members
+from klamm.control.disruptions.groups import commit, groups_with_unaware_members, remove_members
 from klamm.control.disruptions.replicas import await_replication, positions
 from klamm.control.errors import NotYet
 from klamm.control.node_context import NodeContext, check_loaded
@@ -295,7 +295,8 @@ class FormerMembers:
 
 def _groups(context: NodeContext) -> Work[set[str]]:
     members = yield from group_timers.members(context)
-    return context.broker.groups.dissolved | {group_id for group_id, _ in members}
+    in_use = {group_id for group_id, _ in members} | groups_with_unaware_members(context)
+    return context.broker.groups.dissolved | in_use
 
 
 def _intervals_ms(context: NodeContext) -> dict[MemberKey, float]:

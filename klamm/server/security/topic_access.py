@@ -17,7 +17,7 @@ def refused_topics(
 ) -> Collection[str]:
     """Return the topics in `names` on which the client may not perform `operation`, in their original order."""
     authorizer = authorizer_of(broker)
-    if authorizer is None or not names:
+    if authorizer is None or not names or context.is_own:
         return ()
     refused = authorizer.refused(context, operation, {_topic(name) for name in names})
     return [name for name in names if _topic(name) in refused]

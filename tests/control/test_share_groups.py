@@ -1,4 +1,4 @@
-"""The lag of share groups and streams groups, whose progress and subscriptions differ from those of consumers."""
+"""Controls on share groups and streams groups, whose progress and subscriptions differ from those of consumers."""
 
 from contextlib import closing
 
@@ -8,10 +8,12 @@ from confluent_kafka import AcknowledgeType, ShareConsumer
 from compat.harness.waiting import wait_until
 from klamm.client import configs
 from klamm.control.tracking.consumers import ConsumerNotes
-from klamm.kproto import apis
+from klamm.kproto import apis, errors
+from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
 from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse
 from klamm.metadata.image.image import GROUP_RESOURCE
 from klamm.testing import Cluster
+from klamm.testing.wire import WireClient
 
 pytestmark = pytest.mark.slow
 
@@ -56,6 +58,33 @@ def test_a_topic_that_a_former_member_has_not_read_counts(cluster):
         accept(member)
     cluster.produce("t", values=["b", "c"])
     assert cluster.offsets("g")["lag"] == 2
+
+
+def test_controls_describe_a_group_although_acls_hide_its_topics():
+    with Cluster(topics=["t"], secure="scram,acl") as cluster, member_of(cluster, "t") as member:
+        wait_until(lambda: member.poll(0.05) is not None and cluster.report()["groups"])
+        assert cluster.report()["groups"][0]["members"] == 1
+        cluster.expel("g")
+
+
+@pytest.mark.parametrize("control", ["reset", "restore"])
+def test_a_member_that_was_expelled_just_before_a_rollback_is_told_to_rejoin(control):
+    """GROUP_ID_NOT_FOUND would be fatal for the client."""
+    with Cluster(topics=["t"]) as cluster, WireClient(cluster.bootstrap_servers) as client:
+        empty = cluster.snapshot()
+        cluster.seek("other", "t", to=0)  # this creates the coordinator's topic
+
+        def heartbeat(epoch):
+            request = ShareGroupHeartbeatRequest(
+                group_id="g", member_id="m", member_epoch=epoch, subscribed_topic_names=["t"]
+            )
+            return client.ask(request, 1, ShareGroupHeartbeatResponse)
+
+        epoch = wait_until(lambda: heartbeat(0).member_epoch)
+        cluster.expel("g")
+        cluster.reset() if control == "reset" else cluster.restore(empty)
+        cluster.seek("other", "t", to=0)
+        assert heartbeat(epoch).error_code == errors.UNKNOWN_MEMBER_ID
 
 
 def test_the_source_topics_of_a_streams_group_are_remembered():
