@@ -16,13 +16,13 @@ from klamm.testing.doubts import warn
 from klamm.testing.faults import Fault
 
 if TYPE_CHECKING:
-    from klamm.testing.cluster import Cluster
+    from klamm.control.declarations import Controls
 
 
 class RuleChecks:
     """The fault rules of one cluster."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Controls[Fault]) -> None:
         self._cluster = cluster
         self._next_id = 1
         """The first id that `discover` has not looked at. A cluster numbers its rules consecutively."""
