@@ -256,6 +256,8 @@ class ControlCall:
         self.timeout_s = timeout_s
         self._deadline_ms = cluster.clock.monotonic_ms() + 1000 * timeout_s
         self.missing: NotYet | None = None
+        self.silence = "the nodes did not respond"
+        """The reason for a timeout if nothing is `missing`."""
         self.warnings: list[str] = []
         self.hard_limit: asyncio.Timeout | None = None
         """Cancels the call if a step runs far beyond the deadline. `dispatch.py` sets it."""

@@ -543,6 +543,8 @@ class Controls(ABC, Generic[FaultHandle]):
     ) -> list[results.GroupEvent]:
         """List the joins, removals and rebalances of a group, oldest first.
 
+        The list begins at the last `reset` or `restore`. It survives a node that a control stops or kills.
+
         Args:
             group: The group id. By default, the events of all groups are listed.
             unasked_since: List only the application's consumers that have left unasked after this time, at most one for

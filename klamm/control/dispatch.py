@@ -94,7 +94,7 @@ async def _run(call: ControlCall, name: str, function: Callable[[ControlCall], A
                 return await function(call)
     except TimeoutError:
         missing = call.missing
-        reason = "the nodes did not respond" if missing is None else missing.reason
+        reason = call.silence if missing is None else missing.reason
         message = f"timed out after {timeout_s:g} s: {reason}"
         raise ControlTimeoutError(TIMED_OUT, message, missing and missing.saw, prefix=f"{name} ") from None
     except KafkaError as error:

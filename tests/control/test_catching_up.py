@@ -9,7 +9,9 @@ import signal
 
 import pytest
 
+from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from klamm.testing import Cluster, KlammWarning
+from klamm.testing.wire import WireClient
 from tests.control.members import producer_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")]
@@ -85,6 +87,16 @@ def test_a_rule_for_one_topic_does_not_end_the_wait_in_another(cluster):
     producer.commit_transaction(30)
     assert values(cluster, "u") == [b"both"]
     assert values(cluster, "t") == []
+
+
+def test_a_moved_coordinator_lists_its_groups_at_once(cluster):
+    cluster.seek("g", "t", to=0)
+    cluster.fault("delay", follower="*", ms=50)
+    for offset in (1, 2):
+        cluster.seek("g", "t", to=offset)
+        with WireClient(cluster.nodes[cluster.move(group="g")["leader"]].bootstrap_servers) as client:
+            listed = client.ask(ListGroupsRequest(), 4, ListGroupsResponse)
+        assert [group.group_id for group in listed.groups] == ["g"]
 
 
 def test_an_open_transaction_is_not_awaited(cluster):

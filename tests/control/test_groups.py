@@ -37,6 +37,21 @@ def test_only_the_chosen_members_are_expelled_and_come_back(protocol):
         assert len(cluster.expel("g")["members"]) == 2
 
 
+def test_events_survive_a_restart_but_not_a_rollback():
+    with Cluster(topics=["t"]) as cluster:
+        empty = cluster.snapshot()
+        for roll_back in (cluster.reset, lambda: cluster.restore(empty)):
+            with member(cluster, "g", "t"):
+                cluster.wait(group="g")
+            cluster.wait(group="g", members=0)
+            before = cluster.events("g")
+            cluster.node(1, "restart")
+            assert cluster.events("g")[: len(before)] == before
+            assert {"join", "leave"} <= {event["kind"] for event in before}
+            roll_back()
+            assert cluster.events("g") == []
+
+
 def test_leaders_and_coordinators_move():
     with Cluster(brokers=3, topics=["t:1", "single:1:1"], config=FEW) as cluster, member(cluster) as reader:
         cluster.wait(group="g")

@@ -24,6 +24,8 @@ from klamm.testing.wire import WireClient
 
 TOPIC, GROUP, PARTITIONS = "ledger", "billing", range(3)
 TIMEOUT_S = 60
+ALREADY_DONE = ("TOPIC_ALREADY_EXISTS", "INVALID_PARTITIONS", "UNKNOWN_TOPIC_OR_PART")
+"""The errors of a change that was sent twice, as happens if the active controller changes on a busy machine."""
 
 
 class WrongAnswerError(Exception):
@@ -126,7 +128,8 @@ class Rounds:
             futures, self.other_partitions = self.admin.create_partitions([NewPartitions(self.other, 2)]), 2
         else:
             futures, self.other_partitions = self.admin.delete_topics([self.other]), 0
-        futures[self.other].result(TIMEOUT_S)
+        error = futures[self.other].exception(TIMEOUT_S)
+        assert error is None or error.args[0].name() in ALREADY_DONE, error
 
     # -- a control reads --
 

@@ -19,7 +19,6 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from klamm.control.engine_interface import NodeProgress
-from klamm.control.errors import NotYet
 from klamm.control.node_context import per_engine
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.tasks import spawn
@@ -66,8 +65,9 @@ async def catch_up(call: ControlCall, *finders: PartitionFinder) -> set[TopicPar
                 hidden |= await await_partitions(waiting, await find(waiting), absent)
     except TimeoutError:
         call.extend(min(call.timeout_s, _AFTERWARDS_S))
-        call.missing = waiting.missing or NotYet("the nodes did not respond")
-        waiting.warnings.append(f"after {waiting.timeout_s:.2g} s, {call.missing.reason}")
+        if waiting.missing is not None:  # the control's own requests will probably wait for the same reason
+            call.silence = waiting.missing.reason
+        waiting.warnings.append(f"after {waiting.timeout_s:.2g} s, {call.silence}")
     except KafkaError as error:
         waiting.warnings.append(str(error))
     for reason in waiting.warnings:

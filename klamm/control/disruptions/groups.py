@@ -13,6 +13,7 @@ from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import misspelling_of
 from klamm.control.node_context import NodeContext, per_engine
+from klamm.control.tracking.group_events import group_events
 from klamm.control.tracking.member_tracker import tracker_of
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.kproto import errors
@@ -51,14 +52,13 @@ async def events(call: ControlCall, *, group: str | None, unasked_since: float |
         from klamm.control.tracking.departures import let_consumers_close, unasked_departures
 
         await let_consumers_close(call.cluster, 1000 * call.timeout_s)
-        rows = [row for of_broker in await call.cluster.run_on_running_brokers(_events, group) for row in of_broker]
-        return await unasked_departures(call.cluster, sorted(rows, key=lambda row: row["time"]), unasked_since)
-    rows = [row for of_broker in await call.run_on_brokers(_events, group) for row in of_broker]
+        return await unasked_departures(call.cluster, await group_events(call.cluster, group), unasked_since)
+    rows = await group_events(call.cluster, group)
     if group is not None and not rows:
-        known = {row["group"] for of_broker in await call.run_on_brokers(_events, None) for row in of_broker}
+        known = {row["group"] for row in await group_events(call.cluster, None)}
         if meant := misspelling_of(group, known):
             call.warnings.append(f"events: group {group} has no events; did you mean {meant}?")
-    return sorted(rows, key=lambda row: row["time"])
+    return rows
 
 
 async def _with_group(call: ControlCall, attempt: Callable[[], Awaitable[R]]) -> R:
@@ -190,18 +190,3 @@ def _stable_after(context: NodeContext, group_id: str, epoch: int) -> int:
     if epoch_of(group) <= epoch:
         raise NotYet(f"the members of group {group_id} have not joined again")
     return epoch_of(group)
-
-
-def _events(context: NodeContext, group_id: str | None) -> list[results.GroupEvent]:
-    return [
-        {
-            "time": event.time_ms,
-            "group": event.group_id,
-            "kind": event.kind,
-            "text": event.text,
-            "member_id": event.member_id,
-            "client_id": event.client_id,
-            "epoch": event.epoch,
-        }
-        for event in context.broker.groups.events.after(0, group_id)
-    ]

@@ -9,6 +9,8 @@ from klamm.client import topics
 from klamm.client.operation import TIMEOUT_MS, check
 from klamm.client.routing import NoSuchPartition, send_to_controller
 from klamm.control.call import ControlCall
+from klamm.control.catching_up import scopes
+from klamm.control.catching_up.barrier import catch_up
 from klamm.control.engine_interface import Placement
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, check_loaded, per_engine
@@ -45,6 +47,8 @@ async def move(
     await call.wait_for_metadata()
     if replicas[0] in call.cluster.nodes:
         await call.retry(lambda: call.run_on(call.node(replicas[0]), check_loaded))
+    if topic is None:  # a new coordinator lists nothing until its followers have confirmed what it has loaded
+        await catch_up(call, scopes.of_topic(*moved))
     return {"leader": replicas[0]}
 
 

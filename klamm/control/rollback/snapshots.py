@@ -26,6 +26,7 @@ from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
 from klamm.control.rollback.schema_ids import reserve_schema_ids
 from klamm.control.rollback.transaction_fence import fenced_transactions
+from klamm.control.tracking.group_events import SavedEvents
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -107,6 +108,7 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
         known = await _end_all(call, nodes, connections)
         restore_fixups.raise_epochs(snapshots.epochs, known.image, wanted.image)
         remember_ages(call, wanted.ages)
+        await call.cluster.singleton(SavedEvents).forget(call)
         for node in nodes:
             node.disk = wanted.disks[node.serving.node_id].copy()
         call.waits_for("the nodes are starting")

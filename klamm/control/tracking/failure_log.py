@@ -69,6 +69,17 @@ async def begin_report(call: ControlCall) -> None:
     await call.cluster.repeat("report", _begin_report)
 
 
+def keep_events(cluster: ControlledCluster) -> None:
+    """Keep the results of the `events` control over restarts."""
+
+    async def save(node: ControlledNode) -> None:
+        from klamm.control.tracking.group_events import save_events  # startup does not need this module
+
+        await save_events(cluster, node)
+
+    cluster.before_end["events"] = save
+
+
 async def recorded_rows(cluster: ControlledCluster, since_ms: int) -> dict[str, list[ReportRow]]:
     """Return the rows of each kind after `since_ms` and the last reset, oldest first."""
     saved = cluster.singleton(_SavedRows)
