@@ -39,7 +39,6 @@ SCHEMA_TYPES: Final = {".avsc": "AVRO", ".proto": "PROTOBUF", ".json": "JSON"}
 """Schema types by file extension."""
 _OF_SCHEMAS: Final = ("key_schema", "value_schema", "error")
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
-JSON_NULL: Final = "the value is JSON's null, which is not a tombstone"
 _BINARY_NUMBER_BYTES: Final = (2, 4, 8)
 _RECENT_SECONDS: Final = range(10**9, 4 * 10**9)
 """The years 2001 to 2096 in seconds. As milliseconds, they are five weeks of 1970, which a test hardly means."""
@@ -96,7 +95,9 @@ def with_plain_json(record: DecodedRecord) -> DecodedRecord:
         except ValueError as error:
             return record._replace(error=record.error or f"the value is not JSON: {error}")
         if value is None:
-            return record._replace(value=None, error=record.error or JSON_NULL)
+            return record._replace(
+                value=None, error=record.error or "the value is JSON's null, which is not a tombstone"
+            )
         return record._replace(value=value)
     return record
 

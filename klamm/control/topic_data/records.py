@@ -80,8 +80,6 @@ async def records(
 
     await catch_up(call, scopes.of_topic(topic, partition))
     found = await call.retry(attempt)
-    if decode == "json":
-        _warn_of_null(call, found)
     if where is not None:
         from klamm.control.record_filter import doubt_about
 
@@ -91,18 +89,6 @@ async def records(
         if not wanted and (doubt := _doubt_about_misses(query, progress, has_found=bool(found))):
             call.warnings.append(f"records: {doubt}")
     return found
-
-
-def _warn_of_null(call: ControlCall, found: list[DecodedRecord]) -> None:
-    """Warn of the first value that is JSON's null, because a test's `value is None` takes it for a tombstone."""
-    from klamm.schemas.record_json import JSON_NULL
-
-    for record in found:
-        if record.error == JSON_NULL:
-            call.warnings.append(
-                f"records: at offset {record.offset} of {record.topic}-{record.partition}, {JSON_NULL}"
-            )
-            return
 
 
 def _doubt_about_misses(query: _Query, progress: _Progress, *, has_found: bool) -> str:

@@ -363,8 +363,7 @@ def judge_decode(cluster: Cluster, subject: Subject, random: Random) -> Iterator
     cluster.produce(subject.topic, records=[{subject.part: data} for data in meanings])
     for decode in (True, "json"):
         seen: dict[str, bytes | None] = {}
-        records, _ = _warned(lambda: cluster.records(subject.topic, decode=decode))  # noqa: B023  # called here
-        for data, record in zip(meanings, records, strict=True):
+        for data, record in zip(meanings, cluster.records(subject.topic, decode=decode), strict=True):
             other = seen.setdefault(repr(record[4:]), data)
             if not is_same(meanings[other], meanings[data]) and other != data:
                 yield Fault("two different records look alike", subject.part, (other, data), record[4:])

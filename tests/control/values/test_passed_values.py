@@ -220,8 +220,7 @@ def test_short_json_in_utf_16_is_decoded(cluster):
 def test_decoded_json_keeps_null_and_binary_numbers_apart(cluster):
     values = [None, b"null", (49).to_bytes(4, "big"), '{"a": 1}'.encode("utf-16")]
     cluster.produce("users", values=values)
-    with pytest.warns(KlammWarning, match="at offset 1 of users-0, the value is JSON's null"):
-        records = cluster.records("users", decode="json")
+    records = cluster.records("users", decode="json")
     assert [each.value for each in records] == [None, None, values[2], {"a": 1}]
     assert records[1].error == "the value is JSON's null, which is not a tombstone"
 
