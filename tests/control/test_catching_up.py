@@ -99,6 +99,11 @@ def test_a_moved_coordinator_lists_its_groups_at_once(cluster):
         assert [group.group_id for group in listed.groups] == ["g"]
 
 
+def test_offsets_are_sorted_although_several_brokers_report_them(cluster):
+    cluster.create_topic("wide", 6)
+    assert [row["partition"] for row in cluster.seek("g", "wide", to=0)["partitions"]] == list(range(6))
+
+
 def test_an_open_transaction_is_not_awaited(cluster):
     cluster.fault("delay", follower="*", ms=30)
     first, _second = begin(cluster, "first", "t"), begin(cluster, "second", "t")

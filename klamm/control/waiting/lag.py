@@ -65,7 +65,7 @@ def lags_of(
     has_transactions = any(watermarks[partition].offset > stable_end for partition, (_, stable_end) in ranges.items())
     ongoing = set((yield from list_ongoing()).values()) if has_transactions else set()
     lags = {}
-    for partition, (start, stable_end) in ranges.items():
+    for partition, (start, stable_end) in sorted(ranges.items()):
         offset = committed[partition].offset if partition in committed else None
         watermark, log_end = watermarks[partition].offset, log_ends[partition].offset
         # A consumer without a valid offset may start from the beginning.
