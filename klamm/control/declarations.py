@@ -543,7 +543,8 @@ class Controls(ABC, Generic[FaultHandle]):
     ) -> list[results.GroupEvent]:
         """List the joins, removals and rebalances of a group, oldest first.
 
-        The list begins at the last `reset` or `restore`. It survives a node that a control stops or kills.
+        The list begins at the last `reset` or `restore`. It survives a node that a control stops or kills. Only a
+        classic group lists a rebalance after a member's departure; the other types list just the departure.
 
         Args:
             group: The group id. By default, the events of all groups are listed.

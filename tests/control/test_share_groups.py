@@ -12,7 +12,7 @@ from klamm.kproto import apis, errors
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
 from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse
 from klamm.metadata.image.image import GROUP_RESOURCE
-from klamm.testing import Cluster
+from klamm.testing import Cluster, KlammWarning
 from klamm.testing.wire import WireClient
 
 pytestmark = pytest.mark.slow
@@ -85,6 +85,25 @@ def test_a_member_that_was_expelled_just_before_a_rollback_is_told_to_rejoin(con
         cluster.reset() if control == "reset" else cluster.restore(empty)
         cluster.seek("other", "t", to=0)
         assert heartbeat(epoch).error_code == errors.UNKNOWN_MEMBER_ID
+
+
+def test_a_restore_keeps_the_records_that_a_new_group_has_not_acknowledged():
+    with Cluster(topics=["t"]) as cluster, member_of(cluster, "t") as member:
+        wait_until(lambda: member.poll(0.02) is not None and cluster.requests("ShareFetch"))
+        cluster.wait(group="g")
+        cluster.produce("t", values=["a", "b"])
+        cluster.restore(cluster.snapshot())
+        assert cluster.offsets("g")["partitions"][0]["offset"] == 0
+
+
+@pytest.mark.parametrize("cluster", ["klamm"], indirect=True)
+def test_a_second_member_is_listed_as_a_rebalance(cluster):
+    with member_of(cluster, "t") as first, member_of(cluster, "t") as second:
+        wait_until(lambda: [first.poll(0.01), second.poll(0.01)] and len(cluster.events("g")) >= 4)
+    kinds = [event["kind"] for event in cluster.events("g")]
+    assert kinds[kinds.index("join", 1) + 1] == "rebalance"
+    with pytest.warns(KlammWarning, match="did you mean g"):
+        assert cluster.events("g*") == []
 
 
 def test_the_source_topics_of_a_streams_group_are_remembered():

@@ -19,6 +19,7 @@ from klamm.control.disruptions.advance import ClusterAges, remember_ages
 from klamm.control.disruptions.replicas import await_replication
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.node_context import NodeContext
 from klamm.control.rollback import restore_fixups, sequences
 from klamm.control.rollback.client_connections import ClientConnections
 from klamm.control.rollback.deletion_report import report_deletion
@@ -33,6 +34,7 @@ from klamm.kproto.request import TopicPartition
 from klamm.log.disk.log_ages import LogAges
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import MetadataImage
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.config.log_levels import replace_levels
 from klamm.server.topic_listing import INTERNAL_TOPICS
@@ -91,9 +93,17 @@ async def snapshot(call: ControlCall) -> results.SnapshotId:
         await hold_requests(call, None)
         await _await_no_transaction(call, nodes)
         await call.wait_for_metadata()
+        await call.run_on_brokers(_store_share_starts)
         await await_replication(call)
         taken.append(await call.retry(take))
     return {"id": len(taken)}
+
+
+def _store_share_starts(context: NodeContext) -> Work[None]:
+    """Store where new share groups begin. Otherwise one that starts at `latest` would skip records after a restore."""
+    if context.broker.has_shares:
+        for partition in list(context.broker.shares.partitions):
+            yield from partition.store_start()
 
 
 async def restore(call: ControlCall, *, id: int, details: bool) -> results.Restored | results.RestoreDetails:

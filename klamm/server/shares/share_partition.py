@@ -28,6 +28,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
+    from klamm.runtime.steps import Work
     from klamm.server.replication.partition import Partition
 
 log = logging.getLogger(__name__)
@@ -103,6 +104,7 @@ class SharePartition:
         self._group_settings = settings
         self._delivery: Delivery | None = None
         self._state_epoch = 0
+        self._is_start_stored = False
         self._waiting: dict[Callable[[], None], None] = {}
         """Fetches that wait for records, in the order of their arrival."""
         self._timer: Timer | None = None
@@ -134,6 +136,7 @@ class SharePartition:
             self._fail(without_frames(error))
             return
         self._state_epoch = row.state_epoch
+        self._is_start_stored = row.start_offset >= 0
         self._delivery = Delivery(
             start_offset,
             [StateBatch(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count) for b in row.state_batches],
@@ -286,8 +289,18 @@ class SharePartition:
         self._write(changed, self._delivery.delivered_with(changed)).then(responded)
         return stored
 
+    def store_start(self) -> Work[None]:
+        """Store a new group's start offset now. Raises KafkaError.
+
+        As in Kafka, it is otherwise stored with the first acknowledgement, and a restart before that chooses it anew.
+        """
+        if self._delivery is None or self.failure is not None or self._is_start_stored:
+            return
+        _row_of((yield self._write([], self._delivery.delivered)))
+
     def _write(self, changed: Iterable[StateBatch], delivered: int) -> Reply[Any]:
         assert self._delivery is not None
+        self._is_start_stored = True
         batch_row = _WriteTopic.PartitionData.StateBatch
         row = _WriteTopic.PartitionData(
             partition=self.key.partition,

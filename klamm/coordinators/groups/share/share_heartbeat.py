@@ -196,6 +196,9 @@ class ShareHeartbeat:
             if is_due or metadata_hash != group.metadata_hash:
                 epoch += 1
                 changes.records.append(records.group_record(group.group_id, epoch, metadata_hash))
+                has_subscribed = before.topics != after.topics
+                reason = f"{after.member_id} has subscribed" if has_subscribed else "it has other partitions to assign"
+                self._events.add(group.group_id, "rebalance", reason, epoch=epoch)
             group.checked_topics(topics.image.topics, epoch)
         return epoch
 

@@ -247,6 +247,8 @@ class StreamsHeartbeat:
         if has_new_member or facts != known:
             epoch += 1
             changes.records.append(records.group_record(group.group_id, epoch, facts))
+            reason = "a member has joined or changed" if has_new_member else "its topics or settings have changed"
+            self._events.add(group.group_id, "rebalance", reason, epoch=epoch)
         group.checked_topics(topics, epoch)
         return _Application(topology, configured), epoch
 
