@@ -187,6 +187,7 @@ type Query struct {
 	Count int
 	// Where has the fields that a record must have: any of "key", "value", "headers", "partition", "offset" and
 	// "timestamp". A JSON object may have further fields. For example: Args{"value": Args{"status": "paid"}}.
+	// A struct's field is not compared if omitempty leaves it out.
 	Where Args
 	// Partition comes from [Partition]. By default, all partitions are read.
 	Partition *int
