@@ -342,6 +342,8 @@ class Controls(ABC, Generic[FaultHandle]):
     ) -> results.GroupOffsets:
         """Set the committed offsets of a group that has no members. A missing group is created.
 
+        A new group is never a share group, so start a share consumer once before you seek its group.
+
         Args:
             group: The group id.
             topic: The topic. By default, all topics in which the group has offsets are changed.

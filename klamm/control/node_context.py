@@ -47,6 +47,8 @@ class NodeContext:
         self._singletons: dict[Callable[..., Any], Any] = {}
         self._origin: NodeContext | None = None
         self._retry_ms = 0.0
+        self._clients: list[ClusterClient] = []
+        self._idle_clients: list[ClusterClient] = []
 
     def retrying_for(self, time_ms: float) -> Self:
         """Return a context whose operations retry for `time_ms` while a leader or coordinator is not available."""
@@ -70,16 +72,24 @@ class NodeContext:
 
         return Schemas(self.services["registry"].respond, self.broker.runtime)
 
-    @cached_property
-    def _client(self) -> ClusterClient:
+    def run(self, operation: Operation[R]) -> Work[R]:
+        """Run an operation of `klamm.client` as a super user, and return its result. Raises KafkaError.
+
+        Concurrent operations use separate connections. Otherwise one that waits for a held follower would block all
+        later ones, even after its control has timed out.
+        """
+        client = self._idle_clients.pop() if self._idle_clients else self._new_client()
+        retrying = client if self._origin is None else client.retrying_for(self._retry_ms)
+        try:
+            return (yield from retrying.run(operation))
+        finally:
+            self._idle_clients.append(client)
+
+    def _new_client(self) -> ClusterClient:
         from klamm.server.cluster_client import ClusterClient
 
-        return ClusterClient(self.broker, CLIENT_ID, _REQUEST_MS)
-
-    def run(self, operation: Operation[R]) -> Work[R]:
-        """Run an operation of `klamm.client` as a super user, and return its result. Raises KafkaError."""
-        client = self._client if self._origin is None else self._origin._client.retrying_for(self._retry_ms)
-        return client.run(operation)
+        self._clients.append(ClusterClient(self.broker, CLIENT_ID, _REQUEST_MS))
+        return self._clients[-1]
 
     def execute(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Reply[Any]:
         """Schedule `function(self, *arguments)`, and return the reply for its result.
@@ -97,8 +107,8 @@ class NodeContext:
         return reply
 
     def close(self) -> None:
-        if "_client" in vars(self):
-            self._client.close()
+        for client in self._clients:
+            client.close()
 
 
 def per_engine(

@@ -718,6 +718,8 @@ class Cluster(Controls["testing.Fault"]):
     def leader(self, topic: str, partition: int = 0) -> int:
         """Return the node id of a partition's leader, or -1 if it has none.
 
+        Like clients, it returns a killed leader until the cluster has noticed that and elected another one.
+
         Raises KafkaError (UNKNOWN_TOPIC_OR_PARTITION) if the partition does not exist.
         """
         from klamm.client.routing import NoSuchPartition

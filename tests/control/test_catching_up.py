@@ -170,6 +170,14 @@ def test_a_transaction_whose_coordinator_is_dead_causes_a_warning():
             assert values(cluster) == []
 
 
+def test_a_produce_that_has_timed_out_does_not_block_later_controls(cluster):
+    cluster.move("t", to=2)  # the controls run in broker 1, and reach this one through a connection
+    cluster.fault("hold", follower="*", node=2)
+    with pytest.raises(TimeoutError):
+        cluster.produce("t", "held", timeout=0)
+    assert values(cluster, timeout=1) == []
+
+
 @pytest.mark.posix("it has SIGSTOP")
 def test_a_frozen_node_causes_a_warning():
     with Cluster(brokers=3, topics=TOPICS, config=PATIENT, process=True) as cluster:

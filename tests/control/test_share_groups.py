@@ -113,3 +113,16 @@ def test_the_source_topics_of_a_streams_group_are_remembered():
     for request in (StreamsGroupHeartbeatRequest(group_id="g", topology=each) for each in (topology, None)):
         notes.note("connection", apis.STREAMS_GROUP_HEARTBEAT, request, response)
     assert list(notes.topics["g"]) == ["t"]
+
+
+def test_requests_finds_a_streams_heartbeat_by_its_source_topic():
+    subtopology = StreamsGroupHeartbeatRequest.Topology.Subtopology
+    empty = {name: [] for name in ("source_topic_regex", "repartition_source_topics")}
+    copartitioned = subtopology.CopartitionGroup(source_topics=[0], **empty)
+    unused = {"state_changelog_topics": [], "repartition_sink_topics": [], **empty}
+    part = subtopology(subtopology_id="0", source_topics=["t"], copartition_groups=[copartitioned], **unused)
+    topology = StreamsGroupHeartbeatRequest.Topology(epoch=0, subtopologies=[part])
+    with Cluster(topics=["t"]) as cluster, WireClient(cluster.bootstrap_servers) as client:
+        request = StreamsGroupHeartbeatRequest(group_id="g", member_id="m", member_epoch=0, topology=topology)
+        client.ask(request, 0, StreamsGroupHeartbeatResponse)
+        assert [each["topics"] for each in cluster.requests("StreamsGroupHeartbeat", topic="t")] == [["t"]]

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import RecordBytes
     from klamm.runtime.steps import Work
 
-_TOPIC_FIELDS: Final = ("topic", "topic_name", "topics", "topic_names", "subscribed_topic_names")
+_TOPIC_FIELDS: Final = ("topic", "topic_name", "topics", "topic_names", "subscribed_topic_names", "source_topics")
 _GROUP_FIELDS: Final = ("group_id", "groups", "groups_names", "group_ids")
 _PAYLOADS: Final[Mapping[str, type[Message]]] = {
     **dict.fromkeys(("metadata", "member_metadata"), ConsumerProtocolSubscription),
