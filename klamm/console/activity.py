@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from klamm.console.parameters import Parameters
     from klamm.console.peers import Peers
     from klamm.console.rebalances import Rebalances
-    from klamm.console.records.record_filter import RecordPredicate
     from klamm.console.request_observer import RequestObserver
     from klamm.metadata.image.image import MetadataDelta
+    from klamm.record_tools.record_filter import RecordPredicate
     from klamm.runtime.steps import Work
     from klamm.schemas.lookup import Schemas
 

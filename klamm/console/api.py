@@ -23,7 +23,6 @@ from klamm.console.rebalances import Rebalances
 from klamm.console.records import transactions
 from klamm.console.records.api import Records
 from klamm.console.records.producing import Producing
-from klamm.console.records.record_filter import parse_filter
 from klamm.console.request_observer import RequestObserver
 from klamm.console.topics import Topics
 from klamm.http.json_body import json_body
@@ -214,7 +213,7 @@ class ConsoleApi:
 
     def _show_activity(self, stream: EventStream, request: Request) -> Work[None]:
         parameters = query_of(request)
-        return (yield from self.activity.stream(stream, parameters, parse_filter(parameters.text("filter", ""))))
+        return (yield from self.activity.stream(stream, parameters, parameters.filter()))
 
 
 def _executed(operation: Operation, parameters: Parameters) -> Work[Any]:

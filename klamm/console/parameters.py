@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from klamm.console.errors import ConsoleError
+from klamm.record_tools.record_filter import FilterError, RecordPredicate, parse_filter
 from klamm.schemas.exact_json import read_exact
 
 if TYPE_CHECKING:
@@ -44,6 +45,13 @@ class Parameters:
         if not isinstance(value, str):
             raise ConsoleError(400, f"{name} must be a string")
         return value
+
+    def filter(self) -> RecordPredicate | None:
+        """Return the compiled parameter `filter`, or None if it is empty."""
+        try:
+            return parse_filter(self.text("filter", ""))
+        except FilterError as error:
+            raise ConsoleError(400, str(error)) from None
 
     def number(self, name: str, default: int | None = None, low: int = 0, high: int = (1 << 63) - 1) -> int:
         value = self._values.get(name, default)

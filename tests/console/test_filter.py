@@ -10,11 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from klamm.console.errors import ConsoleError
-from klamm.console.records.deserializers import Decoders, ShownRecord
 from klamm.console.records.export import csv_cell, writer
-from klamm.console.records.record_filter import parse_filter
 from klamm.kproto.records import Record
+from klamm.record_tools.deserializers import Decoders, ShownRecord
+from klamm.record_tools.record_filter import FilterError, parse_filter
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.json_text import read_json
 from klamm.schemas.lookup import Schemas
@@ -80,9 +79,8 @@ def test_numbers_and_null() -> None:
 
 @pytest.mark.parametrize("text", ['"open', "or", "a or", "or a", "offset>x", "partition.a=1", "a - "])
 def test_invalid_filters_name_the_place(text: str) -> None:
-    with pytest.raises(ConsoleError) as refused:
+    with pytest.raises(FilterError):
         parse_filter(text)
-    assert refused.value.status == 400
 
 
 @pytest.mark.parametrize(
@@ -109,7 +107,7 @@ def test_values_in_lines_of_json(kind: str, text: str, expected: str) -> None:
 def test_any_text_is_a_filter_or_refused(text: str) -> None:
     try:
         test = parse_filter(text)
-    except ConsoleError:
+    except FilterError:
         return
     assert test is None or matches(text) in (True, False)
 

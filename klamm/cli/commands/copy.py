@@ -26,10 +26,10 @@ from klamm.cli.progress import progress_bar
 from klamm.cli.record_streams import StopSignals
 from klamm.client.blocking import Client
 from klamm.client.key_placement import AUTO, PARTITIONERS
-from klamm.console.records.copying import Copy, CopyPlan, CopyResult
-from klamm.console.records.deserializers import Decoders, ShownRecord
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import ProtocolError
+from klamm.record_tools.copying import Copy, CopyPlan, CopyResult
+from klamm.record_tools.deserializers import Decoders, ShownRecord
 from klamm.runtime.steps import run_to_completion
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from klamm.cli.commands.parts import registry_url
 
 if TYPE_CHECKING:
     from klamm.cli.commands.registry_client import RegistryClient
-    from klamm.console.records.selection import Selection
+    from klamm.record_tools.selection import Selection
 
 FILTERS: Final = """\
 A filter has terms that must all match, such as: ann "a phrase" key=42 key:4 value.customer.id=7 value.total>100
@@ -32,8 +32,8 @@ def open_registry(args: argparse.Namespace) -> RegistryClient | None:
 
 def selection_of(text: str, registry: RegistryClient | None) -> Selection:
     """Parse a filter. A command without one does not need these imports."""
-    from klamm.console.records.deserializers import Decoders
-    from klamm.console.records.selection import Selection
+    from klamm.record_tools.deserializers import Decoders
+    from klamm.record_tools.selection import Selection
     from klamm.schemas.lookup import Schemas
 
     return Selection(text, Decoders(Schemas(None) if registry is None else registry.schemas))

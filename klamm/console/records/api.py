@@ -11,15 +11,14 @@ from klamm.console.errors import ConsoleError
 from klamm.console.event_stream import EventStream, StreamClosedError
 from klamm.console.parameters import Parameters, time_of
 from klamm.console.records import export
-from klamm.console.records.copying import Copy, CopyPlan
-from klamm.console.records.deserializers import DECODERS, Decoders, ShownRecord
 from klamm.console.records.producing import base64_or_null
-from klamm.console.records.record_filter import parse_filter
 from klamm.console.records.record_scan import RecordScan, ScanQuery, read_record
-from klamm.console.records.selection import Selection
 from klamm.console.records.tail import Tail
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
+from klamm.record_tools.copying import Copy, CopyPlan
+from klamm.record_tools.deserializers import DECODERS, Decoders, ShownRecord
+from klamm.record_tools.selection import Selection
 from klamm.schemas.exact_json import json_bytes
 from klamm.schemas.record_json import PARTS
 
@@ -64,7 +63,7 @@ def query_from(parameters: Parameters, limit: int) -> ScanQuery:
         start == "newest",
         offset,
         time_ms,
-        parse_filter(parameters.text("filter", "")),
+        parameters.filter(),
         limit,
     )
 

@@ -9,8 +9,8 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from klamm.console.errors import ConsoleError
-from klamm.console.records.deserializers import NUMBERS
 from klamm.kproto.records import Record
+from klamm.record_tools.deserializers import NUMBERS
 from klamm.schemas.exact_json import is_json
 from klamm.schemas.exported_records import SCHEMA_KINDS, raw_entry
 from klamm.schemas.record_json import PARTS

@@ -13,8 +13,8 @@ from uuid import UUID
 from klamm.client.producing import NewRecord, Producer
 from klamm.console.errors import ConsoleError
 from klamm.console.parameters import Parameters
-from klamm.console.records.deserializers import NUMBERS
 from klamm.kproto.errors import KafkaError
+from klamm.record_tools.deserializers import NUMBERS
 from klamm.runtime.steps import Pace
 from klamm.schemas.budget import Budget
 from klamm.schemas.exact_json import decimal_of, read_exact, write_exact

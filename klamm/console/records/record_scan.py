@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
 from klamm.console.errors import ConsoleError
-from klamm.console.records.deserializers import Decoders, Mark, ShownRecord, marked
 from klamm.console.records.export import raw_field
+from klamm.record_tools.deserializers import Decoders, Mark, ShownRecord, marked
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
-    from klamm.console.records.record_filter import RecordPredicate
     from klamm.kproto.records import Batch, Record
+    from klamm.record_tools.record_filter import RecordPredicate
     from klamm.runtime.reply import Reply
     from klamm.runtime.steps import Work
 

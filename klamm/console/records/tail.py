@@ -6,18 +6,18 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.offsets import LATEST
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
-from klamm.console.records.deserializers import Decoders, ShownRecord, marked
 from klamm.console.topics import is_internal
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.record_tools.deserializers import Decoders, ShownRecord, marked
 from klamm.runtime.steps import in_parts
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
-    from klamm.console.records.record_filter import RecordPredicate
     from klamm.console.request_observer import RequestObserver
     from klamm.kproto.request import TopicPartition
+    from klamm.record_tools.record_filter import RecordPredicate
     from klamm.runtime.steps import Work
     from klamm.schemas.lookup import Schemas
 

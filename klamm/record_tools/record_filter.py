@@ -12,8 +12,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, Final, TypeVar
 
-from klamm.console.errors import ConsoleError
-from klamm.console.records.deserializers import ShownRecord
+from klamm.record_tools.deserializers import ShownRecord
 from klamm.schemas.exact_json import Quantity, decimal_of, write_exact
 
 _TERM: Final = re.compile(
@@ -37,8 +36,12 @@ RecordPredicate = Callable[[ShownRecord], bool]
 _Source = TypeVar("_Source")
 
 
+class FilterError(ValueError):
+    """An invalid filter."""
+
+
 def parse_filter(text: str) -> RecordPredicate | None:
-    """Compile a filter into a predicate. Returns None for an empty filter; raises ConsoleError for an invalid one."""
+    """Compile a filter into a predicate. Returns None for an empty filter; raises FilterError for an invalid one."""
     alternatives: list[list[RecordPredicate]] = [[]]
     position = 0
     while text[position:].strip():
@@ -46,7 +49,7 @@ def parse_filter(text: str) -> RecordPredicate | None:
         assert term is not None
         word, quoted, path = term["word"], term["quoted"], term["path"]
         if term.end() == position or (word is None and quoted is None and path is None):
-            raise ConsoleError(400, f"the filter has a syntax error at: {text[position:].strip()[:50]}")
+            raise FilterError(f"the filter has a syntax error at: {text[position:].strip()[:50]}")
         position = term.end()
         if word is not None and word.lower() == "or" and path is None and not term["not"]:
             alternatives.append([])
@@ -57,9 +60,9 @@ def parse_filter(text: str) -> RecordPredicate | None:
     if not alternatives[-1]:
         if len(alternatives) == 1:
             return None
-        raise ConsoleError(400, "the filter ends with `or`")
+        raise FilterError("the filter ends with `or`")
     if not all(alternatives):
-        raise ConsoleError(400, "the filter has nothing before `or`")
+        raise FilterError("the filter has nothing before `or`")
     groups = [_all(tests) for tests in alternatives]
     return groups[0] if len(groups) == 1 else lambda record: any(group(record) for group in groups)
 
@@ -124,7 +127,7 @@ def _field(path: str, op: str, wanted: str) -> RecordPredicate:
         return _header_compared(steps[1:], op, wanted)
     if name in ("partition", "offset", "timestamp"):
         if steps or not re.fullmatch(r"-?\d+", wanted):
-            raise ConsoleError(400, f"{name} needs a number: {path}{op}{wanted}")
+            raise FilterError(f"{name} needs a number: {path}{op}{wanted}")
         return _compared(
             lambda candidate: candidate.partition if name == "partition" else getattr(candidate.record, name),
             "=" if op == ":" else op,

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from klamm.console.errors import ConsoleError
-from klamm.console.records.deserializers import Decoders, ShownRecord
-from klamm.console.records.record_filter import parse_filter
+from klamm.record_tools.deserializers import Decoders, ShownRecord
+from klamm.record_tools.record_filter import parse_filter
 
 if TYPE_CHECKING:
     from klamm.client.reading import Consumed
@@ -14,13 +13,10 @@ if TYPE_CHECKING:
 
 
 class Selection:
-    """A filter. The constructor raises ValueError if its text is invalid."""
+    """A filter. The constructor raises FilterError if its text is invalid."""
 
     def __init__(self, text: str, decoders: Decoders) -> None:
-        try:
-            self._test = parse_filter(text)
-        except ConsoleError as error:
-            raise ValueError(error.message) from None
+        self._test = parse_filter(text)
         self.decoders = decoders
         self.warnings: list[str] = []
 

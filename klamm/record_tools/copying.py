@@ -19,7 +19,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
-    from klamm.console.records.selection import Selection
+    from klamm.record_tools.selection import Selection
     from klamm.runtime.steps import Work
 
 _CHUNK_RECORDS: Final = 2000

@@ -1,0 +1,4 @@
+"""Decodes, filters and copies records, for the console and for the commands.
+
+Begin with `record_filter.py`. `selection.py` applies a filter to consumed records, and `copying.py` sends them on.
+"""
