@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import json
 import sys
+from collections import Counter
 from typing import TYPE_CHECKING
 
 from klamm.faults.rules import RuleError
@@ -61,6 +62,9 @@ def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: ClientS
         raise RuleError(f"cannot log in to {args.to}: {error.message or error}") from None
     if result.comparisons and result.comparisons[-1].response == CLOSED:
         print("klamm: the server closed connections. For TLS or SASL, use --tls or --command-config", file=sys.stderr)
+    for api, count in Counter(result.redacted).items():
+        way_out = "To replay them, record with --record-secrets"
+        print(f"klamm: {api} requests whose secrets are hidden were not sent ({count}). {way_out}", file=sys.stderr)
     if args.json:
         for row in result.different:
             for path, was, now in row.differences:

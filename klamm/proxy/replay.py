@@ -3,7 +3,8 @@
 Each request waits for the responses that preceded it in the recording. Server-generated values such as ids are mapped
 (`variables.py`), and responses are normalized (`normalize.py`) before they are compared.
 
-Recorded SASL exchanges are skipped if the replay has its own login, or if the server does not use SASL.
+Recorded SASL exchanges are skipped if the replay has its own login, or if the server does not use SASL. Other
+requests whose secrets the trace has hidden are skipped too, because they would store the placeholder.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -23,6 +25,7 @@ from klamm.proxy.addresses import Address, endpoints, has_addresses
 from klamm.proxy.comparison import ABSENT, walk
 from klamm.proxy.exchange import DecodedResponse, Exchange, read_exchange
 from klamm.proxy.normalize import Json, NormalizedNames, normal_form
+from klamm.proxy.produce_retries import failed_part, merged_response
 from klamm.proxy.replay_connection import ReplayConnection
 from klamm.proxy.secrets import hide_secrets, may_have_secrets
 from klamm.proxy.trace import Event, Trace
@@ -92,13 +95,14 @@ class ReplayResult(NamedTuple):
     """The result of a replay.
 
     `settled` counts the responses that had a temporary error in the recording but not in the replay. `left_out` counts
-    the requests that were not sent.
+    the requests that were not sent. `redacted` has the APIs of those among them whose secrets are not in the trace.
     """
 
     comparisons: list[Comparison]
     settled: int
     left_out: int
     retries: int
+    redacted: tuple[str, ...] = ()
 
     @property
     def different(self) -> list[Comparison]:
@@ -143,6 +147,7 @@ class Replay:
         self._topics_last_seen = _topics_last_seen(trace)
         self._comparisons: list[Comparison] = []
         self._settled = self._left_out = self._retries = 0
+        self._redacted: list[str] = []
 
     async def run(self) -> ReplayResult:
         """Replay everything. Raises OSError if the server cannot be reached, KafkaError if it needs another login."""
@@ -162,7 +167,7 @@ class Replay:
         finally:
             for connection in self._connections.values():
                 connection.close()
-        return ReplayResult(self._comparisons, self._settled, self._left_out, self._retries)
+        return ReplayResult(self._comparisons, self._settled, self._left_out, self._retries, tuple(self._redacted))
 
     # -- events --
 
@@ -190,6 +195,10 @@ class Replay:
         key = (event.connection, event.fields["correlation_id"])
         if key in self._not_served or self._skips_sasl(event) or frame is None:
             self._left_out += 1
+            return
+        if event.fields.get("hidden") and event.fields["api"] not in _SASL:
+            self._left_out += 1
+            self._redacted.append(event.fields["api"])
             return
         exchange = read_exchange(memoryview(frame))
         exchange.request_frame = frame
@@ -244,6 +253,7 @@ class Replay:
             return
         deadline_ms = self._clock.monotonic_ms() + _RETRY_TIMEOUT_MS
         connection = self._connections[event.connection]
+        partly_stored: bytes | None = None
         while True:
             response = await connection.response(key[1], self._clock, self._timeout_ms)
             if response is None or exchange.api is None:
@@ -252,10 +262,15 @@ class Replay:
             if exchange.api_key == apis.SASL_HANDSHAKE and self._has_no_sasl(key[0], exchange, recorded, response):
                 self._left_out += 1
                 return
+            if partly_stored is not None:
+                with suppress(ProtocolError):  # a malformed response is compared as it is
+                    response = merged_response(exchange, partly_stored, response)
             verdict = self._temporary_error(index, exchange, recorded, response)
             if verdict == "retry" and self._clock.monotonic_ms() < deadline_ms:
                 self._retries += 1
                 await self._wait(_RETRY_MS)
+                if exchange.api_key == apis.PRODUCE:
+                    frame, partly_stored = failed_part(frame, response, _TEMPORARY), response
                 connection.send(frame)
                 continue
             if verdict == "settled":

@@ -148,7 +148,17 @@ def _hide(struct: Struct) -> bool:
             setattr(struct, field.name, b"")
             has_secret = True
     name, value = getattr(struct, "name", None), getattr(struct, "value", None)
-    if isinstance(name, str) and isinstance(value, str) and value and is_secret_setting(name):
-        struct.value = HIDDEN  # type: ignore[attr-defined]
-        has_secret = True
+    if isinstance(name, str) and isinstance(value, str) and value:
+        shown = _shown_setting(name, value)
+        struct.value = shown  # type: ignore[attr-defined]
+        has_secret |= shown != value
     return has_secret
+
+
+def _shown_setting(name: str, value: str) -> str:
+    """Return a broker or topic setting's value without its secrets."""
+    # Only here does "key" mark a secret. In an application's options, it is often a record's key.
+    if is_secret_setting(name) or re.search(r"(?i)[._-]keys?$", name):
+        return HIDDEN
+    # Most values are numbers or single words, and a response can have thousands.
+    return value if re.fullmatch(r"[\w.,-]{1,40}", value) else redact(value)
