@@ -6,12 +6,14 @@ It can share a group with any consumer that supports the range assignor, as all 
 from __future__ import annotations
 
 import struct
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from math import inf
 from typing import Any, Final
 
 from klamm.client.groups import CONSUMER, assigned_partitions, commit_offsets, committed_offsets
 from klamm.client.offsets import EARLIEST, LATEST, Position, find_positions
 from klamm.client.operation import Backoff, FindLeaders, Operation
+from klamm.client.positions import locate
 from klamm.client.reading import Consumed, Reader
 from klamm.client.routing import by_topic, partitions_of, send_to_coordinator
 from klamm.client.topics import await_topics
@@ -68,6 +70,12 @@ class Consumer:
         self._member_id, self._generation = "", -1
         self._heartbeat_ms = 0.0
         self._idle = Backoff()
+        self._on_warning: Callable[[str], object] = lambda text: None
+        self._began_ms: float = inf
+
+    def warn_of_start(self, on_warning: Callable[[str], object], time_ms: int) -> None:
+        """Call `on_warning` if `start` is ignored or looks like a mistake. `time_ms` is the wall-clock time."""
+        self._on_warning, self._began_ms = on_warning, time_ms
 
     @property
     def is_done(self) -> bool:
@@ -112,12 +120,12 @@ class Consumer:
                 yield from await_topics([name], partitions=max(indexes) + 1)  # the group leader's metadata may be newer
             known = {one: row.offset for one, row in (yield from committed_offsets(self._group_id)).items()}
         # A partition that was added while consuming has only new records, so read it from the beginning.
-        starts = {
-            partition: Position("earliest") if previous and partition not in previous else self._start
-            for partition in partitions
-            if partition not in known
-        }
-        offsets = known | (yield from find_positions(starts, is_committed=self._is_committed))
+        unknown = [partition for partition in partitions if partition not in known]
+        if not previous and len(unknown) < len(partitions) and self._start.kind not in ("earliest", "latest"):
+            self._on_warning(f"the position is ignored where group {self._group_id} has committed offsets")
+        added = {partition: Position("earliest") for partition in unknown if previous and partition not in previous}
+        offsets = known | (yield from find_positions(added))
+        offsets |= yield from self._find_start([partition for partition in unknown if partition not in added])
         ends = None
         if self._has_end:
             latest = dict.fromkeys(partitions, Position("latest"))
@@ -125,6 +133,18 @@ class Consumer:
         self._processed = {partition: offsets[partition] for partition in partitions}
         reset = LATEST if self._start.kind == "latest" else EARLIEST
         self._reader = Reader(self._processed, ends, is_committed=self._is_committed, reset=reset)
+
+    def _find_start(self, partitions: list[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
+        located = yield from locate(
+            partitions,
+            self._start,
+            self._began_ms,
+            is_committed=self._is_committed,
+            counts_aborted=not self._is_committed,
+        )
+        for warning in located.warnings:
+            self._on_warning(warning)
+        return located.offsets
 
     # -- the group
 

@@ -6,7 +6,17 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from klamm.client.offsets import Position, find_positions, log_ranges
-from klamm.client.operation import Backoff, FindCoordinator, FindCoordinators, Operation, Send, check, error_of
+from klamm.client.operation import (
+    Backoff,
+    FindCoordinator,
+    FindCoordinators,
+    FindLeaders,
+    Operation,
+    Send,
+    check,
+    error_of,
+)
+from klamm.client.positions import doubts
 from klamm.client.routing import COORDINATOR_MOVED, by_topic, send_to_coordinator
 from klamm.kproto import errors
 from klamm.kproto.catalog import message_class
@@ -107,7 +117,51 @@ class PartitionLag(NamedTuple):
     def unread(self) -> int | None:
         """The lag without the records that have already been deleted from the log."""
         lag = self.lag
-        return None if lag is None or self.end is None else max(min(lag, self.end - (self.start or 0)), 0)
+        if lag is None or lag < 0 or self.end is None:  # a consumer resets an offset that is beyond the end
+            return None
+        return min(lag, self.end - (self.start or 0))
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether the partition may have unread records that `lag` does not count."""
+        is_empty = self.end is not None and self.start == self.end
+        return self.unread is None and not is_empty
+
+
+class GroupLag(NamedTuple):
+    """A group's progress in its topics.
+
+    `partitions` has those with a committed offset or a member. `others` has the remaining partitions of their topics.
+    """
+
+    partitions: list[PartitionLag]
+    others: list[PartitionLag]
+
+    def in_topic(self, name: str) -> GroupLag:
+        partitions = [each for each in self.partitions if each.partition[0] == name]
+        return GroupLag(partitions, [each for each in self.others if each.partition[0] == name])
+
+    @property
+    def unknown_count(self) -> int:
+        """The number of partitions whose lag is unknown, and so is missing in `total`."""
+        return sum(each.is_unknown for each in self.partitions + self.others)
+
+    def total(self, *, counts_deleted: bool) -> int | None:
+        """Return the sum of the known lags, or None if that would be 0 although records may be unread."""
+        lags = [each.lag if counts_deleted else each.unread for each in self.partitions]
+        known = sum(max(lag, 0) for lag in lags if lag is not None)
+        if known == 0 and (self.unknown_count or not self.partitions):
+            return None
+        return known
+
+
+class Seek(NamedTuple):
+    """A planned change of a group's offsets, with the warnings to show before `set_offsets` makes it."""
+
+    group_type: str
+    before: dict[TopicPartition, int]
+    after: dict[TopicPartition, int]
+    warnings: list[str]
 
 
 def list_groups() -> Operation[list[ListedGroup]]:
@@ -218,17 +272,27 @@ def committed_offsets(group_id: str, group_type: str = CLASSIC) -> Operation[dic
 
 def group_lag(group: Group) -> Operation[list[PartitionLag]]:
     """Return the lag of each partition that has a committed offset or an assigned member, sorted by partition."""
+    return (yield from lag_in_topics(group, with_others=False)).partitions
+
+
+def lag_in_topics(group: Group, *, with_others: bool = True) -> Operation[GroupLag]:
+    """Return the lag in all partitions of the topics in which a group has a committed offset or an assigned member."""
     committed = yield from committed_offsets(group.group_id, group.type)
     owners = {partition: member for member in group.members for partition in member.partitions}
-    partitions = sorted(committed.keys() | owners.keys())
+    partitions = committed.keys() | owners.keys()
+    if with_others:
+        for name, topic in (yield FindLeaders(sorted({name for name, _ in partitions}))).items():
+            if not isinstance(topic, KafkaError):
+                partitions.update((name, index) for index in topic.leaders)
     ranges = yield from log_ranges(partitions, is_partial=True)
-    rows = []
-    for partition in partitions:
+    lag = GroupLag([], [])
+    for count, partition in enumerate(sorted(partitions), 1):
         start, end = ranges.get(partition, (None, None))
+        rows = lag.partitions if partition in committed or partition in owners else lag.others
         rows.append(PartitionLag(partition, committed.get(partition), start, end, owners.get(partition)))
-        if not len(rows) % _ROWS_PER_STEP:
+        if not count % _ROWS_PER_STEP:
             yield
-    return rows
+    return lag
 
 
 def commit_offsets(
@@ -252,17 +316,49 @@ def reset_offsets(
     group_id: str, positions: Mapping[TopicPartition, Position], *, is_preview: bool = False
 ) -> Operation[dict[TopicPartition, tuple[int | None, int]]]:
     """Reset the offsets of an empty group, creating it if needed. Returns each partition's old and new offset."""
-    try:
-        group_type = (yield from describe_group(group_id)).type
-        before = {one: row.offset for one, row in (yield from committed_offsets(group_id, group_type)).items()}
-    except KafkaError as error:
-        if error.code != errors.GROUP_ID_NOT_FOUND:
-            raise
-        group_type, before = CLASSIC, {}
+    group_type, before = yield from _type_and_offsets(group_id)
     after = yield from find_positions(positions, before)
     if not is_preview:
         yield from set_offsets(group_id, group_type, after)
     return {partition: (before.get(partition), offset) for partition, offset in after.items()}
+
+
+def plan_seek(
+    group_id: str, partitions: Collection[TopicPartition], position: Position, now_ms: int
+) -> Operation[Seek]:
+    """Return where a position that a user has typed would move a group. Raises ValueError if it can move nothing.
+
+    A shift leaves out the partitions in which the group has no offset. If that is all of them, a shift of -N counts
+    from the end, which is how a new group starts at the last offsets.
+    """
+    group_type, before = yield from _type_and_offsets(group_id)
+    moved, warnings = list(partitions), []
+    unshiftable = [partition for partition in partitions if partition not in before]
+    if position.kind == "shift" and unshiftable:
+        name, index = min(unshiftable)
+        more = f" and {len(unshiftable) - 1} more" if len(unshiftable) > 1 else ""
+        reason = f"group {group_id} has no offset to shift in partition {name}-{index}{more}"
+        if committed := [partition for partition in partitions if partition in before]:
+            moved = committed
+            warnings.append(f"{reason}, so nothing changes there")
+        elif position.value < 0:
+            warnings.append(f"{reason}, so {position.value} counts from the end")
+        else:
+            raise ValueError(f"{reason}: give an offset or a time")
+    after = yield from find_positions(dict.fromkeys(moved, position), before)
+    return Seek(group_type, before, after, warnings + doubts(position, after, now_ms))
+
+
+def _type_and_offsets(group_id: str) -> Operation[tuple[str, dict[TopicPartition, int]]]:
+    """Return a group's type and committed offsets. A missing group counts as a classic one without offsets."""
+    try:
+        group_type = (yield from describe_group(group_id)).type
+        committed = yield from committed_offsets(group_id, group_type)
+    except KafkaError as error:
+        if error.code != errors.GROUP_ID_NOT_FOUND:
+            raise
+        return CLASSIC, {}
+    return group_type, {partition: row.offset for partition, row in committed.items()}
 
 
 def set_offsets(group_id: str, group_type: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:

@@ -97,13 +97,18 @@ def reset_offsets(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     group_id, indexes = parameters.text("group"), parameters.numbers("partitions") or ()
     topic = cluster.topic(parameters.text("topic"), *indexes)
     partitions = [(topic.name, index) for index in indexes or sorted(topic.partitions)]
-    positions = dict.fromkeys(partitions, _position(parameters.text("to")))
-    moves = yield from cluster.run(groups.reset_offsets(group_id, positions, is_preview=parameters.flag("preview")))
+    position, now_ms = _position(parameters.text("to")), cluster.broker.kafka_clock.time_ms()
+    try:
+        seek = yield from cluster.run(groups.plan_seek(group_id, partitions, position, now_ms))
+    except ValueError as error:
+        raise ConsoleError(400, str(error)) from None
+    if not parameters.flag("preview"):
+        yield from cluster.run(groups.set_offsets(group_id, seek.group_type, seek.after))
     rows = [
-        {"topic": name, "partition": index, "before": before, "after": after}
-        for (name, index), (before, after) in moves.items()
+        {"topic": name, "partition": index, "before": seek.before.get((name, index)), "after": offset}
+        for (name, index), offset in seek.after.items()
     ]
-    return {"group": group_id, "offsets": rows}
+    return {"group": group_id, "offsets": rows, "warnings": seek.warnings}
 
 
 def _position(to: str) -> Position:

@@ -6,11 +6,20 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.client.groups import Group, ListedGroup, Member, committed_offsets, describe_group, group_lag, list_groups
-from klamm.client.reading import fetch_marked
+from klamm.client.groups import (
+    Group,
+    GroupLag,
+    ListedGroup,
+    Member,
+    committed_offsets,
+    describe_group,
+    lag_in_topics,
+    list_groups,
+)
+from klamm.client.reading import ABORTED, RecordPace, fetch_marked, open_batch
 from klamm.console.errors import ConsoleError
 from klamm.kproto import errors
-from klamm.kproto.errors import KafkaError
+from klamm.kproto.errors import KafkaError, ProtocolError
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
@@ -26,6 +35,8 @@ Assigned = dict[str, list[int]]
 ROWS_MAX: Final = 500
 _TIMED_MAX: Final = 100
 """The maximum number of partitions for which the time lag is computed. Each partition costs a fetch."""
+_AGE_FETCH_BYTES: Final = (1, 16_384, 262_144)
+"""The sizes of the fetches that look for a group's next record. It is usually in the first batch."""
 
 
 def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
@@ -54,13 +65,16 @@ def _row(listed: ListedGroup, topic: str) -> Operation[Json]:
     row: Json = {"id": listed.group_id, "type": listed.type, "state": listed.state}
     try:
         group = yield from describe_group(listed.group_id, [listed.type])
-        partitions = yield from group_lag(group)
+        lag = yield from lag_in_topics(group)
     except KafkaError:
         return row  # the group has just been deleted
-    partitions = [each for each in partitions if each.member or topic in ("", each.partition[0])]
-    lag = sum(each.unread or 0 for each in partitions if topic in ("", each.partition[0]))
-    topics = sorted({each.partition[0] for each in partitions})
-    return {**row, "members": len(group.members), "topics": topics[:20], "lag": lag}
+    topics = sorted({each.partition[0] for each in lag.partitions if each.member or topic in ("", each.partition[0])})
+    totals = _totals(lag.in_topic(topic) if topic else lag)
+    return {**row, "members": len(group.members), "topics": topics[:20], **totals}
+
+
+def _totals(lag: GroupLag) -> Json:
+    return {"lag": lag.total(counts_deleted=False), "unknown_lags": lag.unknown_count}
 
 
 def existing(cluster: Cluster, group_id: str) -> Work[Group]:
@@ -78,7 +92,7 @@ def describe(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     group_id = parameters.text("id")
     offset, limit = parameters.number("offset", 0), parameters.number("limit", ROWS_MAX, 1, 10 * ROWS_MAX)
     group = yield from existing(cluster, group_id)
-    partitions = yield from cluster.run(group_lag(group))
+    lag = yield from cluster.run(lag_in_topics(group))
     rows = [
         {
             "topic": each.partition[0],
@@ -90,7 +104,7 @@ def describe(cluster: Cluster, parameters: Parameters) -> Work[Json]:
             "lag": each.unread,
             "member": None if each.member is None else each.member.member_id,
         }
-        for each in partitions[offset : offset + limit]
+        for each in lag.partitions[offset : offset + limit]
     ]
     yield from cluster.run(_add_ages(rows, cluster.broker.kafka_clock.time_ms()))
     return {
@@ -100,8 +114,8 @@ def describe(cluster: Cluster, parameters: Parameters) -> Work[Json]:
         "epoch": group.epoch,
         "assignor": group.assignor,
         "members": [_member(member) for member in group.members],
-        "lag": sum(each.unread or 0 for each in partitions),
-        "total": len(partitions),
+        **_totals(lag),
+        "total": len(lag.partitions),
         "offset": offset,
         "partitions": rows,
         "coordinator": group.coordinator,
@@ -131,9 +145,27 @@ def _add_ages(rows: list[Json], now_ms: int) -> Operation[None]:
     for row in rows:
         row["lag_ms"] = 0 if row["lag"] == 0 else None
     for row in [row for row in rows if row["lag"]][:_TIMED_MAX]:
-        with suppress(KafkaError):
+        with suppress(KafkaError, ProtocolError):
             position = max(row["committed"], row["start"] or 0)
-            fetched = yield from fetch_marked((row["topic"], row["partition"]), position, 1)
-            batch, _ = next(fetched.batches(), (None, None))
-            if batch is not None and batch.base_timestamp >= 0:  # the batch's first timestamp is close enough
-                row["lag_ms"] = max(now_ms - batch.base_timestamp, 0)
+            row["lag_ms"] = yield from _next_age((row["topic"], row["partition"]), position, row["end"], now_ms)
+
+
+def _next_age(partition: TopicPartition, position: int, end: int, now_ms: int) -> Operation[int | None]:
+    """Return the age of the first record from `position` on that is not aborted, or None if that is unknown.
+
+    The age is 0 if only transaction markers and aborted records are left.
+    """
+    pace = RecordPace()
+    for size_bytes in _AGE_FETCH_BYTES:
+        for batch, state in (yield from fetch_marked(partition, position, size_bytes)).batches():
+            if not batch.is_control and state != ABORTED:
+                for record in (yield from open_batch(batch)):
+                    if record.offset >= position:
+                        return max(now_ms - record.timestamp, 0) if record.timestamp >= 0 else None
+                    if pace.is_over(record):
+                        yield
+            position = batch.next_offset
+            yield
+        if position >= end:
+            return 0
+    return None

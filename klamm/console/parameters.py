@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import re
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from klamm.client.positions import parse_time
 from klamm.console.errors import ConsoleError
 from klamm.record_tools.record_filter import FilterError, RecordPredicate, parse_filter
 from klamm.schemas.exact_json import read_exact
@@ -95,12 +95,11 @@ def body_of(request: Request) -> Parameters:
 def time_of(text: str) -> int:
     """Parse epoch milliseconds, or an ISO 8601 time such as `2026-12-24T18:00+01:00`, into epoch milliseconds.
 
-    The default time zone is UTC. Times before 1970 are clamped to 0. Raises ConsoleError for other input.
+    The default time zone is UTC. Raises ConsoleError for other input.
     """
     if re.fullmatch(r"\d{1,16}", text):
         return int(text)
     try:
-        moment = datetime.fromisoformat(text.strip())
-        return max(round((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000), 0)
+        return parse_time(text)
     except (ValueError, OverflowError):
         raise ConsoleError(400, f"{text!r} is neither a time such as 2026-12-24T18:00Z nor a number of ms") from None

@@ -10,6 +10,7 @@ from klamm.client.key_placement import AUTO, SAME, find_placement
 from klamm.client.offsets import Position, find_positions
 from klamm.client.partitioners import JAVA
 from klamm.client.permissions import MAY_WRITE, with_permissions
+from klamm.client.positions import Located, locate
 from klamm.client.producing import NewRecord, Producer, record_size
 from klamm.client.reading import Consumed, Reader
 from klamm.client.routing import partitions_of
@@ -19,6 +20,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
+    from klamm.kproto.request import TopicPartition
     from klamm.record_tools.selection import Selection
     from klamm.runtime.steps import Work
 
@@ -88,7 +90,7 @@ class Copy:
         """The first records, each with its new partition."""
         self.error: str | None = None
 
-    def begin(self) -> Work[None]:
+    def begin(self, now_ms: int) -> Work[None]:
         """Find the offset ranges and the partitioner. Raises KafkaError or ValueError."""
         plan = self._plan
         if plan.start.kind == plan.end.kind and plan.start.value > plan.end.value:
@@ -105,11 +107,12 @@ class Copy:
         highest = max(index for _, index in partitions)
         if self._partitioner == SAME and highest >= self._placement.partition_count:
             raise ValueError(f"{plan.target} has no partition {highest}, so the records cannot keep their partitions")
-        limits = dict.fromkeys(partitions, plan.end)
-        if plan.ends is not None:
+        starts = yield from self._locate(partitions, plan.start, now_ms)
+        if plan.ends is None:
+            wanted_ends = yield from self._locate(partitions, plan.end, now_ms)
+        else:
             limits = {each: Position("offset", plan.ends.get(each[1], 0)) for each in partitions}
-        starts = yield from self._run(find_positions(dict.fromkeys(partitions, plan.start)))
-        wanted_ends = yield from self._run(find_positions(limits))
+            wanted_ends = yield from self._run(find_positions(limits))
         latest = dict.fromkeys(partitions, Position("latest"))
         stable_ends = yield from self._run(find_positions(latest, is_committed=True))
         ends = {each: max(starts[each], min(wanted_ends[each], stable_ends[each])) for each in partitions}
@@ -124,6 +127,14 @@ class Copy:
         self._producer = Producer(plan.target, 0, partitioner=hashing, compression=plan.compression)
         if not plan.is_dry_run:
             yield from self._run(self._producer.make_idempotent())
+
+    def _locate(
+        self, partitions: list[TopicPartition], position: Position, now_ms: int
+    ) -> Work[dict[TopicPartition, int]]:
+        located: Located = yield from self._run(locate(partitions, position, now_ms))
+        for warning in located.warnings:
+            self._warn(warning)
+        return located.offsets
 
     @property
     def offsets_left(self) -> int:

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
+import json
 import logging
 from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final
 
-from klamm.client.offsets import LATEST, Position, find_positions, list_offsets
+from klamm.client.offsets import LATEST, Position, list_offsets
+from klamm.client.positions import locate, parse_time
 from klamm.client.reading import Consumed, Reader, RecordPace
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
 from klamm.rest.call import RestCall
 from klamm.rest.errors import RestError
-from klamm.rest.v3_records import parse_time
 from klamm.schemas.exact_json import is_json, json_bytes, without_spaces, write_exact
 from klamm.schemas.record_json import as_base64
 from klamm.tuples import NamedTuple
@@ -50,7 +51,8 @@ def respond(steps: Scope, call: RestCall) -> Work[Response]:
     topic = call.topic()
     query = _query(call, topic)
     partitions = [(topic.name, index) for index in query.partitions]
-    positions = yield from call.cluster.run(find_positions(dict.fromkeys(partitions, query.start)))
+    now_ms = call.cluster.broker.kafka_clock.time_ms()
+    positions, warnings = yield from call.cluster.run(locate(partitions, query.start, now_ms))
     ends = None
     if not query.follows:
         stable = yield from call.cluster.run(list_offsets(partitions, LATEST, is_committed=True))
@@ -60,7 +62,8 @@ def respond(steps: Scope, call: RestCall) -> Work[Response]:
     def begin(body: StreamedBody) -> None:
         steps.begin(_stream(call, query, reader, body))
 
-    return Response(200, content_type=MEDIA_TYPE, stream=begin)
+    headers = [("Warning", f"299 klamm {json.dumps(text)}") for text in warnings]
+    return Response(200, content_type=MEDIA_TYPE, headers=headers, stream=begin)
 
 
 def _stream(call: RestCall, query: ReadQuery, reader: Reader, body: StreamedBody) -> Work[None]:

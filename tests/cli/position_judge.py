@@ -215,6 +215,14 @@ class Judge:
                 outcome = Outcome(rows, "Warning" in response.headers)
                 self._compare("REST", meant, outcome, self.read_from(meant, self.records))
 
+    def judge_console_records(self):
+        for meant in self.positions():
+            if meant.kind in ("offset", "time") and meant.form != "age" and not meant.is_near_miss:
+                start = f"{meant.kind}:{meant.text.lstrip('@')}"
+                body = {"topic": self.name, "to": self.name, "start": start, "partitioner": "same", "dry_run": True}
+                sent = self._console().post("records/copy", **body)["records"]
+                self._compare("console copy", meant, Outcome(sent, False), len(self.read_from(meant, self.records)))
+
     # -- routes that move a group
 
     def _seek_by_command(self, group, meant):
@@ -366,6 +374,7 @@ def judge_all(cluster, seed):
     judge.judge_copy()
     if cluster.engine != "kafka":
         judge.judge_rest()
+        judge.judge_console_records()
     judge.judge_seek()
     judge.judge_changes_of_nothing()
     judge.judge_delete_records()

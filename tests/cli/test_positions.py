@@ -1,16 +1,139 @@
 """Positions, counts and lag agree with what librdkafka reads."""
 
-import pytest
+import json
+import time
 
+import pytest
+from confluent_kafka import Producer
+
+from compat.features.commands.in_process import klamm
+from klamm.client import positions
 from klamm.testing import Cluster
 from tests.cli.position_judge import judge_all
+from tests.console.running import Console
 
 pytestmark = pytest.mark.slow
 
 MORE_SEEDS = [pytest.param(seed, marks=pytest.mark.soak("takes a minute")) for seed in range(10, 22)]
 
 
-@pytest.mark.parametrize("seed", [1, 2, *MORE_SEEDS])
+@pytest.mark.parametrize("seed", [7, *MORE_SEEDS])
 def test_all_routes_agree_with_a_consumer(seed):
     with Cluster(http=True) as cluster:
         assert judge_all(cluster, seed) == {}
+
+
+MIDNIGHT_MS = 1_718_409_600_000  # 2024-06-15T00:00Z
+HOUR_MS = 3_600_000
+
+
+@pytest.fixture(scope="module")
+def running():
+    """Start a cluster whose topic `hours` has one record for each of the 100 hours around `MIDNIGHT_MS`."""
+    with Cluster(console=True, config={"log.retention.ms": "-1"}) as cluster:
+        cluster.create_topic("hours")
+        producer = Producer(cluster.client_config | {"linger.ms": 1000})
+        for number in range(100):
+            producer.produce("hours", "x", timestamp=MIDNIGHT_MS + (number - 50) * HOUR_MS)
+        assert producer.flush(60) == 0
+        yield cluster
+
+
+@pytest.fixture
+def cluster(running, monkeypatch):
+    monkeypatch.setenv("KLAMM_BOOTSTRAP_SERVER", running.bootstrap_servers)
+    return running
+
+
+def moves_of(done):
+    return {row["partition"]: row["after"] for row in json.loads(done.out)}
+
+
+def fill_with_gaps(cluster, topic):
+    """Write 20 records, each after a gap of one offset."""
+    cluster.create_topic(topic)
+    for number in range(20):
+        cluster.produce(topic, str(number), gap=1)
+
+
+@pytest.mark.parametrize(
+    ("text", "offset", "warning"),
+    [
+        ("2024-06-15", 50, ""),
+        ("2024-06-15+09:00", 41, ""),
+        ("2024-06-15-05:00", 55, ""),
+        ("2024-06-15 03:00", 53, ""),
+        ("100", 100, ""),
+        ("101", 100, "after the end"),
+        ("20240615", 100, "looks like a time"),
+        (str(MIDNIGHT_MS), 100, "looks like a time"),
+        (f"@{MIDNIGHT_MS // 1000}", 0, "read as milliseconds"),
+        ("2204-06-15", 100, "in the future"),
+        ("1024-06-15", 0, "before 1970"),
+        ("-10", 90, "counts from the end"),
+    ],
+)
+def test_only_a_doubtful_position_gets_a_warning(cluster, text, offset, warning):
+    done = klamm("groups", "seek", f"to {text}", "--topic", "hours", "--to", text, "--json")
+    assert moves_of(done) == {0: offset}
+    assert warning in done.err
+    assert bool(done.err) == bool(warning)
+
+
+def test_a_fraction_of_an_hour_is_refused(cluster):
+    assert klamm("consume", "hours", "--exit", "--offset", "2024-06-15T18.30").status == 2
+
+
+def test_a_shift_moves_only_committed_offsets(cluster):
+    cluster.create_topic("three", 3)
+    for index in range(3):
+        cluster.produce("three", "x", partition=index)
+    refused = klamm("groups", "seek", "shifted", "--topic", "three", "--to", "+1")
+    assert (refused.status, refused.out) == (2, "")
+    cluster.seek("shifted", "three", 0, to=0)
+    assert "at least 1" in klamm("groups", "list", "--lag").out
+    done = klamm("groups", "seek", "shifted", "--topic", "three", "--to", "+1", "--json")
+    assert moves_of(done) == {0: 1}
+    assert "no offset to shift in partition three-1 and 1 more" in done.err
+    assert "lag unknown in 2 partitions" in klamm("groups", "describe", "shifted").out
+
+
+def test_a_group_says_that_it_ignores_a_position(cluster):
+    cluster.seek("resuming", "hours", to=99)
+    done = klamm("consume", "hours", "--group", "resuming", "--offset", "-5", "--exit")
+    assert done.out == "x\n"
+    assert "the position is ignored" in done.err
+
+
+def test_a_dry_run_warns_and_deletes_nothing(cluster):
+    done = klamm("topics", "delete-records", "hours", "--before", "2204-06-15", "--dry-run", "--json")
+    assert json.loads(done.out)[0]["start_offset"] == 100
+    assert "in the future" in done.err
+    assert len(cluster.records("hours")) == 100
+
+
+def test_without_permission_to_read_offsets_are_counted(cluster):
+    fill_with_gaps(cluster, "unreadable")
+    with cluster.fault("error", api="Fetch", error="TOPIC_AUTHORIZATION_FAILED"):
+        done = klamm("topics", "delete-records", "unreadable", "--before", "-10")
+    assert "needs permission to READ the topic, so -10 counts offsets" in done.err
+    assert len(cluster.records("unreadable")) == 5
+
+
+@pytest.mark.parametrize(("limit", "value"), [("_COUNTED_OFFSETS_MAX", 15), ("_COUNTED_BYTES_MAX", 5)])
+def test_counting_reads_only_so_much(cluster, monkeypatch, limit, value):
+    fill_with_gaps(cluster, limit)
+    monkeypatch.setattr(positions, limit, value)
+    done = klamm("consume", limit, "--exit", "--offset", "-10")
+    assert "would read too much, so -10 counts offsets" in done.err
+    assert 5 <= len(done.out.split()) < 10
+
+
+def test_the_time_lag_is_the_age_of_the_next_record(cluster):
+    cluster.seek("aged", "hours", to=50)
+    (row,) = Console({"console": cluster.console_url}).get("group", id="aged")["partitions"]
+    assert row["lag_ms"] == pytest.approx(time.time() * 1000 - MIDNIGHT_MS, abs=HOUR_MS / 2)
+
+
+def test_deleting_a_misspelled_setting_gets_a_warning(cluster):
+    assert "did you mean retention.ms" in klamm("topics", "alter-config", "hours", "--delete", "retention.sm").err

@@ -19,6 +19,7 @@ from klamm.cli.commands.parts import (
     add_registry_argument,
     count,
     not_empty,
+    now_ms,
     partition_numbers,
     position,
 )
@@ -126,6 +127,7 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
     consumer = Consumer(
         args.topics, start, group_id=args.group, indexes=args.partition, is_committed=is_committed, has_end=args.exit
     )
+    consumer.warn_of_start(report, now_ms())
     registry = open_registry(args)
     printer = RecordPrinter(_text(args, registry), args.max_messages, args.idle)
     try:

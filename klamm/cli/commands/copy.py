@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import time
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_registry, selection_of
@@ -15,6 +14,7 @@ from klamm.cli.commands.parts import (
     add_registry_argument,
     amount,
     count,
+    now_ms,
     partition_numbers,
     position,
     print_table,
@@ -94,7 +94,7 @@ def _copy(client: Client, args: argparse.Namespace) -> int:
     selection = selection_of(args.filter, open_registry(args) if args.filter or args.dry_run else None)
     copy = Copy(plan, selection, run_operation)
     copy.on_warning = report
-    run_to_completion(copy.begin())
+    run_to_completion(copy.begin(now_ms()))
     status = _run_steps(copy)
     result = copy.result()
     for warning in selection.warnings:
@@ -115,7 +115,7 @@ def _run_steps(copy: Copy) -> int:
         try:
             while not copy.is_done and not signals.status:
                 before = copy.offsets_left
-                run_to_completion(copy.step(time.time_ns() // 1_000_000))
+                run_to_completion(copy.step(now_ms()))
                 if bar is not None:
                     bar(before - copy.offsets_left)
         except KeyboardInterrupt:

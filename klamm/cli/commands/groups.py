@@ -7,11 +7,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from klamm.cli.commands.parts import (
+    DRY_RUN,
     POSITIONS,
     Row,
     amount,
     for_each,
     not_empty,
+    now_ms,
     position,
     print_table,
     show,
@@ -19,7 +21,7 @@ from klamm.cli.commands.parts import (
     topic_and_partitions,
 )
 from klamm.cli.commands.parts import run as run
-from klamm.cli.connecting import plain
+from klamm.cli.connecting import plain, report
 from klamm.client import groups
 from klamm.client.blocking import Client
 from klamm.client.routing import partitions_of
@@ -44,7 +46,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     seek = add("seek", _seek, "reset the offsets of a group that has no members")
     seek.add_argument("group", metavar="GROUP", type=not_empty, help="id of a group; with --topic it can be new")
     seek.add_argument(
-        "--to", type=position, required=True, metavar="POSITION", help=f"{POSITIONS}; +N or -N from the group's offset"
+        "--to", type=position, required=True, metavar="POSITION", help=f"{POSITIONS}; +N or -N offsets from the group's"
     )
     seek.add_argument(
         "-t", "--topic", "--topics", type=topic_and_partitions, action="append", default=[], metavar="TOPIC[:N,N]",
@@ -64,16 +66,19 @@ def _list(client: Client, args: argparse.Namespace) -> int:
     status = 0
     if args.lag:
         described, status = for_each([one.group_id for one in listed], lambda name: _description(client, name))
-        lags = {one["group"]: one["lag"] for one in described if _has_known_lag(one)}
+        lags = {one["group"]: _listed_lag(one, args.json) for one in described}
         rows = [row | {"lag": lags.get(row["group"])} for row in rows]
     show(args, rows)
     return status
 
 
-def _has_known_lag(description: Row) -> bool:
-    """Return whether the group has committed offsets, and the lag behind each of them is known."""
+def _listed_lag(description: Row, is_json: bool) -> int | str | None:
+    """Return a group's total lag, or None unless it has committed offsets and the lag behind each of them is known."""
     lags = [one["lag"] for one in description["partitions"] if one["offset"] is not None]
-    return bool(lags) and None not in lags
+    total: int | None = description["lag"]
+    if total is None or not lags or None in lags:
+        return None
+    return f"at least {total}" if description["unknown_lags"] and not is_json else total
 
 
 def _describe(client: Client, args: argparse.Namespace) -> int:
@@ -84,10 +89,18 @@ def _describe(client: Client, args: argparse.Namespace) -> int:
         return status
     for row in rows:
         members = amount(len(row["members"]), "member")
-        print(plain(f"{row['group']}: {row['type']} group, {row['state']}, {members}, lag {row['lag']}"))
+        print(plain(f"{row['group']}: {row['type']} group, {row['state']}, {members}, {_lag_text(row)}"))
         print_table([member | {"partitions": len(member["partitions"])} for member in row["members"]], "  ")
         print_table(row["partitions"], "  ")
     return status
+
+
+def _lag_text(description: Row) -> str:
+    lag, unknown_count = description["lag"], description["unknown_lags"]
+    if not unknown_count:
+        return "lag unknown" if lag is None else f"lag {lag}"
+    unknown = f"unknown in {amount(unknown_count, 'partition')}"
+    return f"lag {unknown}" if lag is None else f"lag {lag}, and {unknown}"
 
 
 def _description(client: Client, group_id: str) -> Row:
@@ -102,6 +115,7 @@ def _description(client: Client, group_id: str) -> Row:
         }
         for member in sorted(group.members, key=lambda member: member.member_id)
     ]
+    lag = client.run(groups.lag_in_topics(group))
     partitions: list[Row] = [
         {
             "topic": one.partition[0],
@@ -111,11 +125,11 @@ def _description(client: Client, group_id: str) -> Row:
             "lag": one.lag,
             "member": one.member and one.member.member_id,
         }
-        for one in client.run(groups.group_lag(group))
+        for one in lag.partitions
     ]
     row = {"group": group_id, "type": group.type, "state": group.state, "assignor": group.assignor}
-    lag = sum(max(one["lag"] or 0, 0) for one in partitions)
-    return {**row, "coordinator": group.coordinator, "lag": lag, "members": members, "partitions": partitions}
+    totals = {"lag": lag.total(counts_deleted=True), "unknown_lags": lag.unknown_count}
+    return {**row, "coordinator": group.coordinator, **totals, "members": members, "partitions": partitions}
 
 
 def _seek(client: Client, args: argparse.Namespace) -> None:
@@ -125,12 +139,19 @@ def _seek(client: Client, args: argparse.Namespace) -> None:
         partitions = list(client.run(groups.committed_offsets(args.group, group.type)))
     if not partitions:
         raise ValueError(f"group {args.group} has no offsets: name a topic with --topic")
-    with _naming_members():
-        moved = client.run(
-            groups.reset_offsets(args.group, dict.fromkeys(partitions, args.to), is_preview=args.dry_run)
-        )
-    columns = ("topic", "partition", "before", "after")
-    show(args, [dict(zip(columns, (*one, *moved[one]), strict=True)) for one in sorted(moved)])
+    seek = client.run(groups.plan_seek(args.group, partitions, args.to, now_ms()))
+    for warning in seek.warnings:
+        report(warning)
+    if args.dry_run:
+        report(DRY_RUN)
+    else:
+        with _naming_members():
+            client.run(groups.set_offsets(args.group, seek.group_type, seek.after))
+    rows = [
+        {"topic": name, "partition": index, "before": seek.before.get((name, index)), "after": offset}
+        for (name, index), offset in sorted(seek.after.items())
+    ]
+    show(args, rows)
 
 
 def _delete_offsets(client: Client, args: argparse.Namespace) -> int:

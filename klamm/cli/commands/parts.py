@@ -8,13 +8,13 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.connecting import add_server_argument, plain, report, run_connected, seconds
 from klamm.client.blocking import Client, ConnectionFailed
 from klamm.client.offsets import Position
 from klamm.client.operation import Denied
+from klamm.client.positions import parse_time
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
@@ -26,6 +26,7 @@ EXIT_STATUS: Final = "exit status: 0 done, 1 the cluster refused it, 2 invalid a
 POSITIONS: Final = (
     "start, end, an offset, a time (2026-12-24T18:00Z, or @ and ms since 1970), or an age (30s, 5m, 2h, 7d)"
 )
+DRY_RUN: Final = "this is a dry run: nothing is changed"
 REGISTRY_VARIABLE: Final = "KLAMM_REGISTRY"
 _UNITS_MS: Final = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
@@ -134,12 +135,15 @@ def position(text: str) -> Position:
             return Position("time", int(number[2]))
         return Position("shift" if number[1] else "offset", int(text))
     if age := re.fullmatch("([0-9]{1,9})([smhd])", text):
-        return Position("time", time.time_ns() // 1_000_000 - int(age[1]) * _UNITS_MS[age[2]])
+        return Position("time", now_ms() - int(age[1]) * _UNITS_MS[age[2]])
     try:
-        moment = datetime.fromisoformat(text)
-        return Position("time", round((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000))
+        return Position("time", parse_time(text))
     except (ValueError, OverflowError):
         raise argparse.ArgumentTypeError(f"must be {POSITIONS}, not {text!r}") from None
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 # -- output

@@ -5,11 +5,13 @@ from __future__ import annotations
 import argparse
 
 from klamm.cli.commands.parts import (
+    DRY_RUN,
     POSITIONS,
     Row,
     amount,
     count,
     for_each,
+    now_ms,
     partition_numbers,
     position,
     print_table,
@@ -18,11 +20,12 @@ from klamm.cli.commands.parts import (
     subcommands,
 )
 from klamm.cli.commands.parts import run as run
-from klamm.cli.connecting import plain
+from klamm.cli.connecting import plain, report
 from klamm.client import topics
 from klamm.client.blocking import Client
 from klamm.client.configs import TOPIC, alter_configs
-from klamm.client.offsets import find_positions, log_ranges
+from klamm.client.offsets import log_ranges
+from klamm.client.positions import locate
 from klamm.client.routing import find_topic, partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -67,11 +70,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     trim.add_argument("topic", metavar="TOPIC", help="name of a topic")
     trim.add_argument(
         "-o", "--before", "--offset", type=position, required=True, metavar="POSITION",
-        help=f"the first record to keep: {POSITIONS}; -N keeps the last N",
+        help=f"the first record to keep: {POSITIONS}; -N keeps the last N records of each partition",
     )  # fmt: skip
     trim.add_argument(
         "-p", "--partitions", type=partition_numbers, action="extend", default=[], metavar="N,N", help="(default: all)"
     )
+    trim.add_argument("--dry-run", action="store_true", help="only show the new start offsets")
     delete = add("delete", _delete, "delete topics with all their records")
     delete.add_argument("--if-exists", action="store_true", help="succeed if a topic does not exist")
     for sub in (create, alter, grow, delete):
@@ -141,14 +145,30 @@ def _alter_config(client: Client, args: argparse.Namespace) -> int:
     changes = [*dict(args.set).items(), *dict.fromkeys(args.delete).items()]
     if not changes:
         raise ValueError("alter-config requires --set KEY=VALUE or --delete KEY")
+    _warn_of_unknown_settings(args.delete)
 
     def alter(name: str) -> Row:
         client.run(alter_configs(TOPIC, name, changes))
         return {"name": name, "config": dict(changes)}
 
     rows, status = for_each(args.topics, alter)
-    show(args, rows, f"{{name}}: {amount(len(changes), 'setting')} changed")
+    # The broker does not say which settings had other values before, so this describes only the new state.
+    states = [f"{key} has its default" if value is None else f"{key} is {value}" for key, value in changes]
+    if args.json:
+        show(args, rows)
+    else:
+        for row in rows:
+            print(plain(f"{row['name']}: {', '.join(states)}"))
     return status
+
+
+def _warn_of_unknown_settings(names: list[str]) -> None:
+    """Warn of misspelled names, because a broker accepts the deletion of any setting."""
+    from klamm.server.config import definitions
+
+    for name in names:
+        if name not in definitions.definitions(definitions.TOPIC):
+            report(definitions.unknown(definitions.TOPIC, name))
 
 
 def _add_partitions(client: Client, args: argparse.Namespace) -> int:
@@ -167,12 +187,16 @@ def _delete_records(client: Client, args: argparse.Namespace) -> None:
     if args.before.kind == "shift" and args.before.value > 0:
         raise ValueError(f"--before +{args.before.value} is after the end: leave out the plus for an offset")
     partitions = client.run(partitions_of([args.topic], args.partitions))
-    offsets = client.run(find_positions(dict.fromkeys(partitions, args.before)))
+    offsets, warnings = client.run(locate(partitions, args.before, now_ms()))
     for (_, index), end in offsets.items():
         if args.before.kind == "offset" and args.before.value > end:  # a typo must not delete everything
             reason = f"{args.topic}-{index} ends at offset {end}; `--before end` deletes all records"
             raise KafkaError(errors.OFFSET_OUT_OF_RANGE, reason)
-    starts = client.run(topics.delete_records(offsets))
+    for warning in warnings:
+        report(warning)
+    if args.dry_run:
+        report(DRY_RUN)
+    starts = offsets if args.dry_run else client.run(topics.delete_records(offsets))
     show(args, [{"topic": name, "partition": index, "start_offset": starts[name, index]} for name, index in partitions])
 
 

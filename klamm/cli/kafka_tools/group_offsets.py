@@ -7,13 +7,13 @@ import csv
 import re
 import time
 from collections.abc import Iterable, Sequence
-from datetime import UTC, datetime
 from typing import Final
 
 from klamm.cli.kafka_tools.options import ToolError, integer
 from klamm.client import groups
 from klamm.client.blocking import Client, ConnectionFailed
 from klamm.client.offsets import Position, list_offsets
+from klamm.client.positions import parse_time
 from klamm.client.routing import NoSuchPartition, partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -108,10 +108,9 @@ def _position(args: argparse.Namespace) -> Position:
         if "T" not in args.to_datetime:
             raise KafkaError(errors.INVALID_REQUEST, reason)
         try:
-            moment = datetime.fromisoformat(args.to_datetime)
+            return Position("time", parse_time(args.to_datetime))
         except ValueError:
             raise KafkaError(errors.INVALID_REQUEST, f'Unparseable date: "{args.to_datetime}"') from None
-        return Position("time", round((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000))
     return Position("earliest" if args.to_earliest else "latest")
 
 

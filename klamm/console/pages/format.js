@@ -5,6 +5,11 @@ const SETTING = "klamm.times";
 
 export const number = (value) => (value == null ? "" : NUMBERS.format(value));
 
+export function lagText({ lag, unknown_lags }) {
+  if (lag == null) return "unknown";
+  return unknown_lags ? `at least ${number(lag)}` : number(lag);
+}
+
 export const plural = (count, word) => `${number(count)} ${word}${count === 1 ? "" : "s"}`;
 
 export function size(bytes) {

@@ -1,7 +1,7 @@
 // One group: its members, partitions and lag, why it rebalanced, and its offsets.
 
 import { address, api, change, go, send, useLive } from "./api.js";
-import { duration, isUtc, number, plural } from "./format.js";
+import { duration, isUtc, lagText, number, plural } from "./format.js";
 import { State } from "./groups.js";
 import { CopyAs, Danger, Dialog, Empty, Link, Menu, Problem, Select, Tabs } from "./parts.js";
 import { Rebalances } from "./rebalances.js";
@@ -41,7 +41,7 @@ export function GroupPage({ parameters, cluster }) {
       <${State} state=${group.state} />
       <span>${group.type}</span>
       <span>${plural(group.members.length, "member")}</span>
-      <span>lag ${number(group.lag)}</span>
+      <span>lag ${lagText(group)}</span>
       ${group.assignor && html`<span>${group.assignor}</span>`}
       <span>coordinator ${group.coordinator}</span>
     </p>`}
@@ -98,7 +98,7 @@ const POSITIONS = [
   ["earliest", "to the earliest"],
   ["latest", "to the latest"],
   ["offset", "to offset"],
-  ["by", "by a number of records"],
+  ["by", "by a number of offsets"],
   ["time", "to a time"],
 ];
 
@@ -114,8 +114,8 @@ function Reset({ group, topics, cluster, onClose }) {
   const body = { group, topic, to: ["earliest", "latest"].includes(kind) ? kind : `${kind}:${value}` };
   const execute = async (preview) => {
     try {
-      const { offsets } = await send("/api/group/offsets", { ...body, preview });
-      setState({ offsets, isDone: !preview });
+      const { offsets, warnings } = await send("/api/group/offsets", { ...body, preview });
+      setState({ offsets, warnings, isDone: !preview });
     } catch (error) {
       setState({ problem: error.message });
     }
@@ -136,7 +136,7 @@ function Reset({ group, topics, cluster, onClose }) {
           onInput=${(event) => setValue(String(Date.parse(event.currentTarget.value + (isUtc() ? "Z" : "")) || ""))} />`}
         ${["offset", "by"].includes(kind) && html`<input type="number" aria-label="Number" value=${value} onInput=${changed(setValue)} />`}
       </div>
-      <${Problem} text=${state.problem} />
+      <${Problem} text=${state.problem || state.warnings?.join(". ")} />
       ${state.offsets && html`<div class="scroll short"><table>
         <thead><tr><th class="number">Partition</th><th class="number">Now</th><th class="number">${state.isDone ? "Was changed to" : "New"}</th></tr></thead>
         <tbody>${state.offsets.slice(0, 500).map((row) => html`<tr key=${row.partition}>

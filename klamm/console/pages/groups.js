@@ -1,7 +1,7 @@
 // All groups with their lag.
 
 import { address, api, change, useLive } from "./api.js";
-import { number } from "./format.js";
+import { lagText, number } from "./format.js";
 import { CopyAs, Empty, Link, Pager, Problem, Search } from "./parts.js";
 import { curl, tool } from "./snippets.js";
 import { html } from "./vendor/preact-htm.js";
@@ -40,7 +40,7 @@ export const GroupTable = ({ groups }) => html`<div class="scroll"><table>
       ${!["classic", "consumer", ""].includes(group.type) && html`<span class="tag">${group.type}</span>`}</td>
     <td><${State} state=${group.state} /></td>
     <td class="number">${number(group.members)}</td>
-    <td class="number">${number(group.lag)}</td>
+    <td class="number">${lagText(group)}</td>
     <td class="topics">${(group.topics || []).map((name) => html`<${Link} to=${address("topic", { name })}>${name}<//>`)}</td>
   </tr>`)}</tbody>
 </table></div>`;

@@ -54,7 +54,7 @@ def query_from(parameters: Parameters, limit: int) -> ScanQuery:
     if name == "offset":
         offset = Parameters({"the offset": text}).number("the offset")
     elif name == "time":
-        time_ms = time_of(text)
+        time_ms = max(time_of(text), 0)  # negative timestamps have a special meaning
     elif start not in ("newest", "oldest"):
         raise ConsoleError(400, f"{start!r} is not a start position: use newest, oldest, offset:N or time:T")
     return ScanQuery(
@@ -207,7 +207,7 @@ class Records:
         cluster.topic(plan.target)
         try:
             copy = Copy(plan, Selection(parameters.text("filter", ""), decoders), cluster.run)
-            yield from copy.begin()
+            yield from copy.begin(cluster.broker.kafka_clock.time_ms())
         except ValueError as error:
             raise ConsoleError(400, str(error)) from None
         while not copy.is_done:
