@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+import logging
+from collections.abc import Callable, Collection, Iterator
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from klamm.client.configs import TOPIC, Setting, describe_configs
@@ -25,9 +26,12 @@ if TYPE_CHECKING:
     from klamm.schemas.lookup import Schemas
     from klamm.server.cluster_client import ClusterClient
 
+log = logging.getLogger(__name__)
+
 R = TypeVar("R")
 
 _CREATION_ATTEMPTS: Final = 3
+_LOGGED_CHARACTERS: Final = 200
 
 
 class RestCall:
@@ -36,6 +40,7 @@ class RestCall:
     def __init__(self, request: Request, path: dict[str, str], cluster: ClusterClient, schemas: Schemas) -> None:
         self.request, self.path, self.cluster, self.schemas = request, path, cluster, schemas.fresh()
         self.parameters = request.parameters()
+        self._has_warned = False
 
     @property
     def base_url(self) -> str:
@@ -94,6 +99,21 @@ class RestCall:
     def aside(self, work: Callable[[], R]) -> Work[R]:
         """Run `work` and return its result. If the request body is large, `work` runs on a worker thread."""
         return self.schemas.aside(work, len(self.request.body))
+
+    def warn_of_ignored(self, tree: Json, used: Collection[str], place: str = "the body") -> None:
+        """Log a warning if `tree` has other fields than the `used` ones. A request logs at most one such warning."""
+        ignored = next((name for name in tree if name not in used), None)
+        if ignored is None or self._has_warned:
+            return
+        self._has_warned = True
+        log.warning(
+            "%s %r: the field %r of %s is ignored; the fields with an effect are %s",
+            self.request.method,
+            self.request.path[:_LOGGED_CHARACTERS],
+            ignored[:_LOGGED_CHARACTERS],
+            place,
+            ", ".join(sorted(used)),
+        )
 
     def number(self, name: str) -> int:
         """Parse a numeric path segment. Raises RestError if it is not a number."""

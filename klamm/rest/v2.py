@@ -117,6 +117,7 @@ def append(call: RestCall) -> Work[Json]:
         raise partition_not_found()
     forms: dict[str, Form | None] = {"key": None, "value": None}
     if form in ENCODERS:
+        call.warn_of_ignored(body, ["records"], "a body whose content type has no schema")
         records = yield from call.aside(lambda: _records(rows, only, dict.fromkeys(forms, ENCODERS[form])))
     else:
         values = call.schema_values(topic_image.name)

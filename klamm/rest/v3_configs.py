@@ -96,6 +96,7 @@ def setting_text(value: Any) -> str | None:
 
 def set_config(call: RestCall) -> Work[Response]:
     body = yield from call.body()
+    call.warn_of_ignored(body, ["value"])
     if "value" not in body:
         raise RestError(400, "Bad Request: value is required")
     return (yield from _alter(call, [(call.path["name"], setting_text(body["value"]))]))
@@ -108,8 +109,10 @@ def reset_config(call: RestCall) -> Work[Response]:
 def alter_configs(call: RestCall) -> Work[Response]:
     """Alter several configs atomically."""
     body, changes = (yield from call.body()), []
+    call.warn_of_ignored(body, ["data", "validate_only"])
     for number, row in enumerate(optional(body, "data", list, "a list") or ()):
         entry = as_object(row, f"data[{number}]")
+        call.warn_of_ignored(entry, ["name", "operation", "value"], f"data[{number}]")
         operation, value = str(entry.get("operation") or "SET").upper(), entry.get("value")
         if operation not in ("SET", "DELETE") or not entry.get("name"):
             raise RestError(400, f"Bad Request: data[{number}] needs a name, and the operation SET or DELETE")

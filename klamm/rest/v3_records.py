@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.client.positions import parse_time
 from klamm.client.producing import Appended, NewRecord
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
@@ -22,6 +23,9 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 _FIELDS: Final = frozenset({"partition_id", "headers", "key", "value", "timestamp"})
+_PLAIN_FIELDS: Final = frozenset({"type", "data"})
+_SCHEMA_FIELDS: Final = _PLAIN_FIELDS | {"subject", "subject_name_strategy", "schema", "schema_id", "schema_version"}
+_HEADER_FIELDS: Final = frozenset({"name", "value"})
 _RECORDS_PER_STEP: Final = 50
 _LONG_RECORD: Final = 500
 _TIMESTAMP_MAX: Final = 253_402_300_799_999
@@ -81,6 +85,8 @@ def _record(call: RestCall, values: SchemaValues, body: Json, size: int) -> Work
             continue
         tree = as_object(tree, part)
         form = str(tree.get("type") or "").upper()
+        _check_not_misplaced(tree, part, "data", _SCHEMA_FIELDS)
+        call.warn_of_ignored(tree, _PLAIN_FIELDS if form in ENCODERS else _SCHEMA_FIELDS, part)
         if form in ENCODERS:
             data[part] = yield from call.schemas.aside(partial(encoded, ENCODERS[form], tree.get("data")), size)
             described[part] = {"type": form}
@@ -104,10 +110,23 @@ def _record(call: RestCall, values: SchemaValues, body: Json, size: int) -> Work
         name, value = optional(header, "name", str, "a string"), header.get("value")
         if name is None:
             raise RestError(400, f"Bad Request: headers[{number}] has no name")
+        _check_not_misplaced(header, f"headers[{number}]", "value", _HEADER_FIELDS)
+        call.warn_of_ignored(header, _HEADER_FIELDS, f"headers[{number}]")
         headers.append((name, encoded(from_base64, value)))
     partition = optional(body, "partition_id", int, "a number")
     record = NewRecord(partition, data["key"], data["value"], tuple(headers), _timestamp(body.get("timestamp")))
     return record, described
+
+
+def _check_not_misplaced(tree: Json, place: str, content_field: str, known: frozenset[str]) -> None:
+    """Raise RestError if the content seems to be in an unknown field, as in `"value": {"item": 7}`.
+
+    It would otherwise be stored as null, which deletes the key from a compacted topic.
+    """
+    unknown = next((name for name in tree if name not in known), None)
+    if content_field not in tree and unknown is not None:
+        way_out = f'put the content into "{content_field}", or pass "{content_field}": null'
+        raise RestError(400, f"Bad Request: {place} has the unknown field {unknown[:200]}; {way_out}")
 
 
 def _timestamp(value: Any) -> int | None:
@@ -120,12 +139,6 @@ def _timestamp(value: Any) -> int | None:
     if not 0 <= time_ms <= _TIMESTAMP_MAX:
         raise RestError(400, f"Bad Request: timestamp {value} is not between the years 1970 and 9999")
     return time_ms
-
-
-def parse_time(text: str) -> int:
-    """Parse an ISO 8601 time (UTC by default) into epoch milliseconds. Raises ValueError."""
-    parsed = datetime.fromisoformat(text.strip())
-    return round((parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp() * 1000)
 
 
 def time_text(time_ms: int) -> str:

@@ -20,6 +20,9 @@ if TYPE_CHECKING:
     from klamm.metadata.image.topics import TopicImage
     from klamm.runtime.steps import Work
 
+_NEW_TOPIC_FIELDS: Final = frozenset(
+    {"topic_name", "partitions_count", "replication_factor", "replicas_assignments", "configs", "validate_only"}
+)
 _NO_CONTENT: Final = Response(204)
 
 
@@ -120,12 +123,14 @@ def _described(links: Links, name: str, partition_count: int, replica_count: int
 
 def create_topic(call: RestCall) -> Work[tuple[int, Json]]:
     links, body = Links(call), (yield from call.body())
+    call.warn_of_ignored(body, _NEW_TOPIC_FIELDS)
     name = optional(body, "topic_name", str, "a string")
     if not name:
         raise RestError(400, "Bad Request: topic_name is required")
     configs = []
     for number, row in enumerate(optional(body, "configs", list, "a list") or ()):
         entry = as_object(row, f"configs[{number}]")
+        call.warn_of_ignored(entry, ["name", "value"], f"configs[{number}]")
         configs.append((str(entry.get("name")), setting_text(entry.get("value"))))
     count = optional(body, "partitions_count", int, "a number")
     replicas = optional(body, "replication_factor", int, "a number")
@@ -135,16 +140,17 @@ def create_topic(call: RestCall) -> Work[tuple[int, Json]]:
         partitions=-1 if count is None else count,
         replication_factor=-1 if replicas is None else replicas,
         config=configs,
-        assignments=_assignments(body),
+        assignments=_assignments(call, body),
         validate_only=is_checked_only,
     )
     return 200 if is_checked_only else 201, _described(links, name, *(yield from call.cluster.run(creation)))
 
 
-def _assignments(body: Json) -> list[tuple[int, list[int]]]:
+def _assignments(call: RestCall, body: Json) -> list[tuple[int, list[int]]]:
     rows = []
     for number, entry in enumerate(optional(body, "replicas_assignments", list, "a list") or ()):
         tree = as_object(entry, f"replicas_assignments[{number}]")
+        call.warn_of_ignored(tree, ["partition_id", "broker_ids"], f"replicas_assignments[{number}]")
         partition, ids = optional(tree, "partition_id", int, "a number"), optional(tree, "broker_ids", list, "a list")
         if partition is None or not ids or not all(isinstance(each, int) for each in ids):
             raise RestError(400, f"Bad Request: replicas_assignments[{number}] needs partition_id and broker_ids")
@@ -155,7 +161,9 @@ def _assignments(body: Json) -> list[tuple[int, list[int]]]:
 def update_topic(call: RestCall) -> Work[Json]:
     """Increase a topic's partition count."""
     links, topic_image = Links(call), existing_topic(call)
-    count = optional((yield from call.body()), "partitions_count", int, "a number")
+    body = yield from call.body()
+    call.warn_of_ignored(body, ["partitions_count"])
+    count = optional(body, "partitions_count", int, "a number")
     if count is None:
         raise RestError(400, "Bad Request: partitions_count is required")
     yield from call.cluster.run(operations.add_partitions(topic_image.name, count))

@@ -1,0 +1,69 @@
+"""A field in the wrong place never becomes a null, and an ignored field is logged."""
+
+import json
+
+import pytest
+
+from klamm.testing import Cluster
+from tests.console.running import Console
+
+pytestmark = pytest.mark.slow
+
+SCHEMA = {"type": "record", "name": "Order", "fields": [{"name": "item", "type": "int"}]}
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(http=True, topics=["orders", "deleted"], process=False) as running:
+        send(running, "/subjects/orders-value/versions", {"schema": json.dumps(SCHEMA)})
+        yield running
+
+
+def send(cluster, path, body, method="POST"):
+    """Send a request. `V3` in the path stands for the cluster's v3 path."""
+    service = Console({"console": cluster.rest_url})
+    cluster_id = service.ask("/v3/clusters").json["data"][0]["cluster_id"]
+    path = path.replace("V3", f"/v3/clusters/{cluster_id}")
+    return service.ask(path, json.dumps(body).encode(), method, Content_Type="application/json")
+
+
+@pytest.mark.parametrize(
+    "record",
+    [
+        {"value": {"item": 7}},
+        {"value": {"type": "JSON", "value": {"item": 7}}},
+        {"key": {"type": "STRING", "value": "k"}, "value": {"data": {"item": 7}}},
+        {"value": {"data": {"item": 7}}, "headers": [{"name": "trace", "data": "AA=="}]},
+    ],
+)
+def test_misplaced_content_is_refused(cluster, record):
+    result = send(cluster, "V3/topics/orders/records", record).json
+    assert result["error_code"] == 400
+    assert "has the unknown field" in result["message"]
+    assert cluster.records("orders") == []
+
+
+def test_a_tombstone_can_still_be_written(cluster, caplog):
+    caplog.set_level("WARNING", "klamm")
+    for value in (None, {"type": "JSON"}, {"type": "JSON", "data": None}):
+        assert send(cluster, "V3/topics/deleted/records", {"value": value}).json["error_code"] == 200
+    assert [record.value for record in cluster.records("deleted")] == [None] * 3
+    assert "is ignored" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "body", "field"),
+    [
+        ("POST", "V3/topics", {"topic_name": "new", "partitions": 3, "replicas": 1}, "partitions"),
+        ("PATCH", "V3/topics/orders", {"partitions_count": 2, "validate_only": True}, "validate_only"),
+        ("PUT", "V3/topics/orders/configs/segment.ms", {"value": 600000, "unit": "s"}, "unit"),
+        ("POST", "V3/topics/orders/configs:alter", {"data": [{"name": "segment.ms", "value": 700000, "op": 1}]}, "op"),
+        ("POST", "V3/topics/other/records", {"value": {"type": "JSON", "data": 1, "schema_id": 1}}, "schema_id"),
+        ("POST", "/topics/other", {"value_schema_id": 1, "records": [{"value": 1}]}, "value_schema_id"),
+    ],
+)
+def test_an_ignored_field_is_accepted_with_one_warning(cluster, caplog, method, path, body, field):
+    caplog.set_level("WARNING", "klamm")
+    assert send(cluster, path, body, method).status < 300
+    (warning,) = [message for message in caplog.messages if "is ignored" in message]
+    assert f"the field '{field}'" in warning
