@@ -17,6 +17,7 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartiti
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
 from compat.features.commands.in_process import klamm
+from compat.harness.waiting import wait_until
 from tests.console.running import Console
 from tests.untidy_topics import UntidyTopic, read_topic
 
@@ -128,7 +129,12 @@ class Judge:
     def new_group(self, offsets):
         group = f"{self.name}-group-{next(self._group_numbers)}"
         rows = [TopicPartition(self.name, index, offset) for index, offset in offsets.items()]
-        self.admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, rows)])[group].result(_TIMEOUT_S)
+
+        def commit():
+            futures = self.admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, rows)])
+            return not any(each.error for each in futures[group].result(_TIMEOUT_S).topic_partitions)
+
+        wait_until(commit)  # Kafka's coordinator may still be loading
         return group
 
     def committed(self, group):
