@@ -13,15 +13,16 @@ from typing import Final
 
 from klamm.client.offsets import Position, find_positions, log_ranges
 from klamm.client.operation import Operation
-from klamm.client.reading import Reader
+from klamm.client.reading import ABORTED, RecordPace, fetch_once, open_batch
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.records import MAGIC, Batch
 from klamm.kproto.request import TopicPartition
 from klamm.tuples import NamedTuple
 
 _COUNTED_OFFSETS_MAX: Final = 200_000
 _COUNTED_BYTES_MAX: Final = 64 * 1024 * 1024
-"""The limits on what is read to count the last records of all partitions together. Either takes about a second."""
+"""The limits on what is read to count the last records of all partitions together."""
 _SHORT_TIMES_MS: Final = range(10**7, 10**11)
 """Times before 1974 that are probably seconds, or a date without dashes. Tests use smaller timestamps on purpose."""
 _CLOCK_SKEW_MS: Final = 60_000
@@ -153,13 +154,36 @@ class _Budget:
     ) -> Operation[dict[TopicPartition, list[int]] | None]:
         """Return the offsets of the records in these ranges, or None if that exceeds the budget."""
         self._offsets_left -= sum(ends[partition] - start for partition, start in starts.items())
-        reader = Reader(starts, ends, is_committed=is_committed)
         found: dict[TopicPartition, list[int]] = {partition: [] for partition in starts}
-        while not reader.is_done:
+        positions = dict(starts)
+        while positions:
             if self._offsets_left < 0 or self._bytes_left < 0:
                 return None
-            for each in (yield from reader.read(1)):
-                found[each.partition].append(each.record.offset)
-                self._bytes_left -= len(each.record.key or b"") + len(each.record.value or b"")
-            yield
+            before = dict(positions)
+            for partition, fetched in (yield from fetch_once(before, is_committed=is_committed)).items():
+                self._bytes_left -= len(fetched.data)
+                for batch, state in fetched.batches():
+                    if not batch.is_control and state != ABORTED:
+                        wanted = range(positions[partition], ends[partition])
+                        found[partition] += yield from _record_offsets(batch, wanted)
+                    positions[partition] = max(positions[partition], batch.next_offset)
+                    if positions[partition] >= ends[partition]:
+                        del positions[partition]
+                        break
+                    yield
+            if positions == before:  # the rest has been deleted or truncated meanwhile
+                break
         return found
+
+
+def _record_offsets(batch: Batch, wanted: range) -> Operation[list[int]]:
+    """Return the `wanted` offsets of a batch's records. Only a batch with gaps has to be decoded for that."""
+    if batch.magic == MAGIC and batch.count == batch.next_offset - batch.base_offset:
+        return list(range(max(batch.base_offset, wanted.start), min(batch.next_offset, wanted.stop)))
+    offsets, pace = [], RecordPace()
+    for record in (yield from open_batch(batch)):
+        if record.offset in wanted:
+            offsets.append(record.offset)
+        if pace.is_over(record):
+            yield
+    return offsets

@@ -111,6 +111,21 @@ def fetch_marked(partition: TopicPartition, offset: int, max_bytes: int) -> Oper
     return Fetched()
 
 
+def fetch_once(
+    offsets: Mapping[TopicPartition, int], *, is_committed: bool
+) -> Operation[dict[TopicPartition, Fetched]]:
+    """Send one fetch to each leader, without waiting for new records. Omits the partitions that return nothing."""
+    results = yield from send_to_leaders(offsets, _plan(offsets, 0, _FETCH_BYTES, is_committed))
+    fetched = {}
+    for partition, row in results.items():
+        if isinstance(row, KafkaError):
+            if row.code != errors.OFFSET_OUT_OF_RANGE:
+                raise row
+        elif row.records:
+            fetched[partition] = _fetched(row, is_committed)
+    return fetched
+
+
 def _plan(offsets: Mapping[TopicPartition, int], wait_ms: int, max_bytes: int, is_committed: bool) -> LeaderRequest:
     topic = FetchRequest.FetchTopic
     return LeaderRequest(

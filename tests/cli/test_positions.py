@@ -129,6 +129,16 @@ def test_counting_reads_only_so_much(cluster, monkeypatch, limit, value):
     assert 5 <= len(done.out.split()) < 10
 
 
+def test_the_last_records_are_found_in_a_compacted_batch(cluster):
+    cluster.create_topic("table", config={"cleanup.policy": "compact"})
+    producer = Producer(cluster.client_config | {"linger.ms": 1000})
+    for number, key in enumerate("abcdcdcd"):
+        producer.produce("table", str(number), key=key)
+    assert producer.flush(60) == 0
+    cluster.compact("table")
+    assert klamm("consume", "table", "--exit", "--offset", "-3").out.split() == ["1", "6", "7"]
+
+
 def test_the_time_lag_is_the_age_of_the_next_record(cluster):
     cluster.seek("aged", "hours", to=50)
     (row,) = Console({"console": cluster.console_url}).get("group", id="aged")["partitions"]
