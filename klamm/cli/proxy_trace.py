@@ -62,8 +62,11 @@ def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: ClientS
         raise RuleError(f"cannot log in to {args.to}: {error.message or error}") from None
     if result.comparisons and result.comparisons[-1].response == CLOSED:
         print("klamm: the server closed connections. For TLS or SASL, use --tls or --command-config", file=sys.stderr)
+    way_out = "To replay them, record with --record-secrets"
+    if result.hidden_settings:
+        names = ", ".join(map(repr, result.hidden_settings))
+        print(f"klamm: settings whose secrets are hidden were not sent ({names}). {way_out}", file=sys.stderr)
     for api, count in Counter(result.redacted).items():
-        way_out = "To replay them, record with --record-secrets"
         print(f"klamm: {api} requests whose secrets are hidden were not sent ({count}). {way_out}", file=sys.stderr)
     if args.json:
         for row in result.different:
@@ -75,11 +78,12 @@ def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: ClientS
     else:
         for line in difference_lines(result):
             print(line)
-        totals = summary(result)
+        totals, redacted_count = summary(result), len(result.redacted)
+        redacted = f", {redacted_count} not sent because of hidden secrets" if redacted_count else ""
         print(
             f"{totals['answers']} responses: {totals['equal']} equal, {totals['different']} different; "
             f"{totals['settled']} recorded while the server was starting, {totals['asked_again']} requests repeated, "
-            f"{totals['left_out']} not in the trace"
+            f"{totals['left_out'] - redacted_count} not in the trace{redacted}"
         )
     if not result.comparisons:
         print(f"klamm: nothing was compared: {args.trace} has no request with a response", file=sys.stderr)

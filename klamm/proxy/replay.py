@@ -3,8 +3,8 @@
 Each request waits for the responses that preceded it in the recording. Server-generated values such as ids are mapped
 (`variables.py`), and responses are normalized (`normalize.py`) before they are compared.
 
-Recorded SASL exchanges are skipped if the replay has its own login, or if the server does not use SASL. Other
-requests whose secrets the trace has hidden are skipped too, because they would store the placeholder.
+Recorded SASL exchanges are skipped if the replay has its own login, or if the server does not use SASL. The
+placeholder of a hidden secret is never sent: the replay leaves out the setting, or else the whole request.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from klamm.proxy.exchange import DecodedResponse, Exchange, read_exchange
 from klamm.proxy.normalize import Json, NormalizedNames, normal_form
 from klamm.proxy.produce_retries import failed_part, merged_response
 from klamm.proxy.replay_connection import ReplayConnection
-from klamm.proxy.secrets import hide_secrets, may_have_secrets
+from klamm.proxy.secrets import HIDDEN, hide_secrets, may_have_secrets
 from klamm.proxy.trace import Event, Trace
 from klamm.proxy.variables import Variables
 from klamm.system.addresses import split_address
@@ -55,6 +55,8 @@ Like `NO_RESPONSE`, it also appears in the JSON output.
 """
 
 _SASL: Final = ("SaslHandshake", "SaslAuthenticate", "SaslToken")
+_WITH_SEPARATE_SETTINGS: Final = ("IncrementalAlterConfigs", "CreateTopics")
+"""The APIs whose requests can be sent without one of their settings. AlterConfigs would delete that setting."""
 _REPEATABLE: Final = ("PLAIN", "OAUTHBEARER")
 """The SASL mechanisms that can be replayed. With the others, the server's challenge differs each time."""
 
@@ -96,6 +98,7 @@ class ReplayResult(NamedTuple):
 
     `settled` counts the responses that had a temporary error in the recording but not in the replay. `left_out` counts
     the requests that were not sent. `redacted` has the APIs of those among them whose secrets are not in the trace.
+    `hidden_settings` has the names of the settings that were removed from other requests for that reason.
     """
 
     comparisons: list[Comparison]
@@ -103,6 +106,7 @@ class ReplayResult(NamedTuple):
     left_out: int
     retries: int
     redacted: tuple[str, ...] = ()
+    hidden_settings: tuple[str, ...] = ()
 
     @property
     def different(self) -> list[Comparison]:
@@ -148,6 +152,7 @@ class Replay:
         self._comparisons: list[Comparison] = []
         self._settled = self._left_out = self._retries = 0
         self._redacted: list[str] = []
+        self._hidden_settings: set[str] = set()
 
     async def run(self) -> ReplayResult:
         """Replay everything. Raises OSError if the server cannot be reached, KafkaError if it needs another login."""
@@ -167,7 +172,14 @@ class Replay:
         finally:
             for connection in self._connections.values():
                 connection.close()
-        return ReplayResult(self._comparisons, self._settled, self._left_out, self._retries, tuple(self._redacted))
+        return ReplayResult(
+            self._comparisons,
+            self._settled,
+            self._left_out,
+            self._retries,
+            tuple(self._redacted),
+            tuple(sorted(self._hidden_settings)),
+        )
 
     # -- events --
 
@@ -196,7 +208,8 @@ class Replay:
         if key in self._not_served or self._skips_sasl(event) or frame is None:
             self._left_out += 1
             return
-        if event.fields.get("hidden") and event.fields["api"] not in _SASL:
+        has_hidden_secrets = event.fields.get("hidden") and event.fields["api"] not in _SASL
+        if has_hidden_secrets and event.fields["api"] not in _WITH_SEPARATE_SETTINGS:
             self._left_out += 1
             self._redacted.append(event.fields["api"])
             return
@@ -205,6 +218,8 @@ class Replay:
         if exchange.api is not None:
             try:
                 request = exchange.request()
+                if has_hidden_secrets:
+                    self._hidden_settings.update(_remove_hidden_settings(request))
                 self.variables.to_current(request)
                 frame = frame[: exchange.body_at] + request.encode(exchange.version)
             except ProtocolError:
@@ -364,6 +379,21 @@ class Replay:
         self._comparisons.append(row)
         if self._on_comparison is not None:
             self._on_comparison(row)
+
+
+def _remove_hidden_settings(request: Any) -> list[str]:
+    """Remove the hidden settings from a CreateTopics or IncrementalAlterConfigs request. Returns their names."""
+    resources = request.topics if request.__schema__.key == apis.CREATE_TOPICS else request.resources
+    removed = []
+    for resource in resources:
+        kept = []
+        for setting in resource.configs:
+            if setting.value is not None and HIDDEN in setting.value:
+                removed.append(setting.name)
+            else:
+                kept.append(setting)
+        resource.configs = kept
+    return removed
 
 
 def _not_served(events: list[Event]) -> Iterator[tuple[int, int]]:

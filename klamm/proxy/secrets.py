@@ -73,6 +73,19 @@ _IN_TEXT: Final = (
     r"""((?<![\w-])(?:-u|--user)[ =]["']?[^\s:]{1,200}:)[^\s"']+""",  # curl -u user:secret
 )
 """The patterns of secrets in text. Each one's group is kept, and the rest of its match is hidden."""
+_IN_SETTINGS: Final = (
+    r"(?i)(https?://)[^\s:/?#@]{1,500}(?=@)",  # https://token@host
+    r"(?i)([?&](?:key|sig|signature)=)[^\s&]+",
+    r"(?i)(jdbc:oracle:\w{1,20}:[^\s/@]{1,200}/)\S{1,500}(?=@)",  # jdbc:oracle:thin:user/secret@host
+)
+"""Further patterns for broker and topic settings. In an application's output, `?key=` is often harmless."""
+_ADDRESS_SETTINGS: Final = frozenset(
+    {
+        "listeners", "advertised.listeners", "listener.security.protocol.map", "controller.quorum.voters",
+        "controller.quorum.bootstrap.servers", "max.connections.per.ip.overrides",
+    }
+)  # fmt: skip
+"""Kafka's settings in which a listener or host can look like a secret's name, as in `TOKEN://:9093` and `auth:9093`."""
 _APIS: Final = frozenset(
     {
         apis.SASL_AUTHENTICATE, apis.ALTER_USER_SCRAM_CREDENTIALS, apis.CREATE_DELEGATION_TOKEN,
@@ -161,4 +174,8 @@ def _shown_setting(name: str, value: str) -> str:
     if is_secret_setting(name) or re.search(r"(?i)[._-]keys?$", name):
         return HIDDEN
     # Most values are numbers or single words, and a response can have thousands.
-    return value if re.fullmatch(r"[\w.,-]{1,40}", value) else redact(value)
+    if name in _ADDRESS_SETTINGS or re.fullmatch(r"[\w.,-]{1,40}", value):
+        return value
+    for pattern in _IN_SETTINGS:
+        value = re.sub(pattern, _hidden_match, value)
+    return redact(value)

@@ -8,8 +8,12 @@ import pytest
 from compat.features.commands.in_process import klamm
 from klamm.client.blocking import Client
 from klamm.client.configs import BROKER, alter_configs, describe_configs
+from klamm.client.operation import ANY_BROKER, Send
 from klamm.client.producing import NewRecord, Producer
+from klamm.kproto.messages.alter_configs import AlterConfigsRequest
+from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.proxy import replay
+from klamm.proxy.secrets import hide_secrets
 from klamm.testing import Cluster
 
 pytestmark = pytest.mark.slow
@@ -57,16 +61,57 @@ def test_a_partition_that_recovers_gets_its_record_and_the_responses_are_equal(t
         ("audit.plugin.key", "made-up"),
         ("audit.plugin.url", "https://app:made-up@example.invalid/"),
         ("audit.plugin.url", "jdbc:postgresql://example.invalid/db?user=app&password=made-up"),
+        ("audit.plugin.url", "https://made-up@example.invalid/"),
+        ("audit.plugin.url", "https://example.invalid/?key=made-up"),
+        ("audit.plugin.url", "jdbc:oracle:thin:scott/made-up@example.invalid"),
     ],
 )
 def test_a_secret_setting_is_neither_recorded_nor_replayed(proxied, tmp_path, name, value):
     path = tmp_path / "trace"
-    trace = recorded(proxied, path, alter_configs(BROKER, "", [(name, value)]))
+    trace = recorded(proxied, path, alter_configs(BROKER, "", [(name, value), ("log.retention.ms", "777777")]))
     frames = [bytes.fromhex(json.loads(line).get("hex", "")) for line in path.read_text().splitlines()]
     assert name.encode() in b"".join(frames)
     assert b"made-up" not in b"".join(frames)
     with Cluster() as target, Client([target.bootstrap_servers], time) as client:
         done = klamm("proxy", "replay", trace, "--to", target.bootstrap_servers, "--json")
-        assert name not in [row.name for row in client.run(describe_configs(BROKER, [""]))[""]]
-    assert json.loads(done.out.splitlines()[-1])["left_out"] == 1
-    assert "IncrementalAlterConfigs requests whose secrets are hidden were not sent" in done.err
+        stored = {row.name: row.value for row in client.run(describe_configs(BROKER, [""]))[""]}
+    assert name not in stored
+    assert stored["log.retention.ms"] == "777777"
+    assert json.loads(done.out.splitlines()[-1])["left_out"] == 0
+    assert f"settings whose secrets are hidden were not sent ('{name}')" in done.err
+
+
+def asked(request):
+    """Send a request, whatever its response says."""
+    yield Send(ANY_BROKER, request)
+
+
+def test_a_topic_is_created_without_its_hidden_setting(proxied, tmp_path):
+    topic = CreateTopicsRequest.CreatableTopic
+    configs = [topic.CreatableTopicConfig(name="audit.password", value="made-up")]
+    row = topic(name="audited", num_partitions=1, replication_factor=1, configs=configs)
+    trace = recorded(proxied, tmp_path / "trace", asked(CreateTopicsRequest(topics=[row], timeout_ms=30_000)))
+    with Cluster() as target:
+        done = klamm("proxy", "replay", trace, "--to", target.bootstrap_servers)
+        assert "audited" in klamm("topics", "list", "-b", target.bootstrap_servers).out
+    assert "were not sent ('audit.password')" in done.err
+
+
+def test_a_request_that_replaces_all_settings_is_left_out(proxied, tmp_path):
+    resource = AlterConfigsRequest.AlterConfigsResource
+    configs = [resource.AlterableConfig(name="audit.password", value="made-up")]
+    request = AlterConfigsRequest(resources=[resource(resource_type=BROKER, resource_name="", configs=configs)])
+    trace = recorded(proxied, tmp_path / "trace", asked(request))
+    with Cluster() as target:
+        done = klamm("proxy", "replay", trace, "--to", target.bootstrap_servers)
+    assert "0 not in the trace, 1 not sent because of hidden secrets" in done.out
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("listeners", "INTERNAL://:9092,TOKEN://localhost:9093"), ("listener.security.protocol.map", "AUTH:SASL_SSL")],
+)
+def test_a_listeners_name_is_no_secret(name, value):
+    resource = AlterConfigsRequest.AlterConfigsResource
+    row = resource(resource_type=BROKER, resource_name="", configs=[resource.AlterableConfig(name=name, value=value)])
+    assert not hide_secrets(AlterConfigsRequest(resources=[row]))
