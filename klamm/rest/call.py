@@ -101,8 +101,8 @@ class RestCall:
         return self.schemas.aside(work, len(self.request.body))
 
     def warn_of_ignored(self, tree: Json, used: Collection[str], place: str = "the body") -> None:
-        """Log a warning if `tree` has other fields than the `used` ones. A request logs at most one such warning."""
-        ignored = next((name for name in tree if name not in used), None)
+        """Log a warning if `tree` has a non-null field besides the `used` ones. A request logs at most one."""
+        ignored = next((name for name, value in tree.items() if name not in used and value is not None), None)
         if ignored is None or self._has_warned:
             return
         self._has_warned = True

@@ -85,8 +85,11 @@ def _record(call: RestCall, values: SchemaValues, body: Json, size: int) -> Work
             continue
         tree = as_object(tree, part)
         form = str(tree.get("type") or "").upper()
-        _check_not_misplaced(tree, part, "data", _SCHEMA_FIELDS)
-        call.warn_of_ignored(tree, _PLAIN_FIELDS if form in ENCODERS else _SCHEMA_FIELDS, part)
+        used = _PLAIN_FIELDS if form in ENCODERS else _SCHEMA_FIELDS
+        # A generated client sends every field of the API, with null for those that are not set.
+        unset = {name for name in _SCHEMA_FIELDS if tree.get(name) is None}
+        _check_not_misplaced(tree, part, "data", used | unset)
+        call.warn_of_ignored(tree, used, part)
         if form in ENCODERS:
             data[part] = yield from call.schemas.aside(partial(encoded, ENCODERS[form], tree.get("data")), size)
             described[part] = {"type": form}
@@ -119,14 +122,14 @@ def _record(call: RestCall, values: SchemaValues, body: Json, size: int) -> Work
 
 
 def _check_not_misplaced(tree: Json, place: str, content_field: str, known: frozenset[str]) -> None:
-    """Raise RestError if the content seems to be in an unknown field, as in `"value": {"item": 7}`.
+    """Raise RestError if the content seems to be in an unused field, as in `"value": {"item": 7}`.
 
     It would otherwise be stored as null, which deletes the key from a compacted topic.
     """
-    unknown = next((name for name in tree if name not in known), None)
-    if content_field not in tree and unknown is not None:
+    unused = next((name for name in tree if name not in known), None)
+    if content_field not in tree and unused is not None:
         way_out = f'put the content into "{content_field}", or pass "{content_field}": null'
-        raise RestError(400, f"Bad Request: {place} has the unknown field {unknown[:200]}; {way_out}")
+        raise RestError(400, f"Bad Request: {place} has the unused field {unused[:200]}; {way_out}")
 
 
 def _timestamp(value: Any) -> int | None:

@@ -31,6 +31,8 @@ def send(cluster, path, body, method="POST"):
     "record",
     [
         {"value": {"item": 7}},
+        {"value": {"item": None}},
+        {"value": {"type": "STRING", "subject": "Hello"}},
         {"value": {"type": "JSON", "value": {"item": 7}}},
         {"key": {"type": "STRING", "value": "k"}, "value": {"data": {"item": 7}}},
         {"value": {"data": {"item": 7}}, "headers": [{"name": "trace", "data": "AA=="}]},
@@ -39,15 +41,15 @@ def send(cluster, path, body, method="POST"):
 def test_misplaced_content_is_refused(cluster, record):
     result = send(cluster, "V3/topics/orders/records", record).json
     assert result["error_code"] == 400
-    assert "has the unknown field" in result["message"]
+    assert "has the unused field" in result["message"]
     assert cluster.records("orders") == []
 
 
 def test_a_tombstone_can_still_be_written(cluster, caplog):
     caplog.set_level("WARNING", "klamm")
-    for value in (None, {"type": "JSON"}, {"type": "JSON", "data": None}):
+    for value in (None, {"type": "JSON"}, {"type": "JSON", "data": None}, {"type": "JSON", "schema_id": None}):
         assert send(cluster, "V3/topics/deleted/records", {"value": value}).json["error_code"] == 200
-    assert [record.value for record in cluster.records("deleted")] == [None] * 3
+    assert [record.value for record in cluster.records("deleted")] == [None] * 4
     assert "is ignored" not in caplog.text
 
 
