@@ -21,6 +21,7 @@ generator with the result, or throw a KafkaError into it:
     FindCoordinator     a broker id, or KafkaError
     FindCoordinators    a list of broker ids, or KafkaError
     Backoff             False if `pause_ms` returns None; otherwise clear cached lookups, pause, and resume with True
+    ReadClock           a monotonic time in milliseconds
     Offload             the function's result or exception; an event loop should call it in a thread
 
 A driver inside a node answers the three lookups from its metadata image. Replication and Raft do not use operations:

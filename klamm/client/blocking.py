@@ -20,6 +20,7 @@ from klamm.client.operation import (
     FindLeaders,
     Offload,
     Operation,
+    ReadClock,
     Send,
     TopicLeaders,
     check,
@@ -153,6 +154,8 @@ class Client:
                 return self._find_coordinator(effect.group_id)
             case FindCoordinators():
                 return [broker.node_id for broker in self.metadata().brokers]
+            case ReadClock():
+                return self._clock.monotonic() * 1000
             case Offload():
                 return effect.function()
         assert isinstance(effect, Backoff)

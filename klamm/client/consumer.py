@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Collection, Mapping, Sequence
-from math import inf
 from typing import Any, Final
 
 from klamm.client.groups import CONSUMER, assigned_partitions, commit_offsets, committed_offsets
@@ -49,6 +48,8 @@ class Consumer:
     - `start` is the initial position in partitions that have no committed offset.
     - `indexes` selects the partitions to read. It cannot be combined with a group.
     - If `has_end` is set, reading stops at the end offsets that the partitions had when they were assigned.
+    - `on_warning` is called if `start` is ignored or looks like a mistake.
+    - `wall_time_ms` is the current time. It is needed only to warn of a `start` in the future.
     """
 
     def __init__(
@@ -60,6 +61,8 @@ class Consumer:
         indexes: Collection[int] = (),
         is_committed: bool = False,
         has_end: bool = False,
+        on_warning: Callable[[str], object] = lambda text: None,
+        wall_time_ms: int | None = None,
     ) -> None:
         self._topics, self._start, self._group_id, self._indexes = sorted(set(topics)), start, group_id, indexes
         self._is_committed, self._has_end = is_committed, has_end
@@ -70,12 +73,7 @@ class Consumer:
         self._member_id, self._generation = "", -1
         self._heartbeat_ms = 0.0
         self._idle = Backoff()
-        self._on_warning: Callable[[str], object] = lambda text: None
-        self._began_ms: float = inf
-
-    def warn_of_start(self, on_warning: Callable[[str], object], time_ms: int) -> None:
-        """Call `on_warning` if `start` is ignored or looks like a mistake. `time_ms` is the wall-clock time."""
-        self._on_warning, self._began_ms = on_warning, time_ms
+        self._on_warning, self._wall_time_ms = on_warning, wall_time_ms
 
     @property
     def is_done(self) -> bool:
@@ -135,13 +133,7 @@ class Consumer:
         self._reader = Reader(self._processed, ends, is_committed=self._is_committed, reset=reset)
 
     def _find_start(self, partitions: list[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
-        located = yield from locate(
-            partitions,
-            self._start,
-            self._began_ms,
-            is_committed=self._is_committed,
-            counts_aborted=not self._is_committed,
-        )
+        located = yield from locate(partitions, self._start, self._wall_time_ms, is_committed=self._is_committed)
         for warning in located.warnings:
             self._on_warning(warning)
         return located.offsets

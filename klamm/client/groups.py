@@ -147,12 +147,12 @@ class GroupLag(NamedTuple):
         return sum(each.is_unknown for each in self.partitions + self.others)
 
     def total(self, *, counts_deleted: bool) -> int | None:
-        """Return the sum of the known lags, or None if that would be 0 although records may be unread."""
-        lags = [each.lag if counts_deleted else each.unread for each in self.partitions]
-        known = sum(max(lag, 0) for lag in lags if lag is not None)
-        if known == 0 and (self.unknown_count or not self.partitions):
+        """Return the sum of the known lags, or None if no lag is known. In empty partitions, that sum is 0."""
+        known = [each for each in self.partitions if each.unread is not None]
+        if not known and (self.unknown_count or not self.partitions):
             return None
-        return known
+        lags = [each.lag if counts_deleted else each.unread for each in known]
+        return sum(lag for lag in lags if lag is not None)
 
 
 class Seek(NamedTuple):

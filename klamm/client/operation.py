@@ -92,6 +92,10 @@ class Backoff:
         return None if waited_ms >= timeout_ms else min(max(waited_ms, _PAUSE_FIRST_MS), _PAUSE_MAX_MS)
 
 
+class ReadClock:
+    """Asks for the driver's monotonic time in milliseconds, so that an operation can limit its own duration."""
+
+
 class Offload(NamedTuple):
     """Asks the driver to run a computation that would block the event loop for too long."""
 

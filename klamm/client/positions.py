@@ -11,8 +11,8 @@ from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
 from typing import Final
 
-from klamm.client.offsets import Position, find_positions, log_ranges
-from klamm.client.operation import Operation
+from klamm.client.offsets import LATEST, Position, find_positions, list_offsets, log_ranges
+from klamm.client.operation import Backoff, Operation, ReadClock
 from klamm.client.reading import ABORTED, RecordPace, fetch_once, open_batch
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -20,9 +20,11 @@ from klamm.kproto.records import MAGIC, Batch
 from klamm.kproto.request import TopicPartition
 from klamm.tuples import NamedTuple
 
-_COUNTED_OFFSETS_MAX: Final = 200_000
+_DECODED_RECORDS_MAX: Final = 200_000
 _COUNTED_BYTES_MAX: Final = 64 * 1024 * 1024
-"""The limits on what is read to count the last records of all partitions together."""
+_COUNTING_MS_MAX: Final = 5000
+"""The limits on counting the last records of all partitions together. The time matters under a consumer quota."""
+_RUNS_PER_STEP: Final = 10_000
 _SHORT_TIMES_MS: Final = range(10**7, 10**11)
 """Times before 1974 that are probably seconds, or a date without dashes. Tests use smaller timestamps on purpose."""
 _CLOCK_SKEW_MS: Final = 60_000
@@ -51,8 +53,11 @@ def parse_time(text: str) -> int:
     return round((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000)
 
 
-def doubts(position: Position, offsets: Mapping[TopicPartition, int], now_ms: float) -> list[str]:
-    """Return the reasons why a position looks like a mistake. `offsets` is what `find_positions` has made of it."""
+def doubts(position: Position, offsets: Mapping[TopicPartition, int], now_ms: int | None) -> list[str]:
+    """Return the reasons why a position looks like a mistake.
+
+    `offsets` is what `find_positions` has made of it. Without `now_ms`, a time in the future is not noticed.
+    """
     value = position.value
     if position.kind == "offset":
         reasons = []
@@ -68,7 +73,7 @@ def doubts(position: Position, offsets: Mapping[TopicPartition, int], now_ms: fl
         return ["the time is before 1970, so the start is used"]
     if value in _SHORT_TIMES_MS:
         return [f"{value} is read as milliseconds since 1970, which is {_day(value)}. Seconds need three more zeros"]
-    if value > now_ms + _CLOCK_SKEW_MS:
+    if now_ms is not None and value > now_ms + _CLOCK_SKEW_MS:
         return [f"the time is in the future ({_day(value)}), so it comes after all records with a correct timestamp"]
     return []
 
@@ -81,57 +86,85 @@ def _day(time_ms: int) -> str:
 
 
 def locate(
-    partitions: Collection[TopicPartition],
-    position: Position,
-    now_ms: float,
-    *,
-    is_committed: bool = False,
-    counts_aborted: bool = False,
+    partitions: Collection[TopicPartition], position: Position, now_ms: int | None, *, is_committed: bool
 ) -> Operation[Located]:
-    """Return a position's offset in each partition. `is_committed` is as in `find_positions`.
+    """Return a position's offset in each partition, as a read_committed or a read_uncommitted consumer sees the log.
 
-    A shift of -N is the start of the last N records that a read_committed consumer gets, or with `counts_aborted` a
-    read_uncommitted one.
+    A shift of -N is the start of the last N records that this consumer gets.
     """
-    if position.kind == "shift" and position.value < 0:
-        return (yield from _last_records(partitions, -position.value, is_committed=not counts_aborted))
+    if _counts_records(position):
+        return (yield from _last_records(partitions, -position.value, is_committed=is_committed))
     offsets = yield from find_positions(dict.fromkeys(partitions, position), is_committed=is_committed)
     return Located(offsets, doubts(position, offsets, now_ms))
 
 
+def locate_in_log(partitions: Collection[TopicPartition], position: Position, now_ms: int) -> Operation[Located]:
+    """Locate a position for a command that has no isolation level, such as `delete-records`.
+
+    -N counts committed records, so that aborted ones cannot take their place. Any other position, such as the end, may
+    lie inside an open transaction.
+    """
+    return (yield from locate(partitions, position, now_ms, is_committed=_counts_records(position)))
+
+
+def _counts_records(position: Position) -> bool:
+    return position.kind == "shift" and position.value < 0
+
+
 def _last_records(partitions: Collection[TopicPartition], count: int, *, is_committed: bool) -> Operation[Located]:
-    """Find the last `count` records of each partition, by reading ever larger ranges backwards from the end.
+    """Find the last `count` records of each partition. With `is_committed`, they precede any open transaction."""
+    if not is_committed:
+        return (yield from _count_backwards((yield from log_ranges(partitions)), count, is_committed=False))
+    # The ends are listed first, so that a record that arrives in between does not look like an open transaction.
+    ends = yield from list_offsets(partitions, LATEST)
+    ranges = yield from log_ranges(partitions, is_committed=True)
+    located = yield from _count_backwards(ranges, count, is_committed=True)
+    unstable = [partition for partition, (_, stable_end) in ranges.items() if stable_end < ends[partition].offset]
+    if unstable:
+        name, index = min(unstable)
+        more = f" and {len(unstable) - 1} more" if len(unstable) > 1 else ""
+        reason = f"a transaction is open in partition {name}-{index}{more}"
+        located.warnings.append(f"{reason}, so -{count} counts back from its start instead of the end")
+    return located
+
+
+def _count_backwards(
+    ranges: Mapping[TopicPartition, tuple[int, int]], count: int, *, is_committed: bool
+) -> Operation[Located]:
+    """Find the last `count` records in each offset range, by reading ever larger parts backwards from its end.
 
     Markers, aborted records and compacted records take up offsets too. If the records cannot be read, or are too many,
     the rest is counted in offsets, with a warning.
     """
-    ranges = yield from log_ranges(partitions, is_committed=is_committed)
     # Without more offsets than `count`, all records are among the last.
     offsets = {partition: start if end - start <= count else end for partition, (start, end) in ranges.items()}
     missing = {partition: count for partition, (start, _) in ranges.items() if offsets[partition] > start}
-    budget, width, obstacle = _Budget(), count, ""
+    began_ms = yield ReadClock()
+    scan, width, obstacle = _Scan(began_ms + _COUNTING_MS_MAX, is_committed), count, ""
     while missing:
         starts = {partition: max(offsets[partition] - width, ranges[partition][0]) for partition in missing}
         try:
-            found = yield from budget.read_offsets(starts, dict(offsets), is_committed)
-        except ProtocolError as error:  # deleting records is a way to get rid of a corrupt batch
-            obstacle = f"the records cannot be counted ({error})"
+            found = yield from scan.read_runs(starts, dict(offsets))
+        except _LimitReached as error:
+            obstacle = str(error)
             break
-        except KafkaError as error:
-            if error.code != errors.TOPIC_AUTHORIZATION_FAILED:
-                raise
-            obstacle = "counting records needs permission to READ the topic"
+        except (KafkaError, ProtocolError) as error:  # deleting records is a way to get rid of a corrupt batch
+            if isinstance(error, KafkaError) and error.code == errors.TOPIC_AUTHORIZATION_FAILED:
+                obstacle = "counting records needs permission to READ the topic"
+            else:
+                obstacle = f"the records cannot be counted ({error})"
             break
-        if found is None:
-            obstacle = "counting the records would read too much"
-            break
-        for partition, record_offsets in found.items():
-            if len(record_offsets) >= missing[partition]:
-                offsets[partition] = record_offsets[-missing.pop(partition)]
-                continue
+        for partition, runs in found.items():
             offsets[partition] = starts[partition]
-            missing[partition] -= len(record_offsets)
-            if starts[partition] == ranges[partition][0]:
+            for number, run in enumerate(reversed(runs), 1):
+                if len(run) >= missing[partition]:
+                    offsets[partition] = run.stop - missing[partition]
+                    missing[partition] = 0
+                    break
+                missing[partition] -= len(run)
+                if not number % _RUNS_PER_STEP:
+                    yield
+            if missing[partition] == 0 or starts[partition] == ranges[partition][0]:
                 del missing[partition]
         width *= 2
     if not missing:
@@ -142,48 +175,59 @@ def _last_records(partitions: Collection[TopicPartition], count: int, *, is_comm
     return Located(offsets, [f"{obstacle}, so {effect}"])
 
 
-class _Budget:
-    """Limits how much one search for the last records reads."""
+class _LimitReached(Exception):
+    """Counting the records has reached one of its limits. The message says which."""
 
-    def __init__(self) -> None:
-        self._offsets_left = _COUNTED_OFFSETS_MAX
+
+class _Scan:
+    """Reads the offsets of records, within the limits of one search. A run is a range of offsets without a gap."""
+
+    def __init__(self, deadline_ms: float, is_committed: bool) -> None:
+        self._deadline_ms, self._is_committed = deadline_ms, is_committed
+        self._records_left = _DECODED_RECORDS_MAX
         self._bytes_left = _COUNTED_BYTES_MAX
 
-    def read_offsets(
-        self, starts: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int], is_committed: bool
-    ) -> Operation[dict[TopicPartition, list[int]] | None]:
-        """Return the offsets of the records in these ranges, or None if that exceeds the budget."""
-        self._offsets_left -= sum(ends[partition] - start for partition, start in starts.items())
-        found: dict[TopicPartition, list[int]] = {partition: [] for partition in starts}
-        positions = dict(starts)
+    def read_runs(
+        self, starts: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int]
+    ) -> Operation[dict[TopicPartition, list[range]]]:
+        """Return the runs of records from `starts` to `ends`. Raises _LimitReached, KafkaError or ProtocolError."""
+        found: dict[TopicPartition, list[range]] = {partition: [] for partition in starts}
+        positions, backoff = dict(starts), Backoff()
         while positions:
-            if self._offsets_left < 0 or self._bytes_left < 0:
-                return None
+            if self._bytes_left < 0:
+                raise _LimitReached("counting the records would read too much")
+            if (yield ReadClock()) > self._deadline_ms:
+                raise _LimitReached("counting the records would take too long")
             before = dict(positions)
-            for partition, fetched in (yield from fetch_once(before, is_committed=is_committed)).items():
+            for partition, fetched in (yield from fetch_once(before, is_committed=self._is_committed)).items():
                 self._bytes_left -= len(fetched.data)
                 for batch, state in fetched.batches():
                     if not batch.is_control and state != ABORTED:
                         wanted = range(positions[partition], ends[partition])
-                        found[partition] += yield from _record_offsets(batch, wanted)
+                        found[partition] += yield from self._runs_in(batch, wanted)
                     positions[partition] = max(positions[partition], batch.next_offset)
                     if positions[partition] >= ends[partition]:
                         del positions[partition]
                         break
                     yield
-            if positions == before:  # the rest has been deleted or truncated meanwhile
-                break
+            # An empty response does not mean that there are no records: Kafka also sends it to a client over its quota.
+            if positions != before:
+                backoff = Backoff()
+            elif not (yield backoff):
+                raise _LimitReached("counting the records would take too long")
         return found
 
-
-def _record_offsets(batch: Batch, wanted: range) -> Operation[list[int]]:
-    """Return the `wanted` offsets of a batch's records. Only a batch with gaps has to be decoded for that."""
-    if batch.magic == MAGIC and batch.count == batch.next_offset - batch.base_offset:
-        return list(range(max(batch.base_offset, wanted.start), min(batch.next_offset, wanted.stop)))
-    offsets, pace = [], RecordPace()
-    for record in (yield from open_batch(batch)):
-        if record.offset in wanted:
-            offsets.append(record.offset)
-        if pace.is_over(record):
-            yield
-    return offsets
+    def _runs_in(self, batch: Batch, wanted: range) -> Operation[list[range]]:
+        """Return the runs of a batch's records within `wanted`. Only a batch with gaps has to be decoded for that."""
+        if batch.magic == MAGIC and batch.count == batch.next_offset - batch.base_offset:
+            return [range(max(batch.base_offset, wanted.start), min(batch.next_offset, wanted.stop))]
+        runs, pace = [], RecordPace()
+        for record in (yield from open_batch(batch)):
+            self._records_left -= 1
+            if self._records_left < 0:
+                raise _LimitReached("counting the records would read too much")
+            if record.offset in wanted:
+                runs.append(range(record.offset, record.offset + 1))
+            if pace.is_over(record):
+                yield
+        return runs

@@ -114,12 +114,15 @@ def fetch_marked(partition: TopicPartition, offset: int, max_bytes: int) -> Oper
 def fetch_once(
     offsets: Mapping[TopicPartition, int], *, is_committed: bool
 ) -> Operation[dict[TopicPartition, Fetched]]:
-    """Send one fetch to each leader, without waiting for new records. Omits the partitions that return nothing."""
-    results = yield from send_to_leaders(offsets, _plan(offsets, 0, _FETCH_BYTES, is_committed))
+    """Send one fetch to each leader, without waiting for new records.
+
+    Omits the partitions that return nothing or an error that is worth a retry. Raises KafkaError for other errors.
+    """
+    results = yield from send_once(offsets, _plan(offsets, 0, _FETCH_BYTES, is_committed))
     fetched = {}
     for partition, row in results.items():
         if isinstance(row, KafkaError):
-            if row.code != errors.OFFSET_OUT_OF_RANGE:
+            if not is_retried(row, LEADER_MOVED | NO_RESPONSE):
                 raise row
         elif row.records:
             fetched[partition] = _fetched(row, is_committed)

@@ -10,7 +10,7 @@ from klamm.client.key_placement import AUTO, SAME, find_placement
 from klamm.client.offsets import Position, find_positions
 from klamm.client.partitioners import JAVA
 from klamm.client.permissions import MAY_WRITE, with_permissions
-from klamm.client.positions import Located, locate
+from klamm.client.positions import Located, locate_in_log
 from klamm.client.producing import NewRecord, Producer, record_size
 from klamm.client.reading import Consumed, Reader
 from klamm.client.routing import partitions_of
@@ -131,7 +131,7 @@ class Copy:
     def _locate(
         self, partitions: list[TopicPartition], position: Position, now_ms: int
     ) -> Work[dict[TopicPartition, int]]:
-        located: Located = yield from self._run(locate(partitions, position, now_ms))
+        located: Located = yield from self._run(locate_in_log(partitions, position, now_ms))
         for warning in located.warnings:
             self._warn(warning)
         return located.offsets

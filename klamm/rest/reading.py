@@ -10,7 +10,7 @@ from math import inf
 from typing import TYPE_CHECKING, Final
 
 from klamm.client.offsets import LATEST, Position, list_offsets
-from klamm.client.positions import locate, parse_time
+from klamm.client.positions import locate_in_log, parse_time
 from klamm.client.reading import Consumed, Reader, RecordPace
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
@@ -52,7 +52,7 @@ def respond(steps: Scope, call: RestCall) -> Work[Response]:
     query = _query(call, topic)
     partitions = [(topic.name, index) for index in query.partitions]
     now_ms = call.cluster.broker.kafka_clock.time_ms()
-    positions, warnings = yield from call.cluster.run(locate(partitions, query.start, now_ms))
+    positions, warnings = yield from call.cluster.run(locate_in_log(partitions, query.start, now_ms))
     ends = None
     if not query.follows:
         stable = yield from call.cluster.run(list_offsets(partitions, LATEST, is_committed=True))

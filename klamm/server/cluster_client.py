@@ -12,7 +12,7 @@ from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from klamm.client.operation import Backoff, FindCoordinator, FindLeaders, Offload, Send, TopicLeaders
+from klamm.client.operation import Backoff, FindCoordinator, FindLeaders, Offload, ReadClock, Send, TopicLeaders
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.kproto import apis, errors
 from klamm.kproto.codec import encode_in_steps
@@ -151,6 +151,8 @@ class ClusterClient:
                 if pause_ms is not None:
                     yield self.delay(pause_ms)
                 return pause_ms is not None
+            case ReadClock():
+                return self.broker.clock.monotonic_ms()
             case Offload(function):
                 return (yield self.broker.runtime.in_thread(function, self._client_id.removeprefix("klamm-")))
         offsets = topics.get(GROUP_METADATA_TOPIC)  # the remaining case is FindCoordinators

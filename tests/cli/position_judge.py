@@ -336,13 +336,17 @@ class Judge:
         (described,) = json.loads(self.command("groups", "describe", group, "--json").out)
         told = {row["partition"]: row["lag"] for row in described["partitions"] if row["lag"] is not None}
         self.expect("groups describe: lag", told == lags, f"{told}, not {lags}")
-        listed = json.loads(self.command("groups", "list", "--lag", "--json").out)
+        listed = self.command("groups", "list", "--lag", "--json")
         totals = {"groups describe": described["lag"]}
-        totals["groups list"] = next(row["lag"] for row in listed if row["group"] == group)
+        totals["groups list"] = next(row["lag"] for row in json.loads(listed.out) if row["group"] == group)
+        admits_unknown = {"groups describe": described.get("unknown_lags"), "groups list": f" {group}: " in listed.err}
         if self.cluster.engine != "kafka":
             page = self._console().get("group", id=group)
             totals["console group"] = page["lag"]
-            totals["console groups"] = self._console().get("groups", search=group)["groups"][0]["lag"]
+            admits_unknown["console group"] = page.get("unknown_lags")
+            overview = self._console().get("groups", search=group)["groups"][0]
+            totals["console groups"] = overview["lag"]
+            admits_unknown["console groups"] = overview.get("unknown_lags")
             self._judge_ages(page["partitions"], offsets)
             cluster_id = self._rest("/v3/clusters").json["data"][0]["cluster_id"]
             path = f"/v3/clusters/{cluster_id}/consumer-groups/{group}/lags"
@@ -354,7 +358,8 @@ class Judge:
             situation = "with offsets beyond the end"
         for route, total in totals.items():
             detail = f"{offsets} has lag {total}, with {unread_count} records unread"
-            self.expect(f"{route}: lag 0 {situation}", total != 0 or not unread_count, detail)
+            hides_records = total == 0 and unread_count > 0 and not admits_unknown[route]
+            self.expect(f"{route}: lag 0 {situation}", not hides_records, detail)
             self.expect(f"{route}: lag at the end", total == 0 or offsets != self.ends, detail)
 
     def _judge_ages(self, rows, offsets):

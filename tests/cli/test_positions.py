@@ -1,5 +1,6 @@
 """Positions, counts and lag agree with what librdkafka reads."""
 
+import itertools
 import json
 import time
 
@@ -91,11 +92,22 @@ def test_a_shift_moves_only_committed_offsets(cluster):
     refused = klamm("groups", "seek", "shifted", "--topic", "three", "--to", "+1")
     assert (refused.status, refused.out) == (2, "")
     cluster.seek("shifted", "three", 0, to=0)
-    assert "at least 1" in klamm("groups", "list", "--lag").out
     done = klamm("groups", "seek", "shifted", "--topic", "three", "--to", "+1", "--json")
     assert moves_of(done) == {0: 1}
     assert "no offset to shift in partition three-1 and 1 more" in done.err
-    assert "lag unknown in 2 partitions" in klamm("groups", "describe", "shifted").out
+
+
+def test_a_group_with_one_commit_has_a_numeric_lag(cluster):
+    cluster.create_topic("partly", 3)
+    for index in range(3):
+        cluster.produce("partly", "x", partition=index)
+    cluster.seek("healthy", "partly", 0, to=1)
+    (described,) = json.loads(klamm("groups", "describe", "healthy", "--json").out)
+    assert (described["lag"], described["unknown_lags"]) == (0, 2)
+    assert "lag 0, and unknown in 2 partitions" in klamm("groups", "describe", "healthy").out
+    listed = klamm("groups", "list", "--lag")
+    assert ["healthy", "classic", "Empty", "0"] in [line.split() for line in listed.out.splitlines()]
+    assert "healthy: lag 0, and unknown in 2 partitions" in listed.err
 
 
 def test_a_group_says_that_it_ignores_a_position(cluster):
@@ -120,16 +132,61 @@ def test_without_permission_to_read_offsets_are_counted(cluster):
     assert len(cluster.records("unreadable")) == 5
 
 
-@pytest.mark.parametrize(("limit", "value"), [("_COUNTED_OFFSETS_MAX", 15), ("_COUNTED_BYTES_MAX", 5)])
-def test_counting_reads_only_so_much(cluster, monkeypatch, limit, value):
-    fill_with_gaps(cluster, limit)
-    monkeypatch.setattr(positions, limit, value)
-    done = klamm("consume", limit, "--exit", "--offset", "-10")
+def test_after_any_failed_fetch_offsets_are_counted(cluster):
+    fill_with_gaps(cluster, "failing")
+    with cluster.fault("error", api="Fetch", error="UNKNOWN_SERVER_ERROR", times=1):
+        done = klamm("topics", "delete-records", "failing", "--before", "-10")
+    assert done.status == 0
+    assert "so -10 counts offsets" in done.err
+    assert len(cluster.records("failing")) == 5
+
+
+@pytest.mark.parametrize(("empty_count", "kept_count"), [(2, 10), (1000, 5)])
+def test_an_empty_fetch_is_retried_until_the_time_limit(cluster, monkeypatch, empty_count, kept_count):
+    topic, fetch_once, numbers = f"throttled-{empty_count}", positions.fetch_once, itertools.count()
+    fill_with_gaps(cluster, topic)
+
+    def throttled(offsets, **options):
+        fetched = yield from fetch_once(offsets, **options)
+        return {} if next(numbers) < empty_count else fetched
+
+    monkeypatch.setattr(positions, "fetch_once", throttled)
+    if kept_count < 10:
+        monkeypatch.setattr(positions, "_COUNTING_MS_MAX", 100)
+    done = klamm("topics", "delete-records", topic, "--before", "-10")
+    assert len(cluster.records(topic)) == kept_count
+    assert ("would take too long, so -10 counts offsets" in done.err) == (kept_count < 10)
+
+
+def test_counting_reads_only_so_much(cluster, monkeypatch):
+    fill_with_gaps(cluster, "large")
+    monkeypatch.setattr(positions, "_COUNTED_BYTES_MAX", 5)
+    done = klamm("consume", "large", "--exit", "--offset", "-10")
     assert "would read too much, so -10 counts offsets" in done.err
     assert 5 <= len(done.out.split()) < 10
 
 
-def test_the_last_records_are_found_in_a_compacted_batch(cluster):
+def test_batches_without_gaps_do_not_count_towards_the_record_limit(cluster, monkeypatch):
+    monkeypatch.setattr(positions, "_DECODED_RECORDS_MAX", 5)
+    done = klamm("consume", "hours", "--exit", "--offset", "-50")
+    assert (len(done.out.split()), done.err) == (50, "")
+
+
+def test_counting_back_from_an_open_transaction_gets_a_warning(cluster):
+    cluster.create_topic("pending")
+    producer = Producer(cluster.client_config | {"transactional.id": "pending"})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    for _ in range(20):
+        producer.produce("pending", "x")
+    assert producer.flush(60) == 0
+    done = klamm("topics", "delete-records", "pending", "--before", "-10", "--json")
+    producer.abort_transaction(60)
+    assert json.loads(done.out)[0]["start_offset"] == 0
+    assert "a transaction is open in partition pending-0" in done.err
+
+
+def test_the_last_records_are_found_in_a_compacted_batch(cluster, monkeypatch):
     cluster.create_topic("table", config={"cleanup.policy": "compact"})
     producer = Producer(cluster.client_config | {"linger.ms": 1000})
     for number, key in enumerate("abcdcdcd"):
@@ -137,6 +194,8 @@ def test_the_last_records_are_found_in_a_compacted_batch(cluster):
     assert producer.flush(60) == 0
     cluster.compact("table")
     assert klamm("consume", "table", "--exit", "--offset", "-3").out.split() == ["1", "6", "7"]
+    monkeypatch.setattr(positions, "_DECODED_RECORDS_MAX", 1)
+    assert "would read too much" in klamm("consume", "table", "--exit", "--offset", "-3").err
 
 
 def test_the_time_lag_is_the_age_of_the_next_record(cluster):
@@ -146,4 +205,10 @@ def test_the_time_lag_is_the_age_of_the_next_record(cluster):
 
 
 def test_deleting_a_misspelled_setting_gets_a_warning(cluster):
-    assert "did you mean retention.ms" in klamm("topics", "alter-config", "hours", "--delete", "retention.sm").err
+    done = klamm("topics", "alter-config", "hours", "--delete", "retention.sm")
+    assert done.out == "hours: 1 setting accepted\n"
+    assert "did you mean retention.ms" in done.err
+
+
+def test_deleting_a_vendors_setting_gets_no_warning(cluster):
+    assert klamm("topics", "alter-config", "hours", "--delete", "confluent.value.schema.validation").err == ""

@@ -125,9 +125,15 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
         raise ValueError(f"--offset +{start.value} is after the end: leave out the plus for an offset")
     is_committed = args.isolation_level == "read_committed"
     consumer = Consumer(
-        args.topics, start, group_id=args.group, indexes=args.partition, is_committed=is_committed, has_end=args.exit
+        args.topics,
+        start,
+        group_id=args.group,
+        indexes=args.partition,
+        is_committed=is_committed,
+        has_end=args.exit,
+        on_warning=report,
+        wall_time_ms=now_ms(),
     )
-    consumer.warn_of_start(report, now_ms())
     registry = open_registry(args)
     printer = RecordPrinter(_text(args, registry), args.max_messages, args.idle)
     try:

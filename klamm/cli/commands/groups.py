@@ -66,19 +66,20 @@ def _list(client: Client, args: argparse.Namespace) -> int:
     status = 0
     if args.lag:
         described, status = for_each([one.group_id for one in listed], lambda name: _description(client, name))
-        lags = {one["group"]: _listed_lag(one, args.json) for one in described}
+        lags = {one["group"]: _listed_lag(one) for one in described}
+        for one in described:
+            if lags[one["group"]] is not None and one["unknown_lags"]:
+                report(f"{one['group']}: {_lag_text(one)}")
         rows = [row | {"lag": lags.get(row["group"])} for row in rows]
     show(args, rows)
     return status
 
 
-def _listed_lag(description: Row, is_json: bool) -> int | str | None:
+def _listed_lag(description: Row) -> int | None:
     """Return a group's total lag, or None unless it has committed offsets and the lag behind each of them is known."""
     lags = [one["lag"] for one in description["partitions"] if one["offset"] is not None]
     total: int | None = description["lag"]
-    if total is None or not lags or None in lags:
-        return None
-    return f"at least {total}" if description["unknown_lags"] and not is_json else total
+    return total if lags and None not in lags else None
 
 
 def _describe(client: Client, args: argparse.Namespace) -> int:

@@ -25,12 +25,14 @@ from klamm.client import topics
 from klamm.client.blocking import Client
 from klamm.client.configs import TOPIC, alter_configs
 from klamm.client.offsets import log_ranges
-from klamm.client.positions import locate
+from klamm.client.positions import locate_in_log
 from klamm.client.routing import find_topic, partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
 _REPLICAS_MAX = 32767
+_TYPO_SIMILARITY = 0.85
+"""Low enough for two swapped letters, and too high for one of Kafka's names with a vendor's prefix."""
 _EXAMPLES = """\
   klamm topics list
   klamm topics create orders --partitions 6 --config cleanup.policy=compact
@@ -145,30 +147,32 @@ def _alter_config(client: Client, args: argparse.Namespace) -> int:
     changes = [*dict(args.set).items(), *dict.fromkeys(args.delete).items()]
     if not changes:
         raise ValueError("alter-config requires --set KEY=VALUE or --delete KEY")
-    _warn_of_unknown_settings(args.delete)
+    _warn_of_misspelled_settings(args.delete)
 
     def alter(name: str) -> Row:
         client.run(alter_configs(TOPIC, name, changes))
         return {"name": name, "config": dict(changes)}
 
     rows, status = for_each(args.topics, alter)
-    # The broker does not say which settings had other values before, so this describes only the new state.
-    states = [f"{key} has its default" if value is None else f"{key} is {value}" for key, value in changes]
-    if args.json:
-        show(args, rows)
-    else:
-        for row in rows:
-            print(plain(f"{row['name']}: {', '.join(states)}"))
+    # The broker does not say whether a setting had another value before, so the line does not say "changed".
+    show(args, rows, f"{{name}}: {amount(len(changes), 'setting')} accepted")
     return status
 
 
-def _warn_of_unknown_settings(names: list[str]) -> None:
-    """Warn of misspelled names, because a broker accepts the deletion of any setting."""
+def _warn_of_misspelled_settings(names: list[str]) -> None:
+    """Warn of names that are close to one of Kafka's, because a broker accepts the deletion of any setting.
+
+    Other unknown names get no warning, because vendors add settings such as `confluent.value.schema.validation`.
+    """
+    from difflib import get_close_matches
+
     from klamm.server.config import definitions
 
+    known = definitions.definitions(definitions.TOPIC)
     for name in names:
-        if name not in definitions.definitions(definitions.TOPIC):
-            report(definitions.unknown(definitions.TOPIC, name))
+        similar = get_close_matches(name, known, n=1, cutoff=_TYPO_SIMILARITY)
+        if similar and name not in known:
+            report(f"Apache Kafka has no topic setting {name}; did you mean {similar[0]}?")
 
 
 def _add_partitions(client: Client, args: argparse.Namespace) -> int:
@@ -187,7 +191,7 @@ def _delete_records(client: Client, args: argparse.Namespace) -> None:
     if args.before.kind == "shift" and args.before.value > 0:
         raise ValueError(f"--before +{args.before.value} is after the end: leave out the plus for an offset")
     partitions = client.run(partitions_of([args.topic], args.partitions))
-    offsets, warnings = client.run(locate(partitions, args.before, now_ms()))
+    offsets, warnings = client.run(locate_in_log(partitions, args.before, now_ms()))
     for (_, index), end in offsets.items():
         if args.before.kind == "offset" and args.before.value > end:  # a typo must not delete everything
             reason = f"{args.topic}-{index} ends at offset {end}; `--before end` deletes all records"
