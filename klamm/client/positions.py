@@ -186,6 +186,7 @@ class _Scan:
         self._deadline_ms, self._is_committed = deadline_ms, is_committed
         self._records_left = _DECODED_RECORDS_MAX
         self._bytes_left = _COUNTED_BYTES_MAX
+        self._throttle_ms = 0
 
     def read_runs(
         self, starts: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int]
@@ -196,10 +197,13 @@ class _Scan:
         while positions:
             if self._bytes_left < 0:
                 raise _LimitReached("counting the records would read too much")
-            if (yield ReadClock()) > self._deadline_ms:
+            now_ms = yield ReadClock()
+            if now_ms + self._throttle_ms > self._deadline_ms:
                 raise _LimitReached("counting the records would take too long")
             before = dict(positions)
-            for partition, fetched in (yield from fetch_once(before, is_committed=self._is_committed)).items():
+            result = yield from fetch_once(before, is_committed=self._is_committed)
+            self._throttle_ms = result.throttle_ms
+            for partition, fetched in result.partitions.items():
                 self._bytes_left -= len(fetched.data)
                 for batch, state in fetched.batches():
                     if not batch.is_control and state != ABORTED:

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -111,14 +111,26 @@ def fetch_marked(partition: TopicPartition, offset: int, max_bytes: int) -> Oper
     return Fetched()
 
 
-def fetch_once(
-    offsets: Mapping[TopicPartition, int], *, is_committed: bool
-) -> Operation[dict[TopicPartition, Fetched]]:
+class FetchResult(NamedTuple):
+    """The batches of the partitions that have returned any, and how long a quota will delay the next request."""
+
+    partitions: dict[TopicPartition, Fetched]
+    throttle_ms: int
+
+
+def fetch_once(offsets: Mapping[TopicPartition, int], *, is_committed: bool) -> Operation[FetchResult]:
     """Send one fetch to each leader, without waiting for new records.
 
     Omits the partitions that return nothing or an error that is worth a retry. Raises KafkaError for other errors.
     """
-    results = yield from send_once(offsets, _plan(offsets, 0, _FETCH_BYTES, is_committed))
+    plan = _plan(offsets, 0, _FETCH_BYTES, is_committed)
+    throttles_ms: list[int] = []
+
+    def note_throttle(response: Any) -> Iterable[tuple[TopicPartition, Any]]:
+        throttles_ms.append(response.throttle_time_ms)
+        return plan.results(response)
+
+    results = yield from send_once(offsets, plan._replace(results=note_throttle))
     fetched = {}
     for partition, row in results.items():
         if isinstance(row, KafkaError):
@@ -126,7 +138,7 @@ def fetch_once(
                 raise row
         elif row.records:
             fetched[partition] = _fetched(row, is_committed)
-    return fetched
+    return FetchResult(fetched, max(throttles_ms, default=0))
 
 
 def _plan(offsets: Mapping[TopicPartition, int], wait_ms: int, max_bytes: int, is_committed: bool) -> LeaderRequest:

@@ -9,6 +9,7 @@ from confluent_kafka import Producer
 
 from compat.features.commands.in_process import klamm
 from klamm.client import positions
+from klamm.client.reading import FetchResult
 from klamm.testing import Cluster
 from tests.cli.position_judge import judge_all
 from tests.console.running import Console
@@ -141,21 +142,33 @@ def test_after_any_failed_fetch_offsets_are_counted(cluster):
     assert len(cluster.records("failing")) == 5
 
 
-@pytest.mark.parametrize(("empty_count", "kept_count"), [(2, 10), (1000, 5)])
-def test_an_empty_fetch_is_retried_until_the_time_limit(cluster, monkeypatch, empty_count, kept_count):
-    topic, fetch_once, numbers = f"throttled-{empty_count}", positions.fetch_once, itertools.count()
-    fill_with_gaps(cluster, topic)
+def throttle_fetches(monkeypatch, count, throttle_ms):
+    """Make the first `count` fetches empty, as Kafka does for a client that is over its quota."""
+    fetch_once, numbers = positions.fetch_once, itertools.count()
 
     def throttled(offsets, **options):
-        fetched = yield from fetch_once(offsets, **options)
-        return {} if next(numbers) < empty_count else fetched
+        result = yield from fetch_once(offsets, **options)
+        return FetchResult({}, throttle_ms) if next(numbers) < count else result
 
     monkeypatch.setattr(positions, "fetch_once", throttled)
-    if kept_count < 10:
-        monkeypatch.setattr(positions, "_COUNTING_MS_MAX", 100)
+
+
+def test_an_empty_fetch_is_retried(cluster, monkeypatch):
+    fill_with_gaps(cluster, "retried")
+    throttle_fetches(monkeypatch, count=2, throttle_ms=1)
+    assert klamm("topics", "delete-records", "retried", "--before", "-10").err == ""
+    assert len(cluster.records("retried")) == 10
+
+
+@pytest.mark.parametrize(("count", "throttle_ms"), [(1000, 0), (1, 60_000)])
+def test_counting_has_a_time_limit(cluster, monkeypatch, count, throttle_ms):
+    topic = f"throttled-{count}"
+    fill_with_gaps(cluster, topic)
+    throttle_fetches(monkeypatch, count, throttle_ms)
+    monkeypatch.setattr(positions, "_COUNTING_MS_MAX", 200)
     done = klamm("topics", "delete-records", topic, "--before", "-10")
-    assert len(cluster.records(topic)) == kept_count
-    assert ("would take too long, so -10 counts offsets" in done.err) == (kept_count < 10)
+    assert "would take too long, so -10 counts offsets" in done.err
+    assert len(cluster.records(topic)) == 5
 
 
 def test_counting_reads_only_so_much(cluster, monkeypatch):
