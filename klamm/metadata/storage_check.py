@@ -17,8 +17,10 @@ from klamm.log.disk.disk import InvalidFile
 from klamm.log.segment.segment_file import LOG_SUFFIX
 from klamm.log.tools.dump.batch_walk import BatchAt, walk
 from klamm.log.tools.dump.data_files import partition_name
+from klamm.log.tools.verify.directory_check import DirectoryChecked, check_some_partitions
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Finding, Report
-from klamm.metadata.image.image import MetadataImage
+from klamm.log.tools.verify.gap_check import check_gaps
+from klamm.metadata.image.image import TOPIC_RESOURCE, MetadataImage
 from klamm.metadata.log_replay import LogReplay
 from klamm.metadata.raft import election_state
 from klamm.metadata.raft.election_state import InvalidQuorumState
@@ -31,7 +33,6 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
-    from klamm.log.tools.verify.directory_check import DirectoryChecked
 
 _NO_START = "Kafka and klamm refuse to start"
 
@@ -70,6 +71,46 @@ def check_storage(disk: Disk, directories: Sequence[DirectoryChecked], report: R
     _check_replicas(directories, image, report)
     path = f"{home.path}/{METADATA_PARTITION_DIR}/{election_state.FILE}"
     return StorageChecked(image, bad, path if is_bad else None, replay.epoch, history.kraft_version, history.voters)
+
+
+def metadata_of(disk: Disk, directory: DirectoryChecked, storage: StorageChecked | None) -> MetadataImage | None:
+    """Return the metadata that applies to a directory's partitions, or None if it is not available.
+
+    If only some partitions were checked, this reads the directory's metadata log, and ignores its problems.
+    """
+    if not directory.is_partial:
+        return None if storage is None else storage.image
+    try:
+        home = check_some_partitions(
+            disk, directory.path, [METADATA_PARTITION_DIR], _ignore, is_lost=lambda _: False, is_running=True
+        )
+        if not home.partitions:
+            return None
+        replay = _replay(disk, home, _check_snapshots(disk, home, _ignore), _ignore, QuorumHistory())
+    except OSError:
+        return None
+    return None if replay is None else replay.delta.build(replay.offset, replay.epoch)
+
+
+def _ignore(finding: Finding) -> None:
+    pass
+
+
+def check_offset_gaps(disk: Disk, directory: DirectoryChecked, storage: StorageChecked | None, report: Report) -> None:
+    """Check the gaps between the segments of each partition, which depends on the topic's cleanup policy."""
+    with_holes = {name: each for name, each in directory.partitions.items() if each.holes}
+    with_holes.pop(METADATA_PARTITION_DIR, None)  # its replay finds gaps
+    if not with_holes:
+        return
+    image = metadata_of(disk, directory, storage)
+    for name, checked in with_holes.items():
+        topic = name.rpartition("-")[0]
+        may_compact = (
+            image is None
+            or topic not in image.topics.by_name
+            or "compact" in image.config(TOPIC_RESOURCE, topic).get("cleanup.policy", "")
+        )
+        check_gaps(f"{directory.path}/{name}", checked, may_compact, report)
 
 
 def _has_snapshot(disk: Disk, home: DirectoryChecked) -> bool:

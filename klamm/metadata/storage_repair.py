@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from klamm.log.disk import checkpoint
 from klamm.log.log_config import LogConfig
 from klamm.log.tools.dump.data_files import partition_name
 from klamm.log.tools.repair.actions import WRITE, Action, Actions
@@ -20,6 +19,7 @@ from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.metadata.raft import election_state
 from klamm.metadata.raft.election_state import ElectionState
 from klamm.metadata.snapshot_file import BOOTSTRAP_FILE
+from klamm.metadata.storage_check import metadata_of
 from klamm.metadata.storage_format import ACCEPT_LOSS, METADATA_PARTITION_DIR
 
 if TYPE_CHECKING:
@@ -56,13 +56,7 @@ def _planner(
     is_drop_wanted: bool,
     is_cut_wanted: bool,
 ) -> Planner:
-    starts = {
-        key: start
-        for key, start in directory.checkpoints.get(checkpoint.LOG_START_OFFSET, {}).items()
-        if key not in directory.lowered.get(checkpoint.LOG_START_OFFSET, {})
-    }
-    cleaned = directory.checkpoints.get(checkpoint.CLEANER_OFFSET, {})
-    image = None if storage is None else storage.image
+    image = metadata_of(actions.disk, directory, storage)
 
     def plan_of(path: str, checked: PartitionChecked) -> PartitionPlan | None:
         name = partition_name(path)
@@ -76,20 +70,21 @@ def _planner(
             actions.leave(path, reason)
             return None
         is_metadata = path.endswith(f"/{METADATA_PARTITION_DIR}")
-        if is_metadata and not is_cut_wanted and any(not damage.is_tail for damage in checked.damages):
+        has_batches_after_damage = any(hole.damages and not hole.is_log_end for hole in checked.holes)
+        if is_metadata and not is_cut_wanted and has_batches_after_damage:
             reason = "there is valid metadata after the damage; --cut-metadata deletes it"
             actions.leave(path, reason)
             return None
         topic = None if image is None else image.topics.by_name.get(name.topic)
         config = LogConfig(None if image is None else image.config(TOPIC_RESOURCE, name.topic))
+        partition = None if topic is None else topic.partitions.get(name.partition)
         return PartitionPlan(
             path,
             checked,
             config,
-            None if topic is None or name.partition not in topic.partitions else topic.topic_id,
-            starts.get((name.topic, name.partition), 0),
-            cleaned.get((name.topic, name.partition), 0),
-            is_drop_wanted and not is_metadata,
+            topic_id=None if topic is None or partition is None else topic.topic_id,
+            is_replicated=partition is not None and len(partition.replicas) > 1,
+            is_drop_wanted=is_drop_wanted and not is_metadata,
         )
 
     return plan_of

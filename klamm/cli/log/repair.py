@@ -26,9 +26,10 @@ Damaged bytes and the segments after them are moved to files in the same directo
 nothing is deleted. So the log ends before the first damage, as after a recovery. With --drop-damaged-batches
 only the damaged bytes are moved; the batches after them stay, and the offsets have a gap. Indexes, aborted
 transactions, producer snapshots and leader epochs are rebuilt from the batches. Checkpoints beyond the end of
-a log are lowered.
+a log are lowered. The report names the offsets that are lost. A transaction keeps its outcome; if that is lost
+too, the transaction is aborted.
 
-exit status: 0 everything is repaired, 1 something could not be repaired, 2 refused
+exit status: 0 everything is repaired, 1 something could not be repaired or an outcome is lost, 2 refused
 
 examples:
   klamm log repair --dry-run data
@@ -154,16 +155,30 @@ def _finish(
         left = [finding for finding in left if finding.severity != "info"]
     if args.json:
         summary = {"fact": "summary", "steps": actions.count, "dry_run": args.dry_run, "left": len(left)}
-        print(json.dumps(summary))
+        print(json.dumps(summary | {"lost_outcomes": actions.lost_outcomes}))
     elif args.dry_run:
         print(f"{actions.count} steps needed; nothing was changed")
     else:
         for finding in left:
             print("\n".join(["left: " + finding_lines(finding)[0]]))
-        print(f"{actions.count} steps done; {f'{len(left)} findings left' if left else 'everything is repaired'}")
+        print(f"{actions.count} steps done; {_result(actions, len(left))}")
+    if actions.left or actions.lost_outcomes:
+        return 1
     if args.dry_run:
-        return 1 if actions.left or (bad and not actions.count) else 0  # for example, not a data directory
+        return 1 if bad and not actions.count else 0  # for example, not a data directory
     return 1 if left else 0
+
+
+def _result(actions: Actions, findings_left: int) -> str:
+    problems = []
+    if findings_left:
+        problems.append(f"{findings_left} findings left")
+    elif actions.left:
+        problems.append("not everything is repaired")
+    if actions.lost_outcomes:
+        count = actions.lost_outcomes
+        problems.append(f"the outcome of {count} transaction{'s' if count > 1 else ''} is lost")
+    return "; ".join(problems) or "everything is repaired"
 
 
 _WORDS = {
@@ -173,6 +188,7 @@ _WORDS = {
     "drop": "remove",
     "rebuild": "rebuild",
     "write": "write",
+    "lost": "LOST",
     "leave": "NOT REPAIRED",
 }
 
@@ -181,6 +197,7 @@ def _print_step(action: Action, is_json: bool, is_dry_run: bool) -> None:
     if is_json:
         print(json.dumps({"fact": "step", "dry_run": is_dry_run, **action.as_json()}, ensure_ascii=False))
         return
-    print(f"{'would ' if is_dry_run else ''}{_WORDS[action.action]}: {action.file}: {action.message}")
+    prefix = "would " if is_dry_run and action.action != "lost" else ""
+    print(f"{prefix}{_WORDS[action.action]}: {action.file}: {action.message}")
     if action.quarantine is not None:
         print(f"    to {action.quarantine}")

@@ -21,9 +21,9 @@ _EPILOG = """\
 DIR is a data directory or the directory of one partition. Give all data directories of a node, so that each
 is compared with the metadata. Nothing is changed or locked, and a running broker can use the directories.
 
-Checks the format, CRC and order of all batches (with --deep also every record); compares indexes, aborted
-transactions, producer snapshots and leader epochs with the log; checks checkpoints, meta.properties,
-quorum-state, the metadata log and its snapshots; and compares the partitions with the metadata.
+Checks the format, CRC and order of all batches (with --deep also every record), and looks for lost segments;
+compares indexes, aborted transactions, producer snapshots and leader epochs with the log; checks checkpoints,
+meta.properties, quorum-state, the metadata log and its snapshots; and compares the partitions with the metadata.
 
 exit status: 0 no errors or warnings, 1 errors or warnings,
              2 DIR is unreadable, or is the directory of a cluster or node
@@ -129,13 +129,14 @@ def check(
 ) -> tuple[list[DirectoryChecked], StorageChecked | None]:
     """Check each path. Raises OSError.
 
-    A data directory is also checked against its metadata. A single partition directory is checked without metadata.
+    A data directory is also checked against its metadata. A partition is checked with the checkpoints of its data
+    directory, if it is in one.
     """
     from klamm.log.disk.log_dir import LOCK
     from klamm.log.tools.lost_segments import LostSegments
-    from klamm.log.tools.verify.directory_check import DirectoryChecked, check_directory, is_data_directory
+    from klamm.log.tools.verify import directory_check
     from klamm.log.tools.verify.partition_check import PartitionSettings, check_partition
-    from klamm.metadata.storage_check import check_storage
+    from klamm.metadata.storage_check import check_offset_gaps, check_storage
 
     def is_in_use(log_directory: str) -> bool:
         lock = f"{log_directory}/{LOCK}"
@@ -144,19 +145,53 @@ def check(
 
     lost = LostSegments(disk, warn)
     whole: list[DirectoryChecked] = []
-    single: list[DirectoryChecked] = []
+    partial: list[DirectoryChecked] = []
+    names_by_home: dict[str, set[str]] = {}
     for path in paths:
-        if not is_data_directory(disk, path):
+        if directory_check.is_data_directory(disk, path):
+            whole.append(
+                directory_check.check_directory(
+                    disk, path, report, is_running=is_in_use(path), is_deep=is_deep, progress=progress
+                )
+            )
+        elif (served := _in_data_directory(disk, path)) is not None:
+            home, _, name = served.rpartition("/")
+            names_by_home.setdefault(home, set()).add(name)
+        else:
             parent, _, name = path.rpartition("/")
             is_lost = any(lost.is_lost(each) and not is_in_use(each.rpartition("/")[0]) for each in link_ends(path))
-            settings = PartitionSettings(is_deep=is_deep, progress=progress, has_lost_segments=is_lost)
-            partition = check_partition(disk, path, settings, report)
-            single.append(DirectoryChecked(parent, partitions={name: partition}))
-            continue
-        is_running = is_in_use(path)
-        whole.append(check_directory(disk, path, report, is_running=is_running, is_deep=is_deep, progress=progress))
+            settings = PartitionSettings(is_deep=is_deep, progress=progress, has_lost_segments=is_lost, is_alone=True)
+            partitions = {name: check_partition(disk, path, settings, report)}
+            partial.append(directory_check.DirectoryChecked(parent, partitions=partitions, is_partial=True))
+    for home, names in names_by_home.items():
+        if home not in paths:  # a second repair of a partition would use an outdated check
+            checked = directory_check.check_some_partitions(
+                disk,
+                home,
+                sorted(names),
+                report,
+                is_lost=lost.is_lost,
+                is_running=is_in_use(home),
+                is_deep=is_deep,
+                progress=progress,
+            )
+            partial.append(checked)
     storage = check_storage(disk, whole, report) if whole else None
-    return [*whole, *single], storage
+    for directory in (*whole, *partial):
+        check_offset_gaps(disk, directory, storage, report)
+    return [*whole, *partial], storage
+
+
+def _in_data_directory(disk: ReadOnlyDisk, path: str) -> str | None:
+    """Return the path under which a broker serves a partition directory, or None if it is in no data directory."""
+    from klamm.log.dirs import meta_properties
+    from klamm.log.tools.dump.data_files import partition_name
+
+    for each in (path, *link_ends(path)):
+        name = partition_name(each)
+        if name is not None and name.state is None and disk.exists(f"{each.rpartition('/')[0]}/{meta_properties.FILE}"):
+            return each
+    return None
 
 
 def size_of(disk: ReadOnlyDisk, path: str) -> int:

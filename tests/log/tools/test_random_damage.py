@@ -31,7 +31,7 @@ pytestmark = pytest.mark.slow
 
 _SEEDS_PER_DIRECTORY = 12
 _STALL_S = 10
-_REMOVAL = re.compile(r"the log is truncated|klamm truncates|^truncated")
+_REMOVAL = re.compile(r"the log is truncated|klamm truncates|is split|^truncated")
 
 
 @pytest.fixture(scope="module")
@@ -202,10 +202,11 @@ class Trial:
     def _judge_losses(self, name, gone, steps):
         named, undecided = set(), set()
         for step in steps:
-            offsets = range(step.get("first_offset", 0), min(step.get("last_offset", -1), max(gone, default=0)) + 1)
-            named.update(offsets)
-            if "outcome" in step["message"]:
-                undecided.update(offsets)
+            if step["action"] == "lost":
+                offsets = {each for each in gone if step["first_offset"] <= each <= step.get("last_offset", each)}
+                named |= offsets
+                if "outcome" in step["message"]:
+                    undecided |= offsets
             if step["action"] == "cut":
                 named.update(offset for offset in gone if offset >= int(re.search(r"offset (\d+)", step["message"])[1]))
         if gone - named:

@@ -24,17 +24,24 @@ CUT: Final = "cut"
 DROP: Final = "drop"
 REBUILD: Final = "rebuild"
 WRITE: Final = "write"
+LOST: Final = "lost"
+"""The kind of action that only names what is lost: a range of offsets, or the outcome of a transaction."""
 LEAVE: Final = "leave"
 """The kind of action that only reports a problem, because the repair cannot fix it."""
 
 
 class Action(NamedTuple):
-    """One repair action. `quarantine` is the file that receives the removed bytes."""
+    """One repair action. `quarantine` is the file that receives the removed bytes.
+
+    The offsets are inclusive. They are those of what is lost, or of a batch that is written.
+    """
 
     action: str
     file: str
     message: str
     quarantine: str | None = None
+    first_offset: int | None = None
+    last_offset: int | None = None
 
     def as_json(self) -> dict[str, Any]:
         return {name: value for name, value in self._asdict().items() if value is not None}
@@ -48,6 +55,7 @@ class Actions:
         self.is_dry_run = is_dry_run
         self.count = 0
         self.left = 0
+        self.lost_outcomes = 0
         self._tell = tell
 
     def do(self, action: Action, work: Callable[[], object]) -> None:
@@ -61,6 +69,10 @@ class Actions:
         """Report something that is not repaired."""
         self.left += 1
         self._tell(Action(LEAVE, file, message))
+
+    def name_loss(self, file: str, message: str, first_offset: int, last_offset: int | None) -> None:
+        """Report offsets whose records are gone or hidden. Without `last_offset`, their end is not known."""
+        self._tell(Action(LOST, file, message, None, first_offset, last_offset))
 
     def move_file(self, path: str, message: str) -> None:
         """Quarantine a whole file by renaming it."""

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from klamm.log.disk import checkpoint
-from klamm.log.tools.dump.data_files import partition_name
+from klamm.log.tools.dump.data_files import OFFSET_CHECKPOINTS, partition_name
 from klamm.log.tools.repair.actions import WRITE, Action, Actions
 from klamm.log.tools.repair.partition_repair import PartitionPlan, repair_partition
 from klamm.log.tools.verify.segment_check import OFFSET_MAX
@@ -37,16 +37,35 @@ def repair_directory(
         end_offset = partition.end_offset if plan is None else repair_partition(actions, plan, clock, entropy)
         # Startup recognizes lost segments by the checkpoints, so those entries must stay.
         ends[parsed.topic, parsed.partition] = OFFSET_MAX if partition.has_lost_segments else end_offset
-    for name in checked.malformed:
-        path = f"{checked.path}/{name}"
-        kept = {key: offset for key, offset in checkpoint.salvage_offsets(actions.disk, path).items() if key in ends}
+    for name in OFFSET_CHECKPOINTS:
+        _repair_checkpoint(actions, checked, name, ends)
+
+
+def _repair_checkpoint(actions: Actions, checked: DirectoryChecked, name: str, ends: dict[TopicPartition, int]) -> None:
+    path = f"{checked.path}/{name}"
+    changes = []
+    if name in checked.malformed:
+        offsets = checkpoint.salvage_offsets(actions.disk, path)
+        if not checked.is_partial:
+            offsets = {key: offset for key, offset in offsets.items() if key in ends}
         actions.move_file(path, "its format is invalid")
-        _write(actions, path, _lowered(name, kept, ends), f"the {len(kept)} readable entries")
-    for name, offsets in checked.checkpoints.items():
-        lowered = _lowered(name, offsets, ends)
-        if lowered != offsets:
-            partitions = ", ".join(f"{t}-{i}" for t, i in sorted(offsets) if lowered.get((t, i)) != offsets[t, i])
-            _write(actions, f"{checked.path}/{name}", lowered, f"{partitions}, limited to the ends of the logs")
+        changes.append(f"the {len(offsets)} readable entries")
+    elif name in checked.checkpoints:
+        offsets = checked.checkpoints[name]
+    else:
+        return
+    lowered = _lowered(name, offsets, ends)
+    if lowered != offsets:
+        partitions = ", ".join(f"{t}-{i}" for t, i in sorted(offsets) if lowered.get((t, i)) != offsets[t, i])
+        changes.append(f"{partitions}, limited to the ends of the logs")
+    if name == checkpoint.LOG_START_OFFSET:
+        for directory, partition in checked.partitions.items():
+            parsed = partition_name(directory)
+            if parsed is not None and partition.lost_start_offset is not None:
+                lowered.setdefault((parsed.topic, parsed.partition), partition.lost_start_offset)
+                changes.append(f"{directory} starts at offset {lowered[parsed.topic, parsed.partition]}")
+    if changes:
+        _write(actions, path, lowered, "; ".join(changes))
 
 
 def _lowered(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import partial
+from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.errors import KafkaError
@@ -27,12 +28,14 @@ from klamm.log.segment.segment_file import (
 from klamm.log.tools.dump.data_files import partition_name
 from klamm.log.tools.repair.actions import CUT, DROP, REBUILD, WRITE, Action, Actions, copy_bytes
 from klamm.log.tools.repair.guarded_disk import GuardedDisk
+from klamm.log.tools.repair.segment_edits import Edit, Ending, NoRoomForMarker, interrupted_transactions, plan_edits
+from klamm.log.tools.verify.findings import offsets_text
 from klamm.runtime.io_thread import InlineIo
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
     from klamm.log.partition.partition_log import PartitionLog
-    from klamm.log.tools.verify.findings import Damage, WrongEpoch
+    from klamm.log.tools.verify.findings import WrongEpoch
     from klamm.log.tools.verify.partition_check import PartitionChecked
     from klamm.runtime.clock import Clock
     from klamm.runtime.entropy import Entropy
@@ -49,9 +52,7 @@ class PartitionPlan:
     checked: PartitionChecked
     config: LogConfig
     topic_id: bytes | None = None
-    log_start_offset: int = 0
-    cleaned_offset: int = 0
-    """The offset below which the log was compacted."""
+    is_replicated: bool = False
     is_drop_wanted: bool = False
     """Whether to drop only the damaged bytes, which leaves a gap in the offsets.
 
@@ -62,13 +63,15 @@ class PartitionPlan:
 def repair_partition(actions: Actions, plan: PartitionPlan, clock: Clock, entropy: Entropy) -> int:
     """Repair the partition; returns the end offset of its log, also in a dry run. Raises OSError, KafkaError."""
     checked = plan.checked
-    end_offset = checked.end_offset
+    try:
+        edits = _planned_edits(actions, plan)
+    except NoRoomForMarker as error:
+        message = f"the outcome of transactions may be lost at offset {error}, and there is no room to abort them all"
+        advice = "; repair without --drop-damaged-batches" if plan.is_drop_wanted else ""
+        actions.leave(plan.directory, message + advice)
+        return checked.known_end_offset
     _repair_epochs(actions, checked.wrong_epochs)
-    if checked.damages:
-        if plan.is_drop_wanted:
-            _drop(actions, checked.damages)
-        else:
-            end_offset = _cut(actions, plan)
+    end_offset = max(_apply(actions, plan, edits), checked.start_offset)
     metadata_path = f"{plan.directory}/{partition_metadata.FILE}"
     for path in checked.wrong_files:
         if actions.is_dry_run or actions.disk.exists(path):
@@ -112,58 +115,137 @@ def _write_epoch(disk: Disk, batch: WrongEpoch) -> None:
         file.close()
 
 
-def _cut(actions: Actions, plan: PartitionPlan) -> int:
-    """Truncate the log at the first damage, and move the rest aside. Returns the new end offset."""
-    first = min(plan.checked.damages, key=lambda damage: (damage.path, damage.position))
-    size = actions.disk.size(first.path)
-    actions.move_bytes(first.path, first.position, size, f"the log ends before this damage: {first.reason}")
-
-    def cut() -> None:
-        file = actions.disk.open(first.path)
-        try:
-            file.truncate(first.position)
-            file.fsync()
-        finally:
-            file.close()
-
-    actions.do(Action(CUT, first.path, f"to {first.position} of {size} bytes, offset {first.offset}"), cut)
-    for base_offset in plan.checked.base_offsets:
-        stem = f"{plan.directory}/{file_stem(base_offset)}"
-        if stem + LOG_SUFFIX <= first.path:
+def _planned_edits(actions: Actions, plan: PartitionPlan) -> list[Edit]:
+    """Plan the edits of the segments, and report what a replica must get from its leader instead."""
+    checked = plan.checked
+    if not checked.needs_repair or not checked.holes:
+        return []
+    edits = plan_edits(checked, interrupted_transactions(actions.disk, plan.directory, checked), plan.is_drop_wanted)
+    if not plan.is_replicated:
+        return edits
+    kept = []
+    for edit in edits:
+        if edit.hole in checked.lost_gaps and not plan.is_drop_wanted:
+            offsets = offsets_text(edit.hole.first_offset, edit.hole.end_offset - 1)
+            advice = "copy the partition from another replica, or accept the loss with --drop-damaged-batches"
+            actions.leave(plan.directory, f"no segment has {offsets}: {advice}")
             continue
-        for suffix in SUFFIXES:
-            if actions.disk.exists(stem + suffix):
-                actions.move_file(stem + suffix, "it follows the damage")
-    return first.offset
+        if edit.is_cut or edit.hole.is_log_end:
+            # The leader has other batches at these offsets, and this replica would never notice the difference.
+            for ending in edit.endings:
+                advice = "this replica must catch up with another one before it leads"
+                actions.leave(plan.directory, f"the outcome of {_transaction_text(ending)} is removed: {advice}")
+            edit.endings.clear()
+        kept.append(edit)
+    return kept
 
 
-def _drop(actions: Actions, damages: list[Damage]) -> None:
-    """Remove the damaged bytes from each segment, and keep the others."""
-    for path in sorted({damage.path for damage in damages}):
-        ranges = sorted((d.position, d.end) for d in damages if d.path == path)
-        for damage in sorted((d for d in damages if d.path == path), key=lambda d: d.position):
-            actions.move_bytes(path, damage.position, damage.end, damage.reason)
-        taken = sum(end - position for position, end in ranges)
-        message = f"{taken} bytes in {len(ranges)} place{'s' if len(ranges) > 1 else ''} are removed, the rest is kept"
-        actions.do(Action(DROP, path, message), lambda path=path, ranges=ranges: _without(actions.disk, path, ranges))  # type: ignore[misc]
+def _apply(actions: Actions, plan: PartitionPlan, edits: list[Edit]) -> int:
+    """Edit the segments, name what is lost, and return the log's new end offset."""
+    end_offset = plan.checked.end_offset
+    for path, group in groupby(edits, lambda edit: edit.hole.path):
+        of_segment = list(group)
+        for edit in of_segment:
+            _quarantine(actions, edit)
+            _report(actions, plan.checked, edit)
+            if edit.is_cut or edit.hole.is_log_end:
+                end_offset = edit.free_offset
+        _rewrite(actions, path, of_segment)
+        if of_segment[-1].is_cut:
+            _move_later_segments(actions, plan, path)
+    return end_offset
 
 
-def _without(disk: Disk, path: str, ranges: list[tuple[int, int]]) -> None:
-    """Atomically replace the file with a copy that lacks `ranges`."""
-    temporary = path + _REPAIRED_SUFFIX
-    source, target = disk.open(path), disk.open(temporary, create=True)
+def _quarantine(actions: Actions, edit: Edit) -> None:
+    hole = edit.hole
+    if edit.is_cut:
+        message = f"the log ends before this damage: {hole.damages[0].reason}"
+        actions.move_bytes(hole.path, hole.position, actions.disk.size(hole.path), message)
+        return
+    for damage in hole.damages:
+        actions.move_bytes(hole.path, damage.position, damage.end, damage.reason)
+
+
+def _report(actions: Actions, checked: PartitionChecked, edit: Edit) -> None:
+    """Name the records that are gone, and the batches that `_rewrite` adds."""
+    hole = edit.hole
+    first = max(hole.first_offset, checked.start_offset)
+    last = (checked.known_end_offset if edit.is_cut else hole.end_offset) - 1
+    has_only_markers = not edit.is_cut and not hole.is_log_end and edit.free_offset >= hole.end_offset
+    has_damaged_end = any(each.is_log_end and each.damages for each in checked.holes)
+    if (edit.is_cut or hole.is_log_end) and has_damaged_end and not checked.settings.is_clean:
+        # After a crash, the checkpoints do not show how many offsets the damaged end had.
+        actions.name_loss(hole.path, f"any records from offset {first} on", first, None)
+    elif first <= last and not has_only_markers:
+        actions.name_loss(hole.path, f"any records at {offsets_text(first, last)}", first, last)
+    for offset, ending in enumerate(edit.endings, hole.first_offset):
+        if ending.marker.is_guess and ending.last_offset >= checked.start_offset:
+            message = f"the outcome of {_transaction_text(ending)}: it is aborted, but may have been committed"
+            actions.name_loss(hole.path, message, ending.first_offset, ending.last_offset)
+            actions.lost_outcomes += 1
+        kind = "an abort" if ending.marker.is_abort else "a commit"
+        message = f"{kind} marker at offset {offset}, for {_transaction_text(ending)}"
+        actions.do(Action(WRITE, hole.path, message, None, offset, offset), lambda: None)
+    if edit.is_filled:
+        message = f"an empty batch for {offsets_text(edit.free_offset, hole.end_offset - 1)}"
+        actions.do(Action(WRITE, hole.path, message, None, edit.free_offset, hole.end_offset - 1), lambda: None)
+
+
+def _transaction_text(ending: Ending) -> str:
+    offsets = offsets_text(ending.first_offset, ending.last_offset)
+    return f"the transaction of producer {ending.marker.producer_id} at {offsets}"
+
+
+def _rewrite(actions: Actions, path: str, edits: list[Edit]) -> None:
+    """Apply all edits of one segment in one step."""
+    work = partial(_write_edited, actions.disk, path, edits)
+    damages = [damage for edit in edits for damage in edit.hole.damages]
+    last = edits[-1].hole
+    if edits[-1].is_cut:
+        message = f"to {last.position} of {actions.disk.size(path)} bytes, offset {last.first_offset}"
+        actions.do(Action(CUT, path, message), work)
+    elif damages:
+        taken = sum(damage.end - damage.position for damage in damages)
+        places = f"{len(damages)} place{'s' if len(damages) > 1 else ''}"
+        actions.do(Action(DROP, path, f"{taken} bytes in {places} are removed, the rest is kept"), work)
+    elif not actions.is_dry_run:
+        work()
+
+
+def _write_edited(disk: Disk, path: str, edits: list[Edit]) -> None:
+    """Edit the end of a segment in place, which needs no space. Otherwise, atomically replace it with a copy."""
+    last = edits[-1]
+    is_end_removed = last.is_cut or last.hole.is_log_end or last.hole.is_before_segment
+    is_in_place = is_end_removed and len(edits) == 1
+    target_path = path if is_in_place else path + _REPAIRED_SUFFIX
+    source, target = disk.open(path), disk.open(target_path, create=True)
     try:
-        target.truncate(0)
-        position = written = 0
-        for begin, end in [*ranges, (source.size(), source.size())]:
-            written = copy_bytes(source, position, begin, target, written)
-            position = max(position, end)
+        position = written = last.hole.position if is_in_place else 0
+        for edit in edits:
+            written = copy_bytes(source, position, edit.hole.position, target, written)
+            batches = edit.new_batches()
+            target.pwrite(batches, written)
+            position, written = edit.hole.end, written + len(batches)
+        if not is_end_removed:
+            written = copy_bytes(source, position, source.size(), target, written)
+        target.truncate(written)
         target.fsync()
     finally:
         source.close()
         target.close()
-    disk.rename(temporary, path)
-    disk.fsync_directory(path.rpartition("/")[0])
+    if not is_in_place:
+        disk.rename(target_path, path)
+        disk.fsync_directory(path.rpartition("/")[0])
+
+
+def _move_later_segments(actions: Actions, plan: PartitionPlan, path: str) -> None:
+    for base_offset in plan.checked.base_offsets:
+        stem = f"{plan.directory}/{file_stem(base_offset)}"
+        if stem + LOG_SUFFIX <= path:
+            continue
+        for suffix in SUFFIXES:
+            if actions.disk.exists(stem + suffix):
+                actions.move_file(stem + suffix, "it follows the damage")
 
 
 # -- recovery --
@@ -184,8 +266,8 @@ def _recover(actions: Actions, plan: PartitionPlan, clock: Clock, entropy: Entro
         plan.config,
         is_clean=False,
         recovery_point=0,
-        log_start_offset=plan.log_start_offset,
-        cleaned_offset=plan.cleaned_offset,
+        log_start_offset=plan.checked.start_offset,
+        cleaned_offset=plan.checked.settings.cleaned_offset,
     )
     end_offset = log.log_end_offset
     try:

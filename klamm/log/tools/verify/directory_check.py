@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
@@ -40,9 +41,11 @@ class DirectoryChecked:
     properties: MetaProperties | None = None
     checkpoints: dict[str, dict[TopicPartition, int]] = field(default_factory=dict)
     malformed: list[str] = field(default_factory=list)
-    """Names of unreadable checkpoints."""
+    """Names of checkpoints with an invalid format."""
     lowered: dict[str, dict[TopicPartition, int]] = field(default_factory=dict)
     """The checkpoint entries that are out of range, with their corrected offsets."""
+    is_partial: bool = False
+    """Whether only some of the directory's partitions were checked."""
     partitions: dict[str, PartitionChecked] = field(default_factory=dict)
     futures: set[TopicPartition] = field(default_factory=set)
     """The partitions that have a future log in this directory. The checkpoint files list these partitions too."""
@@ -95,15 +98,43 @@ def check_directory(
         else:
             # A running broker may have deleted the partition and created it again since the checkpoints were read.
             is_lost = not is_running and lost.is_lost(inner)
-            settings = _settings(checked, (parsed.topic, parsed.partition), is_deep, progress, is_lost)
-            if is_running:
-                partition = _check_in_use(disk, inner, settings, report)
-                if partition is not None:
-                    checked.partitions[name] = partition
-            else:
-                checked.partitions[name] = check_partition(disk, inner, settings, report)
+            _add_partition(disk, checked, name, report, _settings(disk, checked, name, is_deep, progress, is_lost))
     _check_offsets(checked, report)
     return checked
+
+
+def check_some_partitions(
+    disk: Disk,
+    path: str,
+    names: Collection[str],
+    report: Report,
+    *,
+    is_lost: Callable[[str], bool],
+    is_running: bool = False,
+    is_deep: bool = False,
+    progress: Callable[[int], None] | None = None,
+) -> DirectoryChecked:
+    """Check the named partitions of a data directory, and their checkpoint entries. Raises OSError."""
+    checked = DirectoryChecked(path, disk.exists(f"{path}/{CLEAN_SHUTDOWN}"), is_running, is_partial=True)
+    for name in OFFSET_CHECKPOINTS:
+        with suppress(OSError):  # the user may have access to the partition only
+            _read_checkpoint(disk, checked, name, report)
+    for name in names:
+        has_lost_segments = not is_running and is_lost(f"{path}/{name}")
+        _add_partition(
+            disk, checked, name, report, _settings(disk, checked, name, is_deep, progress, has_lost_segments)
+        )
+    _check_offsets(checked, report)
+    return checked
+
+
+def _add_partition(
+    disk: Disk, checked: DirectoryChecked, name: str, report: Report, settings: PartitionSettings
+) -> None:
+    check = _check_in_use if checked.is_running else check_partition
+    partition = check(disk, f"{checked.path}/{name}", settings, report)
+    if partition is not None:
+        checked.partitions[name] = partition
 
 
 def _check_in_use(disk: Disk, path: str, settings: PartitionSettings, report: Report) -> PartitionChecked | None:
@@ -134,18 +165,27 @@ def _check_in_use(disk: Disk, path: str, settings: PartitionSettings, report: Re
 
 
 def _settings(
+    disk: Disk,
     checked: DirectoryChecked,
-    key: TopicPartition,
+    name: str,
     is_deep: bool,
     progress: Callable[[int], None] | None,
     has_lost_segments: bool,
 ) -> PartitionSettings:
+    topic, _, index = name.rpartition("-")
+    key = topic, int(index)
+    start_path = f"{checked.path}/{checkpoint.LOG_START_OFFSET}"
+    is_malformed = checkpoint.LOG_START_OFFSET in checked.malformed
+    starts = checked.checkpoints.get(checkpoint.LOG_START_OFFSET, {})
     return PartitionSettings(
         is_clean=checked.is_clean,
         is_running=checked.is_running,
         is_deep=is_deep,
         recovery_point=checked.checkpoints.get(checkpoint.RECOVERY_POINT, {}).get(key, 0),
-        log_start_offset=checked.checkpoints.get(checkpoint.LOG_START_OFFSET, {}).get(key, 0),
+        high_watermark=checked.checkpoints.get(checkpoint.HIGH_WATERMARK, {}).get(key, 0),
+        log_start_offset=starts.get(key, 0),
+        cleaned_offset=checked.checkpoints.get(checkpoint.CLEANER_OFFSET, {}).get(key, 0),
+        is_start_unknown=is_malformed or not disk.exists(start_path),
         progress=progress,
         has_lost_segments=has_lost_segments,
     )
@@ -190,7 +230,7 @@ def _check_offsets(checked: DirectoryChecked, report: Report) -> None:
         severity, recovery = _TOO_HIGH[name]
         for (topic, index), offset in sorted(offsets.items()):
             partition = checked.partitions.get(f"{topic}-{index}")
-            if partition is None and (topic, index) in checked.futures:
+            if partition is None and (checked.is_partial or (topic, index) in checked.futures):
                 continue
             if partition is None:
                 message = f"{topic}-{index} is not in this directory"

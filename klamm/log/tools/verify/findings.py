@@ -65,3 +65,35 @@ class Damage(NamedTuple):
     offset: int
     is_tail: bool
     reason: str
+
+
+class Hole(NamedTuple):
+    """A place in a segment where valid batches are missing: damaged bytes, offsets without a batch, or both.
+
+    The missing offsets are [first_offset, end_offset). `position` is the end of the segment's previous valid batch, and
+    `leader_epoch` is the epoch of the log's previous valid batch.
+    """
+
+    path: str
+    position: int
+    first_offset: int
+    end_offset: int
+    damages: tuple[Damage, ...]
+    leader_epoch: int
+    is_before_segment: bool = False
+    """Whether the hole reaches to the beginning of the next segment."""
+    is_log_end: bool = False
+    """Whether no valid batch or segment follows. `end_offset` is then a lower bound."""
+
+    @property
+    def end(self) -> int:
+        """The position after the damaged bytes."""
+        return self.damages[-1].end if self.damages else self.position
+
+    def has_room(self, taken: int) -> bool:
+        """Return whether the hole can have had more than `taken` offsets."""
+        return self.is_log_end or self.end_offset - self.first_offset > taken
+
+
+def offsets_text(first: int, last: int) -> str:
+    return f"offset {first}" if first == last else f"offsets {first} to {last}"

@@ -1,6 +1,6 @@
 """Checks a segment's indexes against its batches.
 
-`check_segment` reads the segment once, and passes each batch to these checks.
+`SegmentCheck` reads the segment once, and passes each batch to these checks.
 """
 
 from __future__ import annotations

@@ -5,20 +5,24 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
+from klamm.kproto.records import MAGIC
 from klamm.log.disk import checkpoint
 from klamm.log.partition import epoch_checkpoint, partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
-from klamm.log.segment.segment_file import LOG_SUFFIX, file_stem
+from klamm.log.segment.segment_file import LOG_SUFFIX, SNAPSHOT_SUFFIX, file_stem
 from klamm.log.tools.dump import data_files
-from klamm.log.tools.dump.batch_walk import BatchAt
+from klamm.log.tools.dump.batch_walk import BatchAt, walk
 from klamm.log.tools.dump.data_files import data_file
-from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Damage, Finding, Report, WrongEpoch
+from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Damage, Finding, Hole, Report, WrongEpoch
 from klamm.log.tools.verify.producer_check import ProducerCheck
-from klamm.log.tools.verify.segment_check import OFFSET_MAX, SegmentInfo, check_segment
+from klamm.log.tools.verify.segment_check import OFFSET_MAX, SegmentCheck, SegmentInfo
+from klamm.log.tools.verify.trial_startup import Startup, try_startup
 
 if TYPE_CHECKING:
+    from klamm.kproto.records import Batch
     from klamm.log.disk.disk import Disk
 
 _INDEXES: Final = (data_files.OFFSET_INDEX, data_files.TIME_INDEX, data_files.TXN_INDEX)
@@ -36,7 +40,13 @@ class PartitionSettings:
     is_running: bool = False
     is_deep: bool = False
     recovery_point: int = 0
+    high_watermark: int = 0
     log_start_offset: int = 0
+    cleaned_offset: int = 0
+    is_start_unknown: bool = False
+    """Whether the log start offset may have been lost, because its checkpoint file is missing or malformed."""
+    is_alone: bool = False
+    """Whether the partition is outside a data directory, so that nothing is known about the last shutdown."""
     progress: Callable[[int], None] | None = None
     has_lost_segments: bool = False
 
@@ -45,11 +55,24 @@ class PartitionSettings:
 class PartitionChecked:
     """The result of checking a partition, for `repair`."""
 
+    settings: PartitionSettings = field(default_factory=PartitionSettings)
     start_offset: int = 0
     end_offset: int = 0
+    known_end_offset: int = 0
+    """The offset that the log had reached. It is above `end_offset` if the log has lost its end."""
+    lost_start_offset: int | None = None
+    """The log start offset, if only the leader epochs still show it."""
     base_offsets: list[int] = field(default_factory=list)
     topic_id: bytes | None = None
-    damages: list[Damage] = field(default_factory=list)
+    holes: list[Hole] = field(default_factory=list)
+    lost_gaps: list[Hole] = field(default_factory=list)
+    """The gaps between segments that compaction does not explain. `check_gaps` fills this."""
+    is_sparse: bool = False
+    """Whether offsets are missing inside a batch or between two batches of a segment, as after compaction."""
+    orphan_offsets: set[int] = field(default_factory=set)
+    """The base offsets of the indexes that have no segment."""
+    repaired_segments: set[str] = field(default_factory=set)
+    """The paths of the segments that have a quarantine file."""
     wrong_files: list[str] = field(default_factory=list)
     """Files that must be rebuilt or removed."""
     is_index_wrong: bool = False
@@ -57,8 +80,17 @@ class PartitionChecked:
     has_lost_segments: bool = False
 
     @property
+    def damages(self) -> list[Damage]:
+        return [damage for hole in self.holes for damage in hole.damages]
+
+    @property
+    def losses(self) -> list[Hole]:
+        """The holes that are not from compaction."""
+        return [hole for hole in self.holes if hole.damages or hole.is_log_end or hole in self.lost_gaps]
+
+    @property
     def needs_repair(self) -> bool:
-        return bool(self.damages or self.wrong_files or self.is_index_wrong or self.wrong_epochs)
+        return bool(self.losses or self.wrong_files or self.is_index_wrong or self.wrong_epochs)
 
 
 class PartitionCheck:
@@ -70,7 +102,8 @@ class PartitionCheck:
         self._settings = settings
         self._report = report
         self._names = disk.list_directory(directory)
-        self._checked = PartitionChecked()
+        self._checked = PartitionChecked(settings)
+        self._startup = cache(self._try_startup)
         self._epochs: list[
             tuple[int, int, int]
         ] = []  # (epoch, offset of its first batch, end offset of the batch before)
@@ -92,29 +125,36 @@ class PartitionCheck:
         )
         self._check_names()
         bases = checked.base_offsets
-        checked.start_offset = max(bases[0] if bases else 0, self._settings.log_start_offset)
-        self._next_offset = bases[0] if bases else checked.start_offset
+        checked.known_end_offset = self._known_end_offset()
+        self._next_offset = bases[0] if bases else self._settings.log_start_offset
+        checked.start_offset = max(self._next_offset, self._settings.log_start_offset)
+        self._find_lost_start()
         producers = ProducerCheck(self._disk, self._directory, self._names, self._next_offset, self._report)
 
+        leader_epoch = -1
         for index, base_offset in enumerate(bases):
             following = bases[index + 1] if index + 1 < len(bases) else OFFSET_MAX
             segment = self._segment(base_offset, following)
+            check = SegmentCheck(segment, self._next_offset, leader_epoch, self._report)
 
-            def on_batch(step: BatchAt, path: str = segment.path()) -> None:
+            def on_batch(step: BatchAt, path: str = segment.path(), check: SegmentCheck = check) -> None:
                 self._take_epoch(step, path)
                 producers.on_batch(step.batch)
-                self._next_offset = step.batch.next_offset
+                is_after_hole = bool(check.holes) and check.holes[-1].end == step.position
+                if _is_sparse(step.batch) or (step.batch.base_offset > check.expected and not is_after_hole):
+                    checked.is_sparse = True
 
-            done = check_segment(
-                self._disk, segment, self._next_offset, self._report, on_batch, self._settings.progress
-            )
+            check.run(self._disk, on_batch, self._settings.progress)
             producers.on_segment_end(base_offset)
-            checked.damages += done.damages
-            checked.is_index_wrong = checked.is_index_wrong or done.is_index_wrong
-            self._next_offset = max(self._next_offset, base_offset)
+            checked.holes += check.holes
+            checked.is_index_wrong = checked.is_index_wrong or check.needs_rebuild
+            self._next_offset, leader_epoch = check.expected, check.leader_epoch
         if not checked.damages:
             producers.finish()
         checked.end_offset = self._next_offset
+        checked.known_end_offset = max(checked.known_end_offset, checked.end_offset)
+        if self._settings.log_start_offset > checked.known_end_offset:
+            checked.start_offset = bases[0]  # no other file confirms the checkpoint, so a repair drops it
         checked.wrong_files += producers.wrong
         self._check_epochs()
         self._check_partition_metadata()
@@ -131,7 +171,65 @@ class PartitionCheck:
             is_clean=settings.is_clean,
             is_running=settings.is_running,
             is_deep=settings.is_deep,
+            log_start_offset=settings.log_start_offset,
+            known_end_offset=self._checked.known_end_offset,
+            startup=self._startup,
         )
+
+    def _try_startup(self) -> Startup:
+        settings = self._settings
+        if settings.is_alone:
+            return Startup({}, "not known without the data directory: only a start after a crash may remove it")
+        return try_startup(
+            self._directory,
+            is_clean=settings.is_clean,
+            recovery_point=settings.recovery_point,
+            log_start_offset=settings.log_start_offset,
+        )
+
+    def _known_end_offset(self) -> int:
+        """Return the highest offset that the checkpoints and the names of the producer snapshots show."""
+        settings = self._settings
+        if settings.is_running:
+            return 0  # the log may have been truncated since the checkpoints were read
+        stems = [name.removesuffix(SNAPSHOT_SUFFIX) for name in self._names if name.endswith(SNAPSHOT_SUFFIX)]
+        snapshot_offset = max((int(stem) for stem in stems if stem.isdecimal()), default=0)
+        checkpointed = settings.recovery_point, settings.high_watermark
+        # A clean shutdown writes both checkpoints and a snapshot, so a checkpoint that is ahead alone is wrong.
+        return max(snapshot_offset, min(checkpointed) if settings.is_clean else max(checkpointed))
+
+    def _find_lost_start(self) -> None:
+        """Report a log start offset that its checkpoint has lost. The first leader epoch begins at that offset."""
+        checked = self._checked
+        path = f"{self._directory}/{epoch_checkpoint.FILE}"
+        if not self._settings.is_start_unknown or self._settings.is_running:
+            return
+        try:
+            entries = LeaderEpochs.decode(self._disk.read(path), path).entries()
+        except (FileNotFoundError, checkpoint.MalformedCheckpoint):
+            return
+        if not entries or not checked.start_offset < entries[0][1] <= checked.known_end_offset:
+            return
+        epoch, offset = entries[0]
+        first = self._first_batch()
+        # A later first epoch is normal if compaction has removed the first batches, or if they have an old format.
+        if first is None or first.base_offset >= offset or not 0 <= first.partition_leader_epoch <= epoch:
+            return
+        message = f"the leader epochs begin at offset {offset}, but {checkpoint.LOG_START_OFFSET} has lost that offset"
+        recovery = "the deleted records below it become readable"
+        self._report(Finding(ERROR, "lost_log_start", self._directory, message, recovery, offset))
+        checked.start_offset = checked.lost_start_offset = offset
+
+    def _first_batch(self) -> Batch | None:
+        for base_offset in self._checked.base_offsets:
+            file = self._disk.open(f"{self._directory}/{file_stem(base_offset)}{LOG_SUFFIX}")
+            try:
+                for step in walk(file):
+                    if isinstance(step, BatchAt):
+                        return step.batch
+            finally:
+                file.close()
+        return None
 
     # -- names --
 
@@ -143,6 +241,7 @@ class PartitionCheck:
             file = data_file(path)
             if name.endswith(".quarantine"):
                 self._report(Finding(INFO, "quarantine", path, "moved aside by a repair", "ignored"))
+                self._checked.repaired_segments.add(f"{self._directory}/{name.partition('.')[0]}{LOG_SUFFIX}")
             elif file is None:
                 continue
             elif file.pending is not None:
@@ -150,6 +249,8 @@ class PartitionCheck:
             elif file.kind in _INDEXES and name.partition(".")[0] not in stems:
                 self._report(Finding(WARNING, "index_without_segment", path, "there is no such segment", "deleted"))
                 self._checked.wrong_files.append(path)
+                if (stem := name.partition(".")[0]).isdecimal():
+                    self._checked.orphan_offsets.add(int(stem))
             elif file.kind == data_files.LOG and name.partition(".")[0] not in stems:
                 self._report(
                     Finding(ERROR, "odd_name", path, "this is not the name of a segment", "ignored, or an error")
@@ -270,11 +371,16 @@ class PartitionCheck:
             self._report(Finding(WARNING, "missing_partition_metadata", path, "the file is missing", recovery))
 
 
+def _is_sparse(batch: Batch) -> bool:
+    """Return whether compaction has removed some of the batch's records. An empty batch can also be a `gap`."""
+    return batch.magic == MAGIC and 0 < batch.count <= batch.last_offset_delta
+
+
 def check_partition(disk: Disk, directory: str, settings: PartitionSettings, report: Report) -> PartitionChecked:
     """Check everything in a partition directory. Raises OSError."""
     if settings.has_lost_segments:
         message = "there is no segment, although the recovery point shows synced records"
         recovery = "if the checkpoint is intact, klamm refetches the records or refuses to start"
         report(Finding(ERROR, "missing_segments", directory, message, recovery))
-        return PartitionChecked(has_lost_segments=True)
+        return PartitionChecked(settings, has_lost_segments=True)
     return PartitionCheck(disk, directory, settings, report).run()

@@ -6,7 +6,7 @@ After damage, the check continues with the next valid batch, so that all errors 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import records
@@ -14,13 +14,14 @@ from klamm.kproto.errors import ProtocolError
 from klamm.log.disk.checkpoint import METADATA_TOPIC
 from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_stem
 from klamm.log.tools.dump.batch_walk import BatchAt, Unreadable, find_batch, walk
-from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Damage, Finding, Report
+from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Damage, Finding, Hole, Report
 from klamm.log.tools.verify.index_check import OffsetIndexCheck, TimeIndexCheck
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.records import Batch
     from klamm.log.disk.disk import Disk, File
+    from klamm.log.tools.verify.trial_startup import Startup
 
 OFFSET_MAX: Final = (1 << 63) - 1
 _SPAN_MAX: Final = (1 << 31) - 1
@@ -35,14 +36,16 @@ class SegmentInfo(NamedTuple):
     next_base_offset: int
     """The base offset of the next segment, or OFFSET_MAX if this is the last segment."""
     is_reread: bool
-    """Whether the next startup will recover this segment.
-
-    After an unclean shutdown, it recovers all segments from the recovery point on.
-    """
+    """Whether the last shutdown was unclean, and the segment is not entirely below the recovery point."""
     is_clean: bool
     is_running: bool
     """Whether a broker is using the directory."""
     is_deep: bool
+    log_start_offset: int
+    known_end_offset: int
+    """The offset that the log had reached according to its checkpoints and producer snapshots."""
+    startup: Callable[[], Startup]
+    """Returns what startup leaves of the log. It is called only if there is damage."""
 
     @property
     def is_active(self) -> bool:
@@ -63,65 +66,92 @@ class SegmentInfo(NamedTuple):
         return f"{self.directory}/{file_stem(self.base_offset)}{suffix}"
 
 
-class SegmentChecked(NamedTuple):
-    """The result of checking a segment: the offset after its last batch, its damaged ranges, and whether its indexes
-    are wrong.
+class SegmentCheck:
+    """One check of a segment and its indexes.
+
+    `expected` is the end offset of the previous segments, and `leader_epoch` the epoch of their last batch. `run`
+    advances both, fills `holes`, and sets `needs_rebuild` if an index is wrong or the segment must be split.
     """
 
-    next_offset: int
-    damages: list[Damage]
-    is_index_wrong: bool
+    def __init__(self, segment: SegmentInfo, expected: int, leader_epoch: int, report: Report) -> None:
+        self.expected = max(expected, segment.base_offset)
+        self.leader_epoch = leader_epoch
+        self.holes: list[Hole] = []
+        self.needs_rebuild = False
+        self._segment = segment
+        self._report = report
+        self._valid_end = 0
+        self._damages: list[tuple[Damage, str]] = []
+        """The damage since the last valid batch, each with the code of its finding."""
 
+    def run(self, disk: Disk, on_batch: Callable[[BatchAt], None], progress: Callable[[int], None] | None) -> None:
+        """Report all findings, and call `on_batch` with each valid batch. Raises OSError."""
+        segment = self._segment
+        indexes = (
+            OffsetIndexCheck(disk, segment.path(OFFSET_INDEX_SUFFIX), segment.base_offset, self._report),
+            TimeIndexCheck(disk, segment.path(TIME_INDEX_SUFFIX), segment.base_offset, self._report),
+        )
+        file = disk.open(segment.path())
+        try:
+            for step in self._valid_batches(file, progress):
+                if self._damages:
+                    self._add_hole(file, step.batch.base_offset)
+                if step.batch.last_offset - segment.base_offset > _SPAN_MAX and not self.needs_rebuild:
+                    self._report(_overflow(segment, step))
+                    self.needs_rebuild = True
+                for index in indexes:
+                    index.on_batch(step.position, step.batch)
+                on_batch(step)
+                self.expected, self._valid_end = step.batch.next_offset, step.end
+                self.leader_epoch = step.batch.partition_leader_epoch
+            end_offset = segment.known_end_offset if segment.is_active else segment.next_base_offset
+            if self._damages or self.expected < end_offset:
+                self._add_hole(file, max(end_offset, self.expected), is_at_end=True)
+            size = file.size()
+        finally:
+            file.close()
+        for index in indexes:
+            index.finish(segment.is_index_pending, segment.is_clean, size)
+        self.needs_rebuild = self.needs_rebuild or any(index.is_wrong for index in indexes)
 
-def check_segment(
-    disk: Disk,
-    segment: SegmentInfo,
-    expected: int,
-    report: Report,
-    on_batch: Callable[[BatchAt], None],
-    progress: Callable[[int], None] | None = None,
-) -> SegmentChecked:
-    """Check a segment and its indexes, and report all findings. Raises OSError.
-
-    `expected` is the end offset of the previous segments. `on_batch` is called with each valid batch and its position.
-    """
-    path = segment.path()
-    indexes = (
-        OffsetIndexCheck(disk, segment.path(OFFSET_INDEX_SUFFIX), segment.base_offset, report),
-        TimeIndexCheck(disk, segment.path(TIME_INDEX_SUFFIX), segment.base_offset, report),
-    )
-    damages: list[Damage] = []
-    expected = max(expected, segment.base_offset)
-    file = disk.open(path)
-    try:
+    def _valid_batches(self, file: File, progress: Callable[[int], None] | None) -> Iterator[BatchAt]:
+        """Yield the valid batches, and note the damage between them."""
+        segment = self._segment
         position: int | None = 0
         while position is not None:
             start, position = position, None
             for step in walk(file, start, None, progress):
-                reason = _reason(step, segment, expected) or _odd_offset(file, step, segment, expected)
+                reason = _reason(step, segment, self.expected) or _odd_offset(file, step, segment, self.expected)
                 if reason is None and isinstance(step, BatchAt):
-                    for index in indexes:
-                        index.on_batch(step.position, step.batch)
-                    on_batch(step)
-                    expected = step.batch.next_offset
+                    yield step
                     continue
                 code, why = reason or ("", "")
-                damage = _damage(file, segment, step, expected, why)
+                damage = _damage(file, segment, step, self.expected, why)
                 if segment.is_active and damage.is_tail and code != "torn_batch" and _is_preallocated(file, damage):
                     text = f"{damage.end - damage.position} zeros after the last batch, from `preallocate`"
-                    report(Finding(INFO, "preallocated", path, text, "truncated", position=damage.position))
+                    self._report(Finding(INFO, "preallocated", damage.path, text, "truncated", None, damage.position))
                     break
-                damages.append(damage)
-                report(_finding(segment, damage, code, file.size()))
+                self._damages.append((damage, code))
                 if not damage.is_tail:
                     position = damage.end
                 break
-        size = file.size()
-    finally:
-        file.close()
-    for index in indexes:
-        index.finish(segment.is_index_pending, segment.is_clean, size)
-    return SegmentChecked(expected, damages, any(index.is_wrong for index in indexes))
+
+    def _add_hole(self, file: File, end_offset: int, *, is_at_end: bool = False) -> None:
+        segment = self._segment
+        hole = Hole(
+            segment.path(),
+            self._valid_end,
+            self.expected,
+            end_offset,
+            tuple(damage for damage, _ in self._damages),
+            self.leader_epoch,
+            is_before_segment=is_at_end and not segment.is_active,
+            is_log_end=is_at_end and segment.is_active,
+        )
+        self.holes.append(hole)
+        for damage, code in self._damages:
+            self._report(_finding(segment, hole, damage, code, file.size()))
+        self._damages.clear()
 
 
 def _reason(step: BatchAt | Unreadable, segment: SegmentInfo, expected: int) -> tuple[str, str] | None:
@@ -136,8 +166,6 @@ def _reason(step: BatchAt | Unreadable, segment: SegmentInfo, expected: int) -> 
         return "offset_out_of_order", reason
     if batch.last_offset >= segment.next_base_offset:
         return "overlap", f"offset {batch.last_offset}, but the next segment begins with {segment.next_base_offset}"
-    if batch.last_offset - segment.base_offset > _SPAN_MAX:
-        return "offset_overflow", f"offset {batch.last_offset} is too far from the segment's base offset"
     if segment.is_deep and (why := unreadable_records(batch)) is not None:
         return "unreadable_records", why
     return None
@@ -153,11 +181,15 @@ def _odd_offset(file: File, step: BatchAt | Unreadable, segment: SegmentInfo, ex
     if not isinstance(step, BatchAt) or step.batch.base_offset == expected:
         return None
     following = next(iter(walk(file, step.end)), None)
-    if not isinstance(following, BatchAt) or following.error is not None:
+    if following is None and segment.is_active:
+        next_offset = segment.known_end_offset
+    elif isinstance(following, BatchAt) and following.error is None:
+        next_offset = following.batch.base_offset
+    else:
         return None
     count = step.batch.last_offset_delta + 1
-    if expected + count <= following.batch.base_offset < step.batch.next_offset:
-        where = f"offset {step.batch.base_offset} between {expected} and {following.batch.base_offset}"
+    if expected + count <= next_offset < step.batch.next_offset:
+        where = f"offset {step.batch.base_offset} between {expected} and {next_offset}"
         return "offset_out_of_order", f"{where}: the base offset is wrong, which no checksum covers"
     return None
 
@@ -202,24 +234,57 @@ def _is_followed_well(file: File, step: BatchAt, expected: int, segment: Segment
     )
 
 
-def _finding(segment: SegmentInfo, damage: Damage, code: str, size: int) -> Finding:
+def _finding(segment: SegmentInfo, hole: Hole, damage: Damage, code: str, size: int) -> Finding:
     severity, message = ERROR, damage.reason
     if not damage.is_tail:
         message += f"; valid batches follow from {damage.end} on"
-    if code == "offset_overflow":
-        severity, recovery = WARNING, "the segment is split here"
-    elif segment.is_reread and damage.is_tail and segment.is_active:
-        severity, recovery = (
-            WARNING,
-            f"the log is truncated here: {size - damage.position} bytes without a whole batch are removed",
-        )
+    startup = segment.startup()
+    new_size = startup.sizes.get(damage.path, -1)
+    is_last = damage.is_tail and segment.is_active
+    if startup.instead is not None:
+        recovery = startup.instead
+    elif new_size > damage.position:
+        recovery = _kept_damage(segment, hole, damage, code)
+    elif new_size < damage.position:
+        recovery = "the log is truncated before this point"
+    elif is_last and segment.is_reread:
+        severity = WARNING
+        recovery = f"the log is truncated here: {size - damage.position} bytes without a whole batch are removed"
     elif segment.is_reread:
         recovery = f"the log is truncated here: {size - damage.position} bytes and all later segments are lost"
-    elif damage.is_tail and segment.is_active:
-        recovery = "klamm truncates it, Kafka keeps it and appends after it"
     else:
-        recovery = "none, as the start does not read this part: consumers get CORRUPT_MESSAGE here, and stop"
+        recovery = f"klamm truncates it and loses {size - damage.position} bytes, Kafka keeps it and appends after it"
     return Finding(severity, code, damage.path, message, recovery, damage.offset, damage.position)
+
+
+def _kept_damage(segment: SegmentInfo, hole: Hole, damage: Damage, code: str) -> str:
+    """Describe what consumers get from damage that startup leaves in the log."""
+    has_records = hole.is_log_end or hole.end_offset > max(hole.first_offset, segment.log_start_offset)
+    if not has_records:
+        effect = "it has no record that consumers need, but they may still fail at it"
+    elif code == "corrupt_batch" and "CRC" in damage.reason:
+        effect = "consumers that check CRCs get CORRUPT_MESSAGE here"
+    else:
+        effect = "consumers may stop here, skip records or get wrong offsets"
+    if segment.is_reread:
+        return f"klamm does not read this part, as it is below a resume point: {effect}; Kafka would truncate the log"
+    return f"none, as the start does not read this part: {effect}"
+
+
+def _overflow(segment: SegmentInfo, step: BatchAt) -> Finding:
+    """Return the finding for the first batch whose offset does not fit into the segment's indexes (KAFKA-6264)."""
+    message = f"offset {step.batch.last_offset} is too far from the segment's base offset"
+    startup = segment.startup()
+    is_split = f"{segment.directory}/{file_stem(step.batch.base_offset)}{LOG_SUFFIX}" in startup.sizes
+    if startup.instead is not None:
+        recovery = startup.instead
+    elif is_split:
+        recovery = "the segment is split here"
+    elif startup.sizes.get(segment.path(), 0) <= step.position:
+        recovery = "the log is truncated here or earlier"
+    else:
+        recovery = "none, as the start does not read this part"
+    return Finding(WARNING, "offset_overflow", segment.path(), message, recovery, step.batch.base_offset, step.position)
 
 
 def _is_preallocated(file: File, damage: Damage) -> bool:

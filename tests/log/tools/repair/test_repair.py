@@ -247,7 +247,8 @@ def test_any_damage(data: Path, run: Any, seed: int) -> None:
     assert mended == [], rows
     size = sum(len(whole) for whole in before.values())
     kept = sum(p.stat().st_size for p in (data / "t-0").glob("*.log*") if p.suffix in (".log", ".quarantine"))
-    assert kept == size
+    written = [row["message"] for row in rows if row.get("action") == "write" and "first_offset" in row]
+    assert kept == size + sum(78 if "marker" in message else 61 for message in written)
 
 
 def test_a_leader_epoch_is_set_right(data: Path, run: Any) -> None:
