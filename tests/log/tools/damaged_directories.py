@@ -6,6 +6,7 @@ Batches are parsed here, so that what counts as damaged does not depend on the l
 import random
 import shutil
 import struct
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
@@ -75,14 +76,16 @@ def _transact(producer, topic, partitions, value, *, is_committed):
 
 def read_after_next_commit(cluster) -> dict[str, list]:
     """Abort the open transactions, let the other transactional producers commit once more, and read each partition."""
-    read = {}
-    for topic in _TOPICS:
+
+    def read(topic):
         _transactional(cluster, f"{topic}-open")
         producer, partitions = _transactional(cluster, f"{topic}-ended")
         _transact(producer, topic, partitions, NEXT, is_committed=True)
         cluster.records(topic)  # this waits for the markers
-        read |= {f"{topic}-{index}": rows for index, rows in read_topic(cluster.client_config, topic).items()}
-    return read
+        return {f"{topic}-{index}": rows for index, rows in read_topic(cluster.client_config, topic).items()}
+
+    with ThreadPoolExecutor(len(_TOPICS)) as pool:  # the clients mostly wait
+        return {name: rows for partitions in pool.map(read, _TOPICS) for name, rows in partitions.items()}
 
 
 class _WithTopicSettings:

@@ -11,6 +11,7 @@ import re
 import shutil
 from contextlib import closing
 
+import kafka
 import pytest
 from confluent_kafka import Consumer, KafkaError, TopicPartition
 
@@ -31,7 +32,7 @@ pytestmark = pytest.mark.slow
 
 _SEEDS_PER_DIRECTORY = 12
 _STALL_S = 10
-_REMOVAL = re.compile(r"the log is truncated|klamm truncates|is split|^truncated")
+_REMOVAL = re.compile(r"the log is truncated|klamm truncates|is split|^truncated", re.MULTILINE)
 
 
 @pytest.fixture(scope="module")
@@ -81,6 +82,19 @@ def read_until_error(cluster, names):
     return {name: (offsets[name], endings.get(name, "stall")) for name in names}
 
 
+def without_corrupt_message(cluster, names):
+    """Return the partitions that kafka-python reads without that error. Such batches can crash librdkafka."""
+    passed = []
+    config = {"auto_offset_reset": "earliest", "fetch_max_wait_ms": 10, "consumer_timeout_ms": 1000 * _STALL_S}
+    with closing(kafka.KafkaConsumer(**cluster.kafka_python_config, **config)) as consumer:
+        for name in names:
+            consumer.assign([kafka.TopicPartition(name.split("-")[0], int(name.split("-")[1]))])
+            with contextlib.suppress(kafka.errors.CorruptRecordError):
+                list(consumer)
+                passed.append(name)
+    return passed
+
+
 class Trial:
     """A damaged copy of a healthy directory. The `judge_` methods add to `faults`."""
 
@@ -100,7 +114,17 @@ class Trial:
         for name, batches in self.batches.items():
             count = 0 if of_all and chance.random() < 0.5 else chance.choice([1, 1, 2])
             self.done[name] = of_all + [damage_partition(self.data / name, batches, chance) for _ in range(count)]
+        self.forgotten = {name for name in self.starts if self._is_start_forgotten(name)}
         self.touched = {name: self._touched(name) for name in self.batches}
+
+    def _is_start_forgotten(self, name):
+        """Return whether no file shows the log start offset any more. A killed broker has not updated the epochs."""
+        path = self.data / "log-start-offset-checkpoint"
+        line = f"\n{name.replace('-', ' ')} {self.starts[name]}\n".encode()
+        is_checkpointed = path.exists() and line in path.read_bytes()
+        epochs = self.data / name / "leader-epoch-checkpoint"
+        is_in_epochs = epochs.exists() and f" {self.starts[name]}\n" in epochs.read_text()
+        return not is_checkpointed and not is_in_epochs
 
     def _touched(self, name):
         """Return the batches that the damage has changed, except those whose records were deleted."""
@@ -109,7 +133,7 @@ class Trial:
             batch
             for batch in self.batches[name]
             if not files.get(batch.file, b"").startswith(batch.data, batch.position)
-            and batch.offsets.stop > self.starts.get(name, 0)
+            and (batch.offsets.stop > self.starts.get(name, 0) or name in self.forgotten)
         ]
 
     def _fault(self, kind, name, detail):
@@ -157,24 +181,24 @@ class Trial:
                 is_removed = sizes.get(row["file"].rpartition("/")[2], 0) <= row["position"]
                 if is_removed != bool(_REMOVAL.search(row["recovery"])):
                     self._fault("unpredicted truncation" if is_removed else "predicted truncation is none", name, row)
-            has_shrunk = any(sizes.get(path.name, 0) < path.stat().st_size for path in (self.data / name).glob("*.log"))
-            if has_shrunk and not any(_REMOVAL.search(row["recovery"]) for row in about(name, findings)):
-                is_restarted = any("the log restarts" in row["recovery"] for row in about(name, findings))
-                if not is_restarted:
+            predictions = "\n".join(row["recovery"] for row in about(name, findings))
+            if _REMOVAL.search(predictions) or "the log restarts" in predictions:
+                continue
+            for path in (self.data / name).glob("*.log"):
+                size = sizes.get(path.name, 0)
+                is_predicted = f"cuts the segment to {size or ''}" in predictions  # later segments go with it
+                if size < path.stat().st_size and not is_predicted:
                     self._fault("unpredicted truncation", name, about(name, findings))
 
     def _judge_reads(self, cluster, findings):
         """Check that a partition without findings reads as before, and that a predicted error happens."""
         first = {name: next(iter(problems(about(name, findings))), None) for name in self.batches}
-        passed = [name for name in first if first[name] is None]
+        passed = [name for name in first if first[name] is None and name not in self.forgotten]
         failing = [name for name in first if first[name] and "get CORRUPT_MESSAGE" in first[name]["recovery"]]
-        for name, (offsets, ending) in read_until_error(cluster, passed + failing).items():
+        for name in without_corrupt_message(cluster, failing):
+            self._fault("a predicted error does not happen", name, first[name])
+        for name, (offsets, ending) in read_until_error(cluster, passed).items():
             committed = [row.offset for row in self.healthy.committed[name]]
-            if name in failing:
-                is_held_back = ending == "end" and name.split("-")[0] in self.healthy.with_open_transaction
-                if ending != "error" and not is_held_back:
-                    self._fault("a predicted error does not happen", name, (ending, first[name]))
-                continue
             expected = [offset for offset in committed if offset not in self.untraceable[name]]
             if name.split("-")[0] in self.healthy.with_open_transaction:
                 expected = [offset for offset in expected if offset <= max(offsets, default=-1)]
@@ -194,8 +218,9 @@ class Trial:
                 continue
             for row in set(rows[:-1]) - set(committed):
                 kind = "deleted" if row.offset < self.starts.get(name, 0) else "aborted or changed"
-                self._fault(f"a record is readable that was {kind}", name, (row.offset, about(name, steps)))
-                break
+                if kind != "deleted" or name not in self.forgotten:
+                    self._fault(f"a record is readable that was {kind}", name, (row.offset, about(name, steps)))
+                    break
             gone = {row.offset for row in set(committed) - set(rows)}
             self._judge_losses(name, gone - self.untraceable[name], about(name, steps))
 

@@ -48,7 +48,8 @@ def _repair_checkpoint(actions: Actions, checked: DirectoryChecked, name: str, e
         offsets = checkpoint.salvage_offsets(actions.disk, path)
         if not checked.is_partial:
             offsets = {key: offset for key, offset in offsets.items() if key in ends}
-        actions.move_file(path, "its format is invalid")
+        risk = "; deleted records of a log without a readable entry may come back"
+        actions.move_file(path, "its format is invalid" + (risk if name == checkpoint.LOG_START_OFFSET else ""))
         changes.append(f"the {len(offsets)} readable entries")
     elif name in checked.checkpoints:
         offsets = checked.checkpoints[name]

@@ -82,6 +82,10 @@ def check_directory(
     for name in OFFSET_CHECKPOINTS:
         _read_checkpoint(disk, checked, name, report)
     names = disk.list_directory(path)
+    if checkpoint.LOG_START_OFFSET not in names and checked.checkpoints.get(checkpoint.HIGH_WATERMARK):
+        recovery = "each log starts with its first segment, so deleted records may become readable"
+        file = f"{path}/{checkpoint.LOG_START_OFFSET}"
+        report(Finding(INFO, "missing_checkpoint", file, "the file is missing", recovery))
     lost = LostSegments(disk)
     for name in names:
         inner = f"{path}/{name}"

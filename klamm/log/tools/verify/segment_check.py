@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 OFFSET_MAX: Final = (1 << 63) - 1
 _SPAN_MAX: Final = (1 << 31) - 1
 _PIECE_BYTES: Final = 1 << 20
+_UNRELIABLE: Final = "consumers may stop here, skip records or get wrong offsets"
 
 
 class SegmentInfo(NamedTuple):
@@ -243,6 +244,8 @@ def _finding(segment: SegmentInfo, hole: Hole, damage: Damage, code: str, size: 
     is_last = damage.is_tail and segment.is_active
     if startup.instead is not None:
         recovery = startup.instead
+    elif damage.position < new_size < size:
+        recovery = f"klamm keeps it, but cuts the segment to {new_size} of {size} bytes; {_UNRELIABLE}"
     elif new_size > damage.position:
         recovery = _kept_damage(segment, hole, damage, code)
     elif new_size < damage.position:
@@ -265,7 +268,9 @@ def _kept_damage(segment: SegmentInfo, hole: Hole, damage: Damage, code: str) ->
     elif code == "corrupt_batch" and "CRC" in damage.reason:
         effect = "consumers that check CRCs get CORRUPT_MESSAGE here"
     else:
-        effect = "consumers may stop here, skip records or get wrong offsets"
+        effect = _UNRELIABLE
+    if segment.is_reread and code in ("offset_out_of_order", "overlap"):
+        return f"none, as recovery does not notice it: {effect}"
     if segment.is_reread:
         return f"klamm does not read this part, as it is below a resume point: {effect}; Kafka would truncate the log"
     return f"none, as the start does not read this part: {effect}"
