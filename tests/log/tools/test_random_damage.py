@@ -242,7 +242,9 @@ class Trial:
             needless -= undecided
         if touched and not self.is_drop:
             needless = {offset for offset in needless if offset < min(touched)}
-        if needless:
+        # Bytes after a compacted segment's last batch may have been records of the offsets up to the next segment.
+        is_ambiguous = name.startswith("compacted") and any(each.startswith("append") for each in self.done[name])
+        if needless and not is_ambiguous:
             self._fault("records are removed needlessly", name, (sorted(needless), steps))
 
 

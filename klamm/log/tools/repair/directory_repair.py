@@ -60,11 +60,8 @@ def _repair_checkpoint(actions: Actions, checked: DirectoryChecked, name: str, e
         partitions = ", ".join(f"{t}-{i}" for t, i in sorted(offsets) if lowered.get((t, i)) != offsets[t, i])
         changes.append(f"{partitions}, limited to the ends of the logs")
     if name == checkpoint.LOG_START_OFFSET:
-        for directory, partition in checked.partitions.items():
-            parsed = partition_name(directory)
-            if parsed is not None and partition.lost_start_offset is not None:
-                lowered.setdefault((parsed.topic, parsed.partition), partition.lost_start_offset)
-                changes.append(f"{directory} starts at offset {lowered[parsed.topic, parsed.partition]}")
+        lowered |= checked.lost_starts
+        changes += [f"{t}-{i} starts at offset {offset}" for (t, i), offset in sorted(checked.lost_starts.items())]
     if changes:
         _write(actions, path, lowered, "; ".join(changes))
 

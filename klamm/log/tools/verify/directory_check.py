@@ -15,6 +15,7 @@ from klamm.log.disk.log_dir import CLEAN_SHUTDOWN, LOCK
 from klamm.log.tools.dump.data_files import OFFSET_CHECKPOINTS, partition_name
 from klamm.log.tools.lost_segments import LostSegments
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Finding, Report
+from klamm.log.tools.verify.lost_starts import find_lost_starts
 from klamm.log.tools.verify.partition_check import PartitionChecked, PartitionSettings, check_partition
 
 if TYPE_CHECKING:
@@ -44,6 +45,8 @@ class DirectoryChecked:
     """Names of checkpoints with an invalid format."""
     lowered: dict[str, dict[TopicPartition, int]] = field(default_factory=dict)
     """The checkpoint entries that are out of range, with their corrected offsets."""
+    lost_starts: dict[TopicPartition, int] = field(default_factory=dict)
+    """The log start offsets that a missing or malformed checkpoint has lost, for all partitions of the directory."""
     is_partial: bool = False
     """Whether only some of the directory's partitions were checked."""
     partitions: dict[str, PartitionChecked] = field(default_factory=dict)
@@ -82,10 +85,7 @@ def check_directory(
     for name in OFFSET_CHECKPOINTS:
         _read_checkpoint(disk, checked, name, report)
     names = disk.list_directory(path)
-    if checkpoint.LOG_START_OFFSET not in names and checked.checkpoints.get(checkpoint.HIGH_WATERMARK):
-        recovery = "each log starts with its first segment, so deleted records may become readable"
-        file = f"{path}/{checkpoint.LOG_START_OFFSET}"
-        report(Finding(INFO, "missing_checkpoint", file, "the file is missing", recovery))
+    _check_log_starts(disk, checked, report)
     lost = LostSegments(disk)
     for name in names:
         inner = f"{path}/{name}"
@@ -102,7 +102,7 @@ def check_directory(
         else:
             # A running broker may have deleted the partition and created it again since the checkpoints were read.
             is_lost = not is_running and lost.is_lost(inner)
-            _add_partition(disk, checked, name, report, _settings(disk, checked, name, is_deep, progress, is_lost))
+            _add_partition(disk, checked, name, report, _settings(checked, name, is_deep, progress, is_lost))
     _check_offsets(checked, report)
     return checked
 
@@ -123,11 +123,11 @@ def check_some_partitions(
     for name in OFFSET_CHECKPOINTS:
         with suppress(OSError):  # the user may have access to the partition only
             _read_checkpoint(disk, checked, name, report)
+    with suppress(OSError):
+        _check_log_starts(disk, checked, report)
     for name in names:
         has_lost_segments = not is_running and is_lost(f"{path}/{name}")
-        _add_partition(
-            disk, checked, name, report, _settings(disk, checked, name, is_deep, progress, has_lost_segments)
-        )
+        _add_partition(disk, checked, name, report, _settings(checked, name, is_deep, progress, has_lost_segments))
     _check_offsets(checked, report)
     return checked
 
@@ -169,7 +169,6 @@ def _check_in_use(disk: Disk, path: str, settings: PartitionSettings, report: Re
 
 
 def _settings(
-    disk: Disk,
     checked: DirectoryChecked,
     name: str,
     is_deep: bool,
@@ -178,18 +177,15 @@ def _settings(
 ) -> PartitionSettings:
     topic, _, index = name.rpartition("-")
     key = topic, int(index)
-    start_path = f"{checked.path}/{checkpoint.LOG_START_OFFSET}"
-    is_malformed = checkpoint.LOG_START_OFFSET in checked.malformed
-    starts = checked.checkpoints.get(checkpoint.LOG_START_OFFSET, {})
     return PartitionSettings(
         is_clean=checked.is_clean,
         is_running=checked.is_running,
         is_deep=is_deep,
         recovery_point=checked.checkpoints.get(checkpoint.RECOVERY_POINT, {}).get(key, 0),
         high_watermark=checked.checkpoints.get(checkpoint.HIGH_WATERMARK, {}).get(key, 0),
-        log_start_offset=starts.get(key, 0),
+        log_start_offset=checked.checkpoints.get(checkpoint.LOG_START_OFFSET, {}).get(key, 0),
         cleaned_offset=checked.checkpoints.get(checkpoint.CLEANER_OFFSET, {}).get(key, 0),
-        is_start_unknown=is_malformed or not disk.exists(start_path),
+        lost_start_offset=checked.lost_starts.get(key, 0),
         progress=progress,
         has_lost_segments=has_lost_segments,
     )
@@ -218,6 +214,21 @@ def _read_checkpoint(disk: Disk, checked: DirectoryChecked, name: str, report: R
     except OSError as error:
         error.filename = path  # an error from reading an open file has no name
         raise
+
+
+def _check_log_starts(disk: Disk, checked: DirectoryChecked, report: Report) -> None:
+    path = f"{checked.path}/{checkpoint.LOG_START_OFFSET}"
+    is_missing = not disk.exists(path)
+    if checked.is_running or not (is_missing or checkpoint.LOG_START_OFFSET in checked.malformed):
+        return
+    ends = checked.checkpoints.get(checkpoint.HIGH_WATERMARK, {})
+    if is_missing and ends:
+        recovery = "each log starts with its first segment, so deleted records may become readable"
+        report(Finding(INFO, "missing_checkpoint", path, "the file is missing", recovery))
+    checked.lost_starts = find_lost_starts(disk, checked.path, ends)
+    for (topic, index), offset in sorted(checked.lost_starts.items()):
+        message = f"{topic}-{index} started at offset {offset}, but startup cannot read that from this file"
+        report(Finding(ERROR, "lost_log_start", path, message, "the deleted records below it become readable", offset))
 
 
 _TOO_HIGH: Final = {

@@ -14,7 +14,7 @@ from klamm.log.partition import epoch_checkpoint, partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.segment.segment_file import LOG_SUFFIX, SNAPSHOT_SUFFIX, file_stem
 from klamm.log.tools.dump import data_files
-from klamm.log.tools.dump.batch_walk import BatchAt, walk
+from klamm.log.tools.dump.batch_walk import BatchAt
 from klamm.log.tools.dump.data_files import data_file
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Damage, Finding, Hole, Report, WrongEpoch
 from klamm.log.tools.verify.producer_check import ProducerCheck
@@ -43,8 +43,8 @@ class PartitionSettings:
     high_watermark: int = 0
     log_start_offset: int = 0
     cleaned_offset: int = 0
-    is_start_unknown: bool = False
-    """Whether the log start offset may have been lost, because its checkpoint file is missing or malformed."""
+    lost_start_offset: int = 0
+    """The log start offset, if startup will not find it in the checkpoint."""
     is_alone: bool = False
     """Whether the partition is outside a data directory, so that nothing is known about the last shutdown."""
     progress: Callable[[int], None] | None = None
@@ -60,8 +60,6 @@ class PartitionChecked:
     end_offset: int = 0
     known_end_offset: int = 0
     """The offset that the log had reached. It is above `end_offset` if the log has lost its end."""
-    lost_start_offset: int | None = None
-    """The log start offset, if only the leader epochs still show it."""
     base_offsets: list[int] = field(default_factory=list)
     topic_id: bytes | None = None
     holes: list[Hole] = field(default_factory=list)
@@ -127,8 +125,7 @@ class PartitionCheck:
         bases = checked.base_offsets
         checked.known_end_offset = self._known_end_offset()
         self._next_offset = bases[0] if bases else self._settings.log_start_offset
-        checked.start_offset = max(self._next_offset, self._settings.log_start_offset)
-        self._find_lost_start()
+        checked.start_offset = max(self._next_offset, self._settings.log_start_offset, self._settings.lost_start_offset)
         producers = ProducerCheck(self._disk, self._directory, self._names, self._next_offset, self._report)
 
         leader_epoch = -1
@@ -197,39 +194,6 @@ class PartitionCheck:
         checkpointed = settings.recovery_point, settings.high_watermark
         # A clean shutdown writes both checkpoints and a snapshot, so a checkpoint that is ahead alone is wrong.
         return max(snapshot_offset, min(checkpointed) if settings.is_clean else max(checkpointed))
-
-    def _find_lost_start(self) -> None:
-        """Report a log start offset that its checkpoint has lost. The first leader epoch begins at that offset."""
-        checked = self._checked
-        path = f"{self._directory}/{epoch_checkpoint.FILE}"
-        if not self._settings.is_start_unknown or self._settings.is_running:
-            return
-        try:
-            entries = LeaderEpochs.decode(self._disk.read(path), path).entries()
-        except (FileNotFoundError, checkpoint.MalformedCheckpoint):
-            return
-        if not entries or not checked.start_offset < entries[0][1] <= checked.known_end_offset:
-            return
-        epoch, offset = entries[0]
-        first = self._first_batch()
-        # A later first epoch is normal if compaction has removed the first batches, or if they have an old format.
-        if first is None or first.base_offset >= offset or not 0 <= first.partition_leader_epoch <= epoch:
-            return
-        message = f"the leader epochs begin at offset {offset}, but {checkpoint.LOG_START_OFFSET} has lost that offset"
-        recovery = "the deleted records below it become readable"
-        self._report(Finding(ERROR, "lost_log_start", self._directory, message, recovery, offset))
-        checked.start_offset = checked.lost_start_offset = offset
-
-    def _first_batch(self) -> Batch | None:
-        for base_offset in self._checked.base_offsets:
-            file = self._disk.open(f"{self._directory}/{file_stem(base_offset)}{LOG_SUFFIX}")
-            try:
-                for step in walk(file):
-                    if isinstance(step, BatchAt):
-                        return step.batch
-            finally:
-                file.close()
-        return None
 
     # -- names --
 

@@ -68,6 +68,8 @@ class ProducerCheck:
     def on_segment_end(self, base_offset: int) -> None:
         """Compare the segment's transaction index with the abort markers that the replay has found in the segment."""
         path = f"{self._directory}/{file_stem(base_offset)}{TXN_INDEX_SUFFIX}"
+        if base_offset > self._next_offset:  # an empty segment after a gap
+            self._next_offset, self._is_complete = base_offset, False
         expected, self._aborted = self._aborted, []
         markers, self._markers = self._markers, set()
         try:
