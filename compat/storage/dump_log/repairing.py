@@ -26,6 +26,7 @@ from compat.storage.dump_log.__main__ import make_directories
 from compat.storage.dump_log.damaging import damage
 from compat.storage.librdkafka import LEVELS, consume
 from klamm.cli.main import main as klamm
+from klamm.kproto.records import batches
 
 DAMAGES = 6
 _DAMAGED = (
@@ -69,7 +70,16 @@ def damage_directory(directory: Path, chance: random.Random) -> list[str]:
     return done
 
 
-def lost_bytes(before: Path, after: Path) -> list[str]:
+def _without_new_batches(path: Path, steps: list[dict[str, Any]]) -> bytes:
+    """Return a repaired segment without the markers and empty batches that the repair has added."""
+    added = {step.get("first_offset") for step in steps if step.get("action") == "write" and Path(step["file"]) == path}
+    data = path.read_bytes() if path.exists() else b""
+    if not added - {None}:
+        return data
+    return b"".join(batch.view for batch in batches(data) if batch.base_offset not in added)
+
+
+def lost_bytes(before: Path, after: Path, steps: list[dict[str, Any]]) -> list[str]:
     """Segments of `before` of which a byte is neither in `after` nor in quarantine there."""
     lost = []
     for path in sorted(before.glob("*-*/*.log")):
@@ -85,7 +95,7 @@ def lost_bytes(before: Path, after: Path) -> list[str]:
         if whole.exists():
             together = whole.read_bytes()
         else:
-            kept, together = io.BytesIO(mended.read_bytes() if mended.exists() else b""), b""
+            kept, together = io.BytesIO(_without_new_batches(mended, steps)), b""
             for begin, end, data in pieces:
                 together += kept.read(begin - len(together)) + data
                 assert len(data) == end - begin
@@ -123,10 +133,10 @@ def play(source: Path, seed: int) -> str:
         shutil.copytree(place.data_dir, damaged)
         drop = ["--drop-damaged-batches"] if chance.random() < 0.5 else []
         status, steps = command("repair", "--deep", "--json", *drop, place.data_dir)
-        assert status == 0, (done, steps)
+        assert (status, steps[-1]["left"]) == (1 if steps[-1]["lost_outcomes"] else 0, 0), (done, steps)
         status, found = command("verify", "--deep", "--json", place.data_dir)
         assert status == 0, (done, found)
-        assert not (lost := lost_bytes(damaged, place.data_dir)), (done, lost)
+        assert not (lost := lost_bytes(damaged, place.data_dir, steps)), (done, lost)
         told = {}
         for kind in ("kafka", "klamm"):
             copy = place.copy(kind)

@@ -205,14 +205,17 @@ def _restored(damaged: bytes, abort: Marker) -> Marker | None:
     timestamps = _TIMESTAMPS.unpack_from(damaged)
     coordinator_epochs = (abort.coordinator_epoch, *_COORDINATOR_EPOCH.unpack(damaged))
     producer_epochs = (abort.producer_epoch, min(abort.producer_epoch + 1, 0x7FFF))  # a marker may bump the epoch
-    crc, checked = slice(records.CRC_AT, records.ATTRIBUTES_AT), slice(records.ATTRIBUTES_AT, None)
-    for is_abort, epoch, coordinator_epoch, timestamp in product(
-        (True, False), producer_epochs, coordinator_epochs, timestamps
-    ):
-        marker = Marker(is_abort, abort.producer_id, epoch, coordinator_epoch, timestamp)
-        data = marker.encode()
-        if data[crc] == damaged[crc] or data[checked] == damaged[checked]:
-            return marker
+    candidates = [
+        Marker(is_abort, abort.producer_id, epoch, coordinator_epoch, timestamp)
+        for is_abort, epoch, coordinator_epoch, timestamp in product(
+            (True, False), producer_epochs, coordinator_epochs, timestamps
+        )
+    ]
+    # The CRC comes first, because one flipped bit turns the checksummed bytes of an abort into those of a commit.
+    for part in (slice(records.CRC_AT, records.ATTRIBUTES_AT), slice(records.ATTRIBUTES_AT, None)):
+        for marker in candidates:
+            if marker.encode()[part] == damaged[part]:
+                return marker
     return None
 
 

@@ -171,12 +171,11 @@ def _report(actions: Actions, checked: PartitionChecked, edit: Edit) -> None:
     hole = edit.hole
     first = max(hole.first_offset, checked.start_offset)
     last = (checked.known_end_offset if edit.is_cut else hole.end_offset) - 1
-    has_only_markers = not edit.is_cut and not hole.is_log_end and edit.free_offset >= hole.end_offset
     has_damaged_end = any(each.is_log_end and each.damages for each in checked.holes)
     if (edit.is_cut or hole.is_log_end) and has_damaged_end and not checked.settings.is_clean:
         # After a crash, the checkpoints do not show how many offsets the damaged end had.
         actions.name_loss(hole.path, f"any records from offset {first} on", first, None)
-    elif first <= last and not has_only_markers:
+    elif first <= last and not edit.had_only_markers:
         actions.name_loss(hole.path, f"any records at {offsets_text(first, last)}", first, last)
     for offset, ending in enumerate(edit.endings, hole.first_offset):
         if ending.marker.is_guess and ending.last_offset >= checked.start_offset:

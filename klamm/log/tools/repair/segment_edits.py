@@ -43,6 +43,12 @@ class Edit:
         return self.hole.first_offset + len(self.endings)
 
     @property
+    def had_only_markers(self) -> bool:
+        """Whether each offset of the hole is known to have been a marker, so that no record is lost."""
+        known = sum(not ending.marker.is_guess for ending in self.endings)
+        return not self.is_cut and not self.hole.has_room(known)
+
+    @property
     def is_filled(self) -> bool:
         """Whether an empty batch takes the other offsets, because a gap between segments looks like a lost segment."""
         return self.hole.is_before_segment and not self.is_cut and self.free_offset < self.hole.end_offset
@@ -91,7 +97,7 @@ def _needs_cut(edit: Edit, start_offset: int) -> bool:
     hole = edit.hole
     if not hole.damages:
         return False
-    return hole.is_log_end or hole.end_offset > max(edit.free_offset, start_offset)
+    return hole.is_log_end or (hole.end_offset > start_offset and not edit.had_only_markers)
 
 
 def _cut_at(hole: Hole, transactions: Sequence[Transaction]) -> Edit:

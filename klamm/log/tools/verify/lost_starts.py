@@ -5,6 +5,7 @@ Without its start offset, a log starts with its first segment, which can contain
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 from klamm.log.disk import checkpoint
@@ -16,7 +17,6 @@ from klamm.log.tools.dump.batch_walk import BatchAt, walk
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from klamm.kproto.records import Batch
     from klamm.kproto.request import TopicPartition
     from klamm.log.disk.disk import Disk
 
@@ -48,22 +48,17 @@ def _start_by_epochs(disk: Disk, directory: str) -> int:
         entries = LeaderEpochs.decode(disk.read(path), path).entries()
     except (FileNotFoundError, checkpoint.MalformedCheckpoint):
         return 0
-    first = _first_batch(disk, directory)
-    if not entries or first is None:
+    if not entries:
         return 0
     epoch, offset = entries[0]
-    # Batches in an old format have no epoch, so the first epoch begins after them.
-    has_moved = first.base_offset < offset and first.partition_leader_epoch >= 0
-    return offset if has_moved and first.partition_leader_epoch <= epoch else 0
-
-
-def _first_batch(disk: Disk, directory: str) -> Batch | None:
+    # Only an earlier batch of the same epoch proves a move. Kafka also begins a lost file anew with its next epoch.
     for name in sorted(name for name in disk.list_directory(directory) if name.endswith(LOG_SUFFIX)):
-        file = disk.open(f"{directory}/{name}")
-        try:
-            step = next(walk(file), None)
-        finally:
-            file.close()
-        if isinstance(step, BatchAt):
-            return step.batch
-    return None
+        with closing(disk.open(f"{directory}/{name}")) as file:
+            for step in walk(file):
+                if not isinstance(step, BatchAt) or step.error is not None:
+                    continue
+                if step.batch.base_offset >= offset:
+                    return 0
+                if step.batch.partition_leader_epoch == epoch:
+                    return offset
+    return 0
