@@ -112,6 +112,8 @@ class PartitionCheck:
 
         It holds the last batch's path and position, and the epoch of the batch before it.
         """
+        self._right_epochs: dict[int, int] = {}
+        """The corrected leader epochs, by the offset after their batch."""
         self._next_offset = 0
 
     def run(self) -> PartitionChecked:
@@ -146,6 +148,10 @@ class PartitionCheck:
             checked.holes += check.holes
             checked.is_index_wrong = checked.is_index_wrong or check.needs_rebuild
             self._next_offset, leader_epoch = check.expected, check.leader_epoch
+        checked.holes = [
+            hole._replace(leader_epoch=self._right_epochs.get(hole.first_offset, hole.leader_epoch))
+            for hole in checked.holes
+        ]
         if not checked.damages:
             producers.finish()
         checked.end_offset = self._next_offset
@@ -237,22 +243,35 @@ class PartitionCheck:
             self._epochs.append((epoch, offset, before_offset))
             self._raised = path, step.position, latest
         elif epoch < latest:
-            if self._raised is not None and epoch >= self._raised[2] >= 0:
+            if self._is_previous_wrong(epoch):
+                assert self._raised is not None
                 # Only the batch before this one has that epoch, so it is the wrong one.
                 path, position, before = self._raised
                 wrong, first, previous_end = self._epochs.pop()
                 right = self._epoch_between(first, before, epoch)
-                self._wrong_epoch(WrongEpoch(path, position, wrong, right), first)
+                if right < 0:  # no earlier batch has an epoch
+                    right = epoch
+                self._wrong_epoch(WrongEpoch(path, position, wrong, right), first, before_offset)
                 if epoch > before:
                     self._epochs.append(
                         (epoch, first, previous_end) if right == epoch else (epoch, offset, before_offset)
                     )
             else:
                 right = self._epoch_between(offset, latest, latest)
-                self._wrong_epoch(WrongEpoch(path, step.position, epoch, right), offset)
+                self._wrong_epoch(WrongEpoch(path, step.position, epoch, right), offset, self._batch_end)
             self._raised = None
         else:
             self._raised = None
+
+    def _is_previous_wrong(self, epoch: int) -> bool:
+        """Return whether the previous batch's epoch is too high, as opposed to `epoch` being too low."""
+        if self._raised is None:
+            return False
+        if self._raised[2] >= 0:
+            return epoch >= self._raised[2]
+        # The log's first epoch has no predecessor to compare with, so it counts only if the checkpoint confirms it.
+        first_epoch, first_offset, _ = self._epochs[-1]
+        return self._epoch_between(first_offset, -1, first_epoch) != first_epoch
 
     def _epoch_between(self, offset: int, low: int, high: int) -> int:
         """Return the epoch that the leader epoch checkpoint gives for `offset`.
@@ -266,7 +285,8 @@ class PartitionCheck:
             return low
         return known if low <= known <= high else low
 
-    def _wrong_epoch(self, wrong: WrongEpoch, offset: int) -> None:
+    def _wrong_epoch(self, wrong: WrongEpoch, offset: int, next_offset: int) -> None:
+        self._right_epochs[next_offset] = wrong.neighbours_epoch
         message = f"leader epoch {wrong.epoch} next to batches of epoch {wrong.neighbours_epoch}"
         recovery = "none: the epoch is used, as no checksum covers it"
         self._report(Finding(ERROR, "wrong_epoch", wrong.path, message, recovery, offset, wrong.position))

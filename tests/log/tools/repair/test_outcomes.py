@@ -212,3 +212,15 @@ def test_the_prediction_for_a_partition_uses_its_data_directory(data, run):
     flip(logs(data)[1], 70)
     predictions = [[row["recovery"] for row in run("verify", path)[1][:-1]] for path in (data, data / "t-0")]
     assert predictions[0] == predictions[1] and predictions[0][0].startswith("none")
+
+
+@pytest.mark.parametrize("number", [0, 3])
+def test_a_wrong_leader_epoch_does_not_spread(data, run, number):
+    before = stored(data)
+    path, position, _ = before[number]
+    flip(path, position + 13)
+    zero(*before[4])  # a marker
+    run("repair", DROP, data)
+    assert [each[2].partition_leader_epoch for each in stored(data)] == [
+        each[2].partition_leader_epoch for each in before
+    ]

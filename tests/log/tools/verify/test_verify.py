@@ -14,7 +14,7 @@ from klamm.log.disk.disk import ReadOnlyDisk
 from klamm.log.tools.verify.directory_check import DirectoryChecked, check_directory
 from klamm.log.tools.verify.findings import ERROR, INFO, Finding
 from klamm.metadata.storage_check import check_storage
-from tests.log.data_directory import data_rows, flip, logs
+from tests.log.data_directory import data_rows, flip, logs, make_partition
 
 
 def verify(path: Path, *more: Path, is_deep: bool = True) -> tuple[list[Finding], list[DirectoryChecked]]:
@@ -325,3 +325,22 @@ def test_compaction_has_emptied_the_first_segments(tmp_path: Path) -> None:
     (directory / f"{10:020}.log").write_bytes(build_batch([Record(15, 1, b"k", b"v")], partition_leader_epoch=0))
     (directory / "leader-epoch-checkpoint").write_text("0\n1\n0 0\n")
     assert "epochs_mismatch" not in {finding.code for finding in bad(tmp_path)}
+
+
+def test_damage_below_a_resume_point_stays(data: Path) -> None:
+    shutil.rmtree(data / "t-0")
+    make_partition(data / "t-0", batches=2400, segment_bytes=1 << 30)
+    end_offset = int(max((data / "t-0").glob("*.snapshot")).stem)
+    (data / ".kafka_cleanshutdown").unlink()
+    (data / "recovery-point-offset-checkpoint").write_text(f"0\n1\nt 0 {end_offset}\n")
+    flip(logs(data)[0], 70)
+    assert "below a resume point" in bad(data)[0].recovery
+    max((data / "t-0").glob("*.snapshot")).unlink()
+    assert "the log is truncated here" in bad(data)[0].recovery
+
+
+def test_a_snapshot_may_be_at_an_empty_segment_after_a_gap(data: Path) -> None:
+    snapshot = max((data / "t-0").glob("*.snapshot"))
+    moved = snapshot.rename(snapshot.with_stem(f"{int(snapshot.stem) + 5:020}"))
+    moved.with_suffix(".log").touch()
+    assert bad(data) == []
