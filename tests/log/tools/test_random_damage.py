@@ -256,10 +256,10 @@ def test_healthy_directories_have_no_findings_and_need_no_repair(healthy_for):
             assert log_tool("repair", "--dry-run", path) == (0, [])
 
 
-_MORE_SEEDS = [pytest.param(seed, marks=pytest.mark.soak("more seeds")) for seed in range(3, 97)]
+_MORE_SEEDS = [pytest.param(seed, marks=pytest.mark.soak("more seeds")) for seed in range(2, 97)]
 
 
-@pytest.mark.parametrize("seed", [1, 2, *_MORE_SEEDS])
+@pytest.mark.parametrize("seed", [1, *_MORE_SEEDS])
 def test_verify_predicts_and_repair_does_no_harm(healthy_for, tmp_path, seed):
     trial = Trial(healthy_for(seed), tmp_path, seed)
     trial.judge_verify()
