@@ -76,9 +76,10 @@ def check_storage(disk: Disk, directories: Sequence[DirectoryChecked], report: R
 def metadata_of(disk: Disk, directory: DirectoryChecked, storage: StorageChecked | None) -> MetadataImage | None:
     """Return the metadata that applies to a directory's partitions, or None if it is not available.
 
-    If only some partitions were checked, this reads the directory's metadata log, and ignores its problems.
+    If only some partitions were checked, this reads the directory's metadata log, and ignores its problems. A directory
+    without a metadata log gets the metadata of the node's other directories.
     """
-    if not directory.is_partial:
+    if not directory.is_partial or not disk.exists(f"{directory.path}/{METADATA_PARTITION_DIR}"):
         return None if storage is None else storage.image
     try:
         home = check_some_partitions(

@@ -10,7 +10,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from klamm.log.dirs import meta_properties
+from klamm.log.disk.disk import InvalidFile
 from klamm.log.log_config import LogConfig
+from klamm.log.segment.segment_file import LOG_SUFFIX, file_stem
 from klamm.log.tools.dump.data_files import partition_name
 from klamm.log.tools.repair.actions import WRITE, Action, Actions
 from klamm.log.tools.repair.directory_repair import Planner, repair_directory
@@ -23,8 +26,10 @@ from klamm.metadata.storage_check import metadata_of
 from klamm.metadata.storage_format import ACCEPT_LOSS, METADATA_PARTITION_DIR
 
 if TYPE_CHECKING:
+    from klamm.log.disk.disk import Disk
     from klamm.log.tools.verify.directory_check import DirectoryChecked
     from klamm.log.tools.verify.partition_check import PartitionChecked
+    from klamm.metadata.image.partition import PartitionRegistration
     from klamm.metadata.storage_check import StorageChecked
     from klamm.runtime.clock import Clock
     from klamm.runtime.entropy import Entropy
@@ -57,6 +62,9 @@ def _planner(
     is_cut_wanted: bool,
 ) -> Planner:
     image = metadata_of(actions.disk, directory, storage)
+    node_id = _node_id(actions.disk, directory)
+    # Outside a data directory, a partition belongs to no cluster.
+    is_in_cluster = not any(each.settings.is_alone for each in directory.partitions.values())
 
     def plan_of(path: str, checked: PartitionChecked) -> PartitionPlan | None:
         name = partition_name(path)
@@ -70,24 +78,48 @@ def _planner(
             actions.leave(path, reason)
             return None
         is_metadata = path.endswith(f"/{METADATA_PARTITION_DIR}")
-        has_batches_after_damage = any(hole.damages and not hole.is_log_end for hole in checked.holes)
-        if is_metadata and not is_cut_wanted and has_batches_after_damage:
+        if is_metadata and not is_cut_wanted and _has_batches_after_damage(actions.disk, path, checked):
             reason = "there is valid metadata after the damage; --cut-metadata deletes it"
             actions.leave(path, reason)
             return None
         topic = None if image is None else image.topics.by_name.get(name.topic)
         config = LogConfig(None if image is None else image.config(TOPIC_RESOURCE, name.topic))
         partition = None if topic is None else topic.partitions.get(name.partition)
+        is_replicated = None if is_in_cluster else False
+        if partition is not None:
+            is_replicated = len(partition.replicas) > 1
         return PartitionPlan(
             path,
             checked,
             config,
             topic_id=None if topic is None or partition is None else topic.topic_id,
-            is_replicated=partition is not None and len(partition.replicas) > 1,
+            is_replicated=is_replicated,
+            may_lead=partition is None or node_id is None or _may_lead(partition, node_id),
             is_drop_wanted=is_drop_wanted and not is_metadata,
         )
 
     return plan_of
+
+
+def _has_batches_after_damage(disk: Disk, path: str, checked: PartitionChecked) -> bool:
+    if not checked.damages:
+        return False
+    first = checked.damages[0]
+    segments = [f"{path}/{file_stem(base_offset)}{LOG_SUFFIX}" for base_offset in checked.base_offsets]
+    return not first.is_tail or any(disk.size(segment) for segment in segments if segment > first.path)
+
+
+def _node_id(disk: Disk, directory: DirectoryChecked) -> int | None:
+    try:
+        properties = meta_properties.read(disk, f"{directory.path}/{meta_properties.FILE}")
+    except (OSError, InvalidFile):
+        return None
+    return None if properties is None else properties.node_id
+
+
+def _may_lead(partition: PartitionRegistration, node_id: int) -> bool:
+    """Return False if another replica leads, and this one is not eligible, as after a controlled shutdown."""
+    return not partition.has_leader or node_id in (*partition.isr, *partition.elr)
 
 
 def _repair_snapshots(actions: Actions, storage: StorageChecked) -> None:

@@ -52,7 +52,10 @@ class PartitionPlan:
     checked: PartitionChecked
     config: LogConfig
     topic_id: bytes | None = None
-    is_replicated: bool = False
+    is_replicated: bool | None = False
+    """Whether the partition has other replicas, or None if the node's metadata does not show that."""
+    may_lead: bool = True
+    """False if the metadata shows that this replica must catch up with the leader before it can be elected."""
     is_drop_wanted: bool = False
     """Whether to drop only the damaged bytes, which leaves a gap in the offsets.
 
@@ -69,6 +72,12 @@ def repair_partition(actions: Actions, plan: PartitionPlan, clock: Clock, entrop
         message = f"the outcome of transactions may be lost at offset {error}, and there is no room to abort them all"
         advice = "; repair without --drop-damaged-batches" if plan.is_drop_wanted else ""
         actions.leave(plan.directory, message + advice)
+        return checked.known_end_offset
+    if plan.is_replicated is None and any(edit.endings and edit.is_log_end for edit in edits):
+        # A single replica needs these markers, but one of several would differ from its leader for good.
+        message = "its transactions need new markers unless it has other replicas, and no metadata shows which applies"
+        advice = "also give the data directory with the node's metadata log, or repair that log first"
+        actions.leave(plan.directory, f"{message}: {advice}")
         return checked.known_end_offset
     _repair_epochs(actions, checked.wrong_epochs)
     end_offset = max(_apply(actions, plan, edits), checked.start_offset)
@@ -125,14 +134,14 @@ def _planned_edits(actions: Actions, plan: PartitionPlan) -> list[Edit]:
         return edits
     kept = []
     for edit in edits:
-        if edit.hole in checked.lost_gaps and not plan.is_drop_wanted:
+        if edit.hole.is_before_segment and not edit.hole.damages and not plan.is_drop_wanted:
             offsets = offsets_text(edit.hole.first_offset, edit.hole.end_offset - 1)
             advice = "copy the partition from another replica, or accept the loss with --drop-damaged-batches"
             actions.leave(plan.directory, f"no segment has {offsets}: {advice}")
             continue
-        if edit.is_cut or edit.hole.is_log_end:
+        if edit.is_log_end:
             # The leader has other batches at these offsets, and this replica would never notice the difference.
-            for ending in edit.endings:
+            for ending in edit.endings if plan.may_lead else ():
                 advice = "this replica must catch up with another one before it leads"
                 actions.leave(plan.directory, f"the outcome of {_transaction_text(ending)} is removed: {advice}")
             edit.endings.clear()
@@ -147,12 +156,19 @@ def _apply(actions: Actions, plan: PartitionPlan, edits: list[Edit]) -> int:
         of_segment = list(group)
         for edit in of_segment:
             _quarantine(actions, edit)
-            _report(actions, plan.checked, edit)
-            if edit.is_cut or edit.hole.is_log_end:
+            _report(actions, plan, edit)
+            if edit.is_log_end:
                 end_offset = edit.free_offset
-        _rewrite(actions, path, of_segment)
-        if of_segment[-1].is_cut:
-            _move_later_segments(actions, plan, path)
+        is_cut = of_segment[-1].is_cut
+        later = [base for base in plan.checked.base_offsets if is_cut and _stem(plan, base) + LOG_SUFFIX > path]
+        if plan.is_replicated:
+            # A follower fetches only from the end of its log, so an interruption must not leave a gap before that.
+            _move_segments(actions, plan, later[::-1])
+            _rewrite(actions, path, of_segment)
+        else:
+            # The new markers come first, because only the later segments may show the outcomes.
+            _rewrite(actions, path, of_segment)
+            _move_segments(actions, plan, later)
     return end_offset
 
 
@@ -166,13 +182,13 @@ def _quarantine(actions: Actions, edit: Edit) -> None:
         actions.move_bytes(hole.path, damage.position, damage.end, damage.reason)
 
 
-def _report(actions: Actions, checked: PartitionChecked, edit: Edit) -> None:
+def _report(actions: Actions, plan: PartitionPlan, edit: Edit) -> None:
     """Name the records that are gone, and the batches that `_rewrite` adds."""
-    hole = edit.hole
+    checked, hole = plan.checked, edit.hole
     first = max(hole.first_offset, checked.start_offset)
     last = (checked.known_end_offset if edit.is_cut else hole.end_offset) - 1
     has_damaged_end = any(each.is_log_end and each.damages for each in checked.holes)
-    if (edit.is_cut or hole.is_log_end) and has_damaged_end and not checked.settings.is_clean:
+    if edit.is_log_end and has_damaged_end and not checked.settings.is_clean:
         # After a crash, the checkpoints do not show how many offsets the damaged end had.
         actions.name_loss(hole.path, f"any records from offset {first} on", first, None)
     elif first <= last and not edit.had_only_markers:
@@ -180,6 +196,8 @@ def _report(actions: Actions, checked: PartitionChecked, edit: Edit) -> None:
     for offset, ending in enumerate(edit.endings, hole.first_offset):
         if ending.marker.is_guess and ending.last_offset >= checked.start_offset:
             message = f"the outcome of {_transaction_text(ending)}: it is aborted, but may have been committed"
+            if plan.is_replicated:
+                message += "; the other replicas keep the real outcome, so copy the partition from one of them"
             actions.name_loss(hole.path, message, ending.first_offset, ending.last_offset)
             actions.lost_outcomes += 1
         kind = "an abort" if ending.marker.is_abort else "a commit"
@@ -214,7 +232,7 @@ def _rewrite(actions: Actions, path: str, edits: list[Edit]) -> None:
 def _write_edited(disk: Disk, path: str, edits: list[Edit]) -> None:
     """Edit the end of a segment in place, which needs no space. Otherwise, atomically replace it with a copy."""
     last = edits[-1]
-    is_end_removed = last.is_cut or last.hole.is_log_end or last.hole.is_before_segment
+    is_end_removed = last.is_log_end or last.hole.is_before_segment
     is_in_place = is_end_removed and len(edits) == 1
     target_path = path if is_in_place else path + _REPAIRED_SUFFIX
     source, target = disk.open(path), disk.open(target_path, create=True)
@@ -237,11 +255,13 @@ def _write_edited(disk: Disk, path: str, edits: list[Edit]) -> None:
         disk.fsync_directory(path.rpartition("/")[0])
 
 
-def _move_later_segments(actions: Actions, plan: PartitionPlan, path: str) -> None:
-    for base_offset in plan.checked.base_offsets:
-        stem = f"{plan.directory}/{file_stem(base_offset)}"
-        if stem + LOG_SUFFIX <= path:
-            continue
+def _stem(plan: PartitionPlan, base_offset: int) -> str:
+    return f"{plan.directory}/{file_stem(base_offset)}"
+
+
+def _move_segments(actions: Actions, plan: PartitionPlan, base_offsets: list[int]) -> None:
+    for base_offset in base_offsets:
+        stem = _stem(plan, base_offset)
         for suffix in SUFFIXES:
             if actions.disk.exists(stem + suffix):
                 actions.move_file(stem + suffix, "it follows the damage")

@@ -38,6 +38,11 @@ class Edit:
     """Whether the log ends here afterwards."""
 
     @property
+    def is_log_end(self) -> bool:
+        """Whether the new markers are the log's last batches."""
+        return self.is_cut or self.hole.is_log_end
+
+    @property
     def free_offset(self) -> int:
         """The offset after the new markers."""
         return self.hole.first_offset + len(self.endings)

@@ -8,6 +8,8 @@ import pytest
 from klamm.cli.main import main
 from klamm.kproto.formats.metadata_records import PartitionChangeRecord
 from klamm.kproto.records import Record, batches, build_batch, build_marker, iter_records
+from klamm.log.dirs import meta_properties
+from klamm.log.dirs.meta_properties import MetaProperties
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import RealDisk
 from klamm.log.producers.producer_state import read_marker
@@ -62,9 +64,9 @@ def lost(rows):
     return [(row["first_offset"], row.get("last_offset")) for row in rows if row.get("action") == "lost"]
 
 
-def add_replica(data):
+def add_replica(data, **changes):
     change = PartitionChangeRecord(
-        partition_id=0, topic_id=TOPIC_ID, replicas=[NODE_ID, 2], directories=[DIRECTORY_ID, bytes(16)]
+        partition_id=0, topic_id=TOPIC_ID, replicas=[NODE_ID, 2], directories=[DIRECTORY_ID, bytes(16)], **changes
     )
     with (data / "__cluster_metadata-0" / f"{0:020}.log").open("ab") as file:
         file.write(data_batch([change], 30, base_offset=4, leader_epoch=1, timestamp_ms=TIME))
@@ -123,6 +125,81 @@ def test_a_replica_gets_no_marker_where_its_leader_has_other_batches(data, run):
     status, rows = run("repair", data)
     assert status == 1 and any("must catch up" in row.get("message", "") for row in rows)
     assert stored(data)[-1][2].next_offset == batch.base_offset
+
+
+def damage_a_transaction(data):
+    """Damage the second batch of the first transaction, and return that batch's offset."""
+    path, position, batch = stored(data)[3]
+    flip(path, position + 70)
+    return batch.base_offset
+
+
+def test_a_replica_that_cannot_lead_is_fully_repaired(data, run):
+    add_replica(data, leader=2, isr=[2])
+    offset = damage_a_transaction(data)
+    assert run("repair", data)[0] == 0
+    assert stored(data)[-1][2].next_offset == offset
+
+
+@pytest.mark.parametrize("named", ["", "t-0"])
+def test_no_marker_is_written_without_the_metadata(data, run, named):
+    add_replica(data)
+    other = data.with_name("other")
+    other.mkdir()
+    (data / "__cluster_metadata-0").rename(other / "__cluster_metadata-0")
+    meta_properties.write(RealDisk(), str(other / meta_properties.FILE), MetaProperties("cluster", NODE_ID, TOPIC_ID))
+    offset = damage_a_transaction(data)
+    before = [path.read_bytes() for path in logs(data)]
+    status, rows = run("repair", data / named)
+    assert status == 1 and any("metadata log" in row.get("message", "") for row in rows)
+    assert [path.read_bytes() for path in logs(data)] == before
+    run("repair", data / named, other)
+    assert stored(data)[-1][2].next_offset == offset
+
+
+def test_an_interrupted_repair_leaves_no_gap_in_a_replica(data, run, monkeypatch):
+    add_replica(data)
+    offset = damage_a_transaction(data)
+    rename, second = RealDisk.rename, str(logs(data)[1])
+
+    def fail_at_second_segment(disk, source, target):
+        if source == second:
+            raise OSError("interrupted")
+        rename(disk, source, target)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(RealDisk, "rename", fail_at_second_segment)
+        assert run("repair", data)[0] == 2
+    run("repair", data)
+    assert stored(data)[-1][2].next_offset == offset
+
+
+def test_a_replica_keeps_a_gap_that_has_lost_a_marker(data, run):
+    add_replica(data)
+    path, position, _ = marker(data, is_abort=False)
+    path.write_bytes(path.read_bytes()[:position])
+    checkpoint.write_offsets(RealDisk(), str(data / checkpoint.CLEANER_OFFSET), {("t", 0): 1})
+    assert run("repair", data)[0] == 1
+    assert path.stat().st_size == position
+
+
+def test_a_guessed_abort_in_a_replica_names_the_other_replicas(data, run):
+    add_replica(data)
+    zero(*marker(data, is_abort=False))
+    status, rows = run("repair", DROP, data)
+    assert status == 1 and any("other replicas keep the real outcome" in row.get("message", "") for row in rows)
+
+
+@pytest.mark.parametrize("has_later_batch", [False, True])
+def test_a_torn_metadata_segment_is_cut_only_if_no_batch_follows(data, run, has_later_batch):
+    first = data / "__cluster_metadata-0" / f"{0:020}.log"
+    whole = first.read_bytes()
+    change = PartitionChangeRecord(partition_id=0, topic_id=TOPIC_ID, isr=[NODE_ID])
+    torn, later = (data_batch([change], 30, base_offset=n, leader_epoch=1, timestamp_ms=TIME) for n in (4, 5))
+    first.write_bytes(whole + torn[:-5])
+    first.with_stem(f"{5:020}").write_bytes(later if has_later_batch else b"")
+    assert run("repair", data)[0] == has_later_batch
+    assert (first.read_bytes() == whole) != has_later_batch
 
 
 def test_a_hole_without_room_for_all_markers_is_left(tmp_path, run):
