@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import errno
 import logging
+from contextlib import closing
 from typing import TYPE_CHECKING, cast
 
 from klamm.kproto.uuids import METADATA_TOPIC_ID
-from klamm.log.disk.disk import ReadOnlyDisk, RealFile
+from klamm.log.disk.disk import ReadOnlyDisk
 from klamm.log.disk.log_dir import LogDir
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.log_config import LogConfig
@@ -96,7 +97,7 @@ class _TrialDisk:
             self._replaced.add(path)
         disk, name = self._locate(path)
         if disk is self._real:
-            return _UnchangedFile(self._real.open(path))
+            return cast("File", _UnchangedFile(self._real, path))
         return disk.open(name, create=create)
 
     def write_atomic(self, path: str, data: bytes) -> None:
@@ -113,17 +114,32 @@ class _TrialDisk:
         pass
 
 
-class _UnchangedFile(RealFile):
-    """A segment file that ignores truncation. Recovery keeps the new size itself."""
+class _UnchangedFile:
+    """A segment file that ignores truncation. Recovery keeps the new size itself.
 
-    __slots__ = ()
+    Each read opens the file again, because recovery keeps all segments open, which can exceed the descriptor limit.
+    """
 
-    def __init__(self, file: RealFile) -> None:
-        super().__init__(file.path, file._fd)
-        file._fd = -1  # this object owns the descriptor now
+    def __init__(self, disk: ReadOnlyDisk, path: str) -> None:
+        self.path = path
+        self._disk = disk
+
+    def size(self) -> int:
+        return self._disk.size(self.path)
+
+    def pread(self, size: int, position: int) -> bytes:
+        with closing(self._disk.open(self.path)) as file:
+            return file.pread(size, position)
+
+    def view(self) -> memoryview:
+        with closing(self._disk.open(self.path)) as file:
+            return file.view()
 
     def truncate(self, size: int) -> None:
         pass
 
     def fsync(self) -> None:
+        pass
+
+    def close(self) -> None:
         pass

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import struct
 from collections.abc import Callable
@@ -344,3 +345,18 @@ def test_a_snapshot_may_be_at_an_empty_segment_after_a_gap(data: Path) -> None:
     moved = snapshot.rename(snapshot.with_stem(f"{int(snapshot.stem) + 5:020}"))
     moved.with_suffix(".log").touch()
     assert bad(data) == []
+
+
+def test_a_trial_startup_does_not_keep_the_segments_open(data: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (data / ".kafka_cleanshutdown").unlink()
+    (data / "recovery-point-offset-checkpoint").unlink()
+    flip(logs(data)[-1], 70)
+    descriptors, open_file = set(), os.open
+
+    def note_descriptor(*arguments):
+        descriptors.add(descriptor := open_file(*arguments))
+        return descriptor
+
+    monkeypatch.setattr(os, "open", note_descriptor)
+    assert "the log is truncated here" in bad(data)[0].recovery
+    assert len(descriptors) == 2  # the segment that is checked, and the one that the trial reads
