@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
@@ -16,8 +17,7 @@ if TYPE_CHECKING:
 
 async def clear_node_memory(call: ControlCall, keep: Collection[KeptKind]) -> None:
     async def attempt() -> None:
-        for node in call.running:
-            await call.run_on(node, _clear, "settings" in keep)
+        await asyncio.gather(*(call.run_on(node, _clear, "settings" in keep) for node in call.running))
 
     await call.retry(attempt)
 

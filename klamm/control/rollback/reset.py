@@ -149,10 +149,9 @@ async def _dissolve_groups(call: ControlCall, done: set[str], expelled: set[Memb
     A retry must not process a group twice, because members that have already rejoined belong to the next test.
     """
     for node in call.brokers:
-        members = await call.run_on(node, _groups)
+        members, unaware = await call.run_on(node, _groups)
         # Tell all brokers, because the coordinator can move before the next heartbeat.
-        in_use = {group_id for group_id, ids in members.items() if ids}
-        in_use |= await call.run_on(node, groups_with_unaware_members)
+        in_use = {group_id for group_id, ids in members.items() if ids} | unaware
         await call.run_on_brokers(_note_dissolved, sorted(in_use))
         expelled.update((group_id, each) for group_id in members.keys() - done for each in members[group_id])
         for group_id in members:
@@ -186,12 +185,13 @@ def _note_dissolved(context: NodeContext, group_ids: list[str]) -> None:
     context.broker.groups.dissolved.update(group_ids)
 
 
-def _groups(context: NodeContext) -> dict[str, list[str]]:
-    """Return the member ids of each group of this broker."""
+def _groups(context: NodeContext) -> tuple[dict[str, list[str]], set[str]]:
+    """Return the member ids of each group of this broker, and the groups whose expelled members will come back."""
     runtime = context.broker.groups.runtime
     if runtime.is_loading:
         raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
-    return {group_id: list(group.members) for shard in runtime.shards for group_id, group in shard.groups.items()}
+    members = {group_id: list(group.members) for shard in runtime.shards for group_id, group in shard.groups.items()}
+    return members, groups_with_unaware_members(context)
 
 
 def _dissolve(context: NodeContext, group_id: str) -> Work[None]:

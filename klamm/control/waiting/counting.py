@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from klamm.client.offsets import LATEST, list_offsets, log_ranges
+from klamm.client.offsets import LATEST, list_offsets
 from klamm.client.operation import Operation
 from klamm.client.reading import Reader
 from klamm.control.names import partition_names
@@ -16,11 +16,11 @@ from klamm.runtime.steps import Work
 def committed_reader(positions: Mapping[TopicPartition, int]) -> Operation[Reader]:
     """Return a reader for the committed records of partitions.
 
-    It starts at `positions`, and ends at the current last stable offsets.
+    It starts at `positions`, and ends at the current last stable offsets. If records were deleted, the reader itself
+    looks up the log's start.
     """
-    ranges = yield from log_ranges(positions, is_committed=True)
-    starts = {partition: max(positions[partition], start) for partition, (start, _) in ranges.items()}
-    return Reader(starts, {partition: end for partition, (_, end) in ranges.items()}, is_committed=True)
+    ends = yield from list_offsets(positions, LATEST, is_committed=True)
+    return Reader(positions, {partition: end.offset for partition, end in ends.items()}, is_committed=True)
 
 
 def count_records(reader: Reader, limit: int | None = None) -> Operation[int]:

@@ -6,6 +6,7 @@ test pass that has checked nothing.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import Awaitable, Collection, Iterable, Mapping
@@ -378,8 +379,10 @@ def _readers(context: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Wor
 async def partitions_read(call: ControlCall, group_id: str, topic: str | None) -> set[TopicPartition]:
     """Return the partitions of `topic`, or of all topics that the group reads or has read."""
     if topic is None:
-        topics = set[str]().union(*await call.run_on_brokers(former_topics, group_id))
-        topics |= {name for name, _ in await on_coordinator(call, group_id, _partitions_in_use)}
+        former, in_use = await asyncio.gather(
+            call.run_on_brokers(former_topics, group_id), on_coordinator(call, group_id, _partitions_in_use)
+        )
+        topics = {name for name, _ in in_use}.union(*former)
     else:
         topics = {topic}
     return await _partitions_anywhere(call, topics)
