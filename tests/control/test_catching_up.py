@@ -1,7 +1,7 @@
 """What a reading control waits for, and what it does not wait for.
 
 A control that waited for something that never comes would reach its timeout and warn, and here every warning is an
-error. `compat/features/controls/told_rounds.py` tries all reading controls after random actions.
+error. `tests/control/told_rounds.py` tries all reading controls after random actions.
 """
 
 import os

@@ -1,8 +1,8 @@
-"""Random rounds of a client's action and an immediate control, and the reverse. See `told_rounds.py`."""
+"""Random rounds of a client's action and an immediate control, and the reverse. See `tests/control/told_rounds.py`."""
 
 import pytest
 
-from compat.features.controls.told_rounds import started_rounds
+from tests.control.told_rounds import started_rounds
 
 
 def test_behind_slow_followers():

@@ -3,7 +3,7 @@
 In each round, librdkafka changes the cluster and a control reads it at once, or the other way round. The model is
 built only from the acknowledgements. For example:
 
-    python -m compat.features.controls.told_rounds --rounds 2000 --process
+    python -m tests.control.told_rounds --rounds 2000 --process
 """
 
 import argparse
