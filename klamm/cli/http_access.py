@@ -44,10 +44,20 @@ def parse_url(text: str, *, is_https: bool) -> Url | None:
 
 
 def send(
-    url: Url, tls: ssl.SSLContext | None, timeout_s: float, method: str, target: str, body: bytes, authorization: str
+    url: Url,
+    tls: ssl.SSLContext | None,
+    timeout_s: float,
+    method: str,
+    target: str,
+    body: bytes,
+    authorization: str,
+    *,
+    agent: str = "",
 ) -> tuple[int, bytes, http.client.HTTPMessage]:
     """Send a JSON request and return the response's status, body and headers. Raises OSError."""
     headers = {"Content-Type": "application/json"} | ({"Authorization": authorization} if authorization else {})
+    if agent:
+        headers["User-Agent"] = agent
     try:
         connection = http.client.HTTPConnection(url.host, url.port, timeout=timeout_s)
         if url.is_https:

@@ -22,6 +22,7 @@ generator with the result, or throw a KafkaError into it:
     FindCoordinators    a list of broker ids, or KafkaError
     Backoff             False if `pause_ms` returns None; otherwise clear cached lookups, pause, and resume with True
     ReadClock           a monotonic time in milliseconds
+    Unobserved          the operation's result, or KafkaError
     Offload             the function's result or exception; an event loop should call it in a thread
 
 A driver inside a node answers the three lookups from its metadata image. Replication and Raft do not use operations:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVar
 from klamm.client.operation import (
     ANY_BROKER,
     CONTROLLER,
+    LOOKUP_CLIENT_ID,
     Backoff,
     FindCoordinator,
     FindCoordinators,
@@ -23,6 +24,7 @@ from klamm.client.operation import (
     ReadClock,
     Send,
     TopicLeaders,
+    Unobserved,
     check,
 )
 from klamm.client.wire_client import WireClient
@@ -129,6 +131,19 @@ class Client:
         while self._connections:
             self._connections.popitem()[1].close()
 
+    def for_lookups(self, timeout_s: float, retry_s: float) -> Client:
+        """Open another client to the same cluster, whose requests tests do not observe. Raises Unreachable."""
+        client = Client(
+            [self.server, *self._servers],
+            self._clock,
+            timeout_s=timeout_s,
+            client_id=LOOKUP_CLIENT_ID,
+            tls=self._tls,
+            login=self._login,
+        )
+        client.retry_s, client.uses_advertised = retry_s, self.uses_advertised
+        return client
+
     def run(self, operation: Operation[R]) -> R:
         """Run an operation. Raises KafkaError, and ProtocolError for an invalid request or response."""
         result: Any = None
@@ -156,6 +171,9 @@ class Client:
                 return [broker.node_id for broker in self.metadata().brokers]
             case ReadClock():
                 return self._clock.monotonic() * 1000
+            case Unobserved():
+                with self.for_lookups(self._timeout_s, self.retry_s) as client:
+                    return client.run(effect.operation)
             case Offload():
                 return effect.function()
         assert isinstance(effect, Backoff)

@@ -26,6 +26,8 @@ A driver may send a request for CONTROLLER to a broker, which then forwards it.
 """
 TIMEOUT_MS: Final = 30_000
 """The value for the `timeout_ms` field of requests."""
+LOOKUP_CLIENT_ID: Final = "klamm-node-lookup"
+"""Fault rules, the request log and the report ignore this client id, like those of the nodes and the controls."""
 _PAUSE_FIRST_MS, _PAUSE_MAX_MS = 2.0, 100.0
 
 
@@ -94,6 +96,15 @@ class Backoff:
 
 class ReadClock:
     """Asks for the driver's monotonic time in milliseconds, so that an operation can limit its own duration."""
+
+
+class Unobserved(NamedTuple):
+    """Asks the driver to run an operation as the same user, but on other connections and with `LOOKUP_CLIENT_ID`.
+
+    Use it for requests that only prepare a hint or a position, so that they cannot use up a test's fault rule.
+    """
+
+    operation: Operation[Any]
 
 
 class Offload(NamedTuple):

@@ -8,6 +8,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, TypeAlias
 from urllib.parse import parse_qsl
 
+from klamm.client.operation import LOOKUP_CLIENT_ID
 from klamm.http.streamed_body import StreamedBody
 from klamm.runtime.reply import Reply
 from klamm.tuples import NamedTuple
@@ -79,6 +80,11 @@ def pipeline(steps: Sequence[Step], handler: Handler) -> Handler:
         return lambda request: step(request, following)
 
     return reduce(before, reversed(steps), handler)
+
+
+def is_lookup(request: Request) -> bool:
+    """Return whether one of klamm's commands has sent the request for a hint. Fault rules and the report skip those."""
+    return request.headers.get("user-agent") == LOOKUP_CLIENT_ID
 
 
 def with_headers(headers: Sequence[tuple[str, str]], response: Response) -> Response:

@@ -8,6 +8,7 @@ from enum import Enum
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from klamm.client.operation import LOOKUP_CLIENT_ID
 from klamm.faults import rules
 from klamm.faults.effects import effect_on
 from klamm.faults.injected_errors import inject_error, injected_response
@@ -90,7 +91,7 @@ class Faults:
         """Choose the rule that applies to an exchange, and set `changed_frame` if the server must get a modified
         request.
         """
-        if exchange.is_token:
+        if exchange.is_token or exchange.client_id == LOOKUP_CLIENT_ID:
             return
         node_id = self.node_ids.get(to, -1)
         match = self.rules.match(connection_id, exchange, node_id)

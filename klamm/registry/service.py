@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from klamm.http.client import HttpClient
-from klamm.http.message import Handler, Request, Response, pipeline
+from klamm.http.message import Handler, Request, Response, is_lookup, pipeline
 from klamm.kproto import errors
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.kproto.messages.incremental_alter_configs import (
@@ -123,7 +123,7 @@ class RegistryService(HttpService):
     def intercept(self, request: Request, following: Handler) -> Response | Reply[Response]:
         """Apply the fault rules. A forwarded request has already passed the rules on the node that received it."""
         faults = None if self._broker.policies is None else self._broker.policies.faults
-        if faults is None or not faults.registry_rules or FORWARDED in request.headers:
+        if faults is None or not faults.registry_rules or FORWARDED in request.headers or is_lookup(request):
             return following(request)
         with importing():
             from klamm.registry.faults import serve_with_faults

@@ -8,11 +8,22 @@ another broker.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import closing
 from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from klamm.client.operation import Backoff, FindCoordinator, FindLeaders, Offload, ReadClock, Send, TopicLeaders
+from klamm.client.operation import (
+    LOOKUP_CLIENT_ID,
+    Backoff,
+    FindCoordinator,
+    FindLeaders,
+    Offload,
+    ReadClock,
+    Send,
+    TopicLeaders,
+    Unobserved,
+)
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.kproto import apis, errors
 from klamm.kproto.codec import encode_in_steps
@@ -153,6 +164,10 @@ class ClusterClient:
                 return pause_ms is not None
             case ReadClock():
                 return self.broker.clock.monotonic_ms()
+            case Unobserved(operation):
+                with closing(self.with_own_connections()) as client:
+                    client._client_id = LOOKUP_CLIENT_ID
+                    return (yield from client.run(operation))
             case Offload(function):
                 return (yield self.broker.runtime.in_thread(function, self._client_id.removeprefix("klamm-")))
         offsets = topics.get(GROUP_METADATA_TOPIC)  # the remaining case is FindCoordinators

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from klamm.http.message import is_lookup
 from klamm.runtime.reply import Reply
 from klamm.server.network.rejections import Problem, Rejection, foreign_protocol, handshake_rejection
 
@@ -29,7 +30,7 @@ class HttpWatch:
 
     def __call__(self, request: Request, following: Handler) -> Response | Reply[Response]:
         response = following(request)
-        if self._counts.clients is not None and (title := self._title_of(request)):
+        if self._counts.clients is not None and not is_lookup(request) and (title := self._title_of(request)):
             if isinstance(response, Reply):
                 response.then(partial(self._responded, title, request))
             else:

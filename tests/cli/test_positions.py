@@ -10,6 +10,8 @@ from confluent_kafka import Producer
 from compat.features.commands.in_process import klamm
 from klamm.client import positions
 from klamm.client.reading import FetchResult
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.testing import Cluster
 from tests.cli.position_judge import judge_all
 from tests.console.running import Console
@@ -125,21 +127,25 @@ def test_a_dry_run_warns_and_deletes_nothing(cluster):
     assert len(cluster.records("hours")) == 100
 
 
-def test_without_permission_to_read_offsets_are_counted(cluster):
-    fill_with_gaps(cluster, "unreadable")
-    with cluster.fault("error", api="Fetch", error="TOPIC_AUTHORIZATION_FAILED"):
-        done = klamm("topics", "delete-records", "unreadable", "--before", "-10")
-    assert "needs permission to READ the topic, so -10 counts offsets" in done.err
-    assert len(cluster.records("unreadable")) == 5
+@pytest.mark.parametrize(
+    ("code", "reason"),
+    [
+        (errors.TOPIC_AUTHORIZATION_FAILED, "needs permission to READ the topic"),
+        (errors.UNKNOWN_SERVER_ERROR, "the records cannot be counted"),
+    ],
+)
+def test_after_a_failed_fetch_offsets_are_counted(cluster, monkeypatch, code, reason):
+    def fail(offsets, **options):
+        raise KafkaError(code)
 
-
-def test_after_any_failed_fetch_offsets_are_counted(cluster):
-    fill_with_gaps(cluster, "failing")
-    with cluster.fault("error", api="Fetch", error="UNKNOWN_SERVER_ERROR", times=1):
-        done = klamm("topics", "delete-records", "failing", "--before", "-10")
+    topic = f"failing-{code}"
+    fill_with_gaps(cluster, topic)
+    monkeypatch.setattr(positions, "fetch_once", fail)
+    done = klamm("topics", "delete-records", topic, "--before", "-10")
     assert done.status == 0
+    assert reason in done.err
     assert "so -10 counts offsets" in done.err
-    assert len(cluster.records("failing")) == 5
+    assert len(cluster.records(topic)) == 5
 
 
 def throttle_fetches(monkeypatch, count, throttle_ms):

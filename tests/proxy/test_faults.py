@@ -62,6 +62,15 @@ def test_an_error_makes_the_producer_try_again(proxied: Starting) -> None:
     assert "(not sent to the server)" in "".join(running.shown)
 
 
+def test_rules_skip_the_lookups_of_klamms_commands(proxied):
+    running = proxied(parse_rule("api=ListGroups,times=1,do=error,error=UNKNOWN_SERVER_ERROR"))
+    codes = []
+    for client_id in "klamm-node-lookup", "klamm":
+        with WireClient(running.address, client_id=client_id) as client:
+            codes.append(client.ask(LIST_GROUPS, 5, ListGroupsResponse).error_code)
+    assert codes == [errors.NONE, errors.UNKNOWN_SERVER_ERROR]
+
+
 def test_an_error_for_good_reaches_the_application(proxied: Starting) -> None:
     topic = new_topic()
     running = proxied(parse_rule(f"api=Produce,topic={topic},do=error,error=TOPIC_AUTHORIZATION_FAILED"))

@@ -1,7 +1,7 @@
 """Finds a cluster's Schema Registry, and words the hints of `produce` and `consume` if no registry was named.
 
-A hint must not disturb the command or the cluster. So it uses its own connection with a short timeout, and first asks
-for the user's permissions, because a denied request would appear in the cluster's report or audit log.
+A hint must not disturb the command, the cluster or a test. So it uses its own connections, which have a short timeout
+and are exempt from fault rules. It first asks for the user's permissions, because a denied request would be audited.
 """
 
 from __future__ import annotations
@@ -12,8 +12,9 @@ from contextlib import suppress
 from typing import Any, Final
 
 from klamm.cli.commands.parts import registry_url
-from klamm.cli.connecting import access_of, open_client, parse_bootstrap
+from klamm.cli.connecting import parse_bootstrap
 from klamm.client.blocking import Client
+from klamm.client.operation import LOOKUP_CLIENT_ID
 from klamm.client.reading import Consumed
 from klamm.client.registry_lookup import NamedRegistry, last_record, named_registry
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -28,10 +29,10 @@ def hint_for_produce(client: Client, args: argparse.Namespace, topic: str) -> st
     """Return what to pass if the topic, which must exist, has a schema. Otherwise return ""."""
     if _has_chosen(args):
         return ""
-    with suppress(*_FAILURES), _connect(client, args) as own:
+    with suppress(*_FAILURES), client.for_lookups(_TIMEOUT_S, retry_s=0) as own:
         registry = find_registry(own)
         if registry is not None and not registry.url:
-            return ""  # klamm without a registry, where a fetch could use up a test's fault rule
+            return ""  # klamm without a registry
         evidence = ""
         if registry is not None and is_confirmed(registry, _TIMEOUT_S):
             evidence = _subject_evidence(registry, topic)
@@ -48,7 +49,7 @@ def hint_for_consume(client: Client, args: argparse.Namespace, consumed: Consume
     if _has_chosen(args) or not evidence:
         return ""
     registry = None
-    with suppress(*_FAILURES), _connect(client, args) as own:
+    with suppress(*_FAILURES), client.for_lookups(_TIMEOUT_S, retry_s=0) as own:
         registry = find_registry(own)
     return f"{evidence}: to decode such records, {_advice(registry)}"
 
@@ -78,19 +79,13 @@ def _has_chosen(args: argparse.Namespace) -> bool:
     return args.registry is not None or bool(registry_url(args))
 
 
-def _connect(client: Client, args: argparse.Namespace) -> Client:
-    own = open_client(parse_bootstrap(client.server), access_of(args), _TIMEOUT_S)
-    own.retry_s = 0
-    return own
-
-
 def _get(registry: NamedRegistry, target: str, timeout_s: float) -> Any:
     from klamm.cli.http_access import parse_url, send  # imported late: most commands need no HTTP
 
     url = parse_url(registry.url, is_https=False)
     if url is None:
         raise ValueError(f"{registry.url} is not a URL")
-    _, body, _ = send(url, None, timeout_s, "GET", target, b"", "")
+    _, body, _ = send(url, None, timeout_s, "GET", target, b"", "", agent=LOOKUP_CLIENT_ID)
     return json.loads(body)
 
 
