@@ -158,6 +158,11 @@ def test_access(sources: dict[str, str], calls: re.Pattern[str], allowed: tuple[
     assert {name: call[0] for name, text in suspects.items() if (call := calls.search(code_of(text)))} == {}
 
 
+def test_one_function_quotes_commands(sources):
+    quoting = [name for name, text in sources.items() if re.search(r"shlex\.(join|quote)|list2cmdline", text)]
+    assert quoting == ["system/command_lines.py"]
+
+
 def test_named_tuples_are_the_cheap_ones(sources: dict[str, str]) -> None:
     of_typing = re.compile(r"^from typing import .*NamedTuple", re.MULTILINE)
     assert [name for name, text in sources.items() if of_typing.search(text)] == [], "import it from klamm.tuples"

@@ -12,7 +12,6 @@ from __future__ import annotations
 import argparse
 import json
 import os
-import shlex
 import signal
 import ssl
 import sys
@@ -40,6 +39,7 @@ from compat.kit.workload import results as workload
 from compat.kit.workload.checks import CHECKS
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.release import KAFKA_VERSION
+from klamm.system.command_lines import join_command
 from klamm.system.text_files import decode_text
 
 LEFT_OUT_OF_SHORT = (
@@ -285,7 +285,7 @@ def _rerun(options: argparse.Namespace, wanted: pairs.PairSpec) -> str:
         words += ["--provider", options.provider]
     if options.timeout != TIMEOUT_S:
         words += ["--timeout", f"{options.timeout:g}"]
-    return shlex.join(["klamm", "compat", "run", *words])
+    return join_command(["klamm", "compat", "run", *words])
 
 
 def _save(options: argparse.Namespace, report: Report) -> None:

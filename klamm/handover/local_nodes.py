@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import sys
 from typing import Final
 
@@ -14,6 +13,7 @@ from klamm.kproto.release import KAFKA_VERSION
 from klamm.log.dirs.meta_properties import FILE
 from klamm.server.config.sources.environment import JAAS_FILE
 from klamm.system import detached
+from klamm.system.command_lines import join_command
 
 _LOG: Final = "node.log"
 _PID: Final = "pid"
@@ -28,13 +28,19 @@ _JAVA_VARIABLES: Final = ("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFK
 def commands(node: NewNode, options: HandOverOptions, cluster_id: str) -> list[str]:
     """Return the shell commands that format and start the node."""
     if options.engine != KAFKA:
-        return [shlex.join(["klamm", *arguments]) for arguments in _klamm_arguments(node, cluster_id)]
-    jvm_options = " ".join(_java_options(node))
-    start = shlex.join(["kafka-server-start.sh", str(node.config)])
-    return [
-        shlex.join(["kafka-storage.sh", *_format_arguments(node, cluster_id)]),
-        f"KAFKA_OPTS={shlex.quote(jvm_options)} {start}" if jvm_options else start,
-    ]
+        return [join_command(["klamm", *arguments]) for arguments in _klamm_arguments(node, cluster_id)]
+    start = join_command(["kafka-server-start.sh", str(node.config)])
+    if jvm_options := _java_options(node):
+        start = f"{_java_variable(jvm_options)} {start}"
+    return [join_command(["kafka-storage.sh", *_format_arguments(node, cluster_id)]), start]
+
+
+def _java_variable(jvm_options: list[str]) -> str:
+    """Return the assignment of a shell variable that passes these options to Kafka's JVM."""
+    if any(" " in option for option in jvm_options):
+        # Kafka's scripts split KAFKA_OPTS at each space, even within quotes. Java reads this variable itself.
+        return f"JDK_JAVA_OPTIONS={join_command([join_command(jvm_options)])}"
+    return f"KAFKA_OPTS={join_command([' '.join(jvm_options)])}"
 
 
 def missing_programs(options: HandOverOptions) -> list[str]:

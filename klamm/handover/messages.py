@@ -13,6 +13,7 @@ from klamm.handover.options import KAFKA, KLAMM, HandOverOptions
 from klamm.handover.plan import Plan, bytes_to_copy
 from klamm.metadata import features
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
+from klamm.system.command_lines import join_command
 from klamm.system.humanize import duration_text, size_text
 
 
@@ -63,11 +64,15 @@ def starting(plan: Plan, options: HandOverOptions) -> list[str]:
     return lines
 
 
-def after_joining(plan: Plan, options: HandOverOptions, servers: str) -> list[str]:
-    """Return the lines printed after the `join` step: the new bootstrap servers, and how to abort."""
+def after_joining(plan: Plan, options: HandOverOptions, servers: str, cluster_options: list[str]) -> list[str]:
+    """Return the lines printed after the `join` step: the new bootstrap servers, and how to abort.
+
+    `cluster_options` are the command-line options with which the user has named the cluster and its credentials.
+    """
     lines = [f"  give clients bootstrap.servers={servers}; it works from now on"]
     if not features.leaving_ids(plan.defaults):
-        undo = f"`klamm cluster hand-over --to {KLAMM if options.engine == KAFKA else KAFKA}`"
+        old_engine = KLAMM if options.engine == KAFKA else KAFKA
+        undo = f"`{join_command(['klamm', 'cluster', 'hand-over', *cluster_options, '--to', old_engine])}`"
         if cordons.are_supported(plan.levels) and plan.own_cordons == plan.racks.keys():
             lines.append(f"  the new brokers get no partitions yet; to give up, stop the new nodes and run {undo}")
         else:

@@ -164,7 +164,10 @@ def read_election(log: PartitionLog) -> ElectionState:
     except FileNotFoundError:
         return ElectionState(0)
     except election_state.InvalidQuorumState as error:
-        raise StorageError(f"{error}. Restore that file, or run `klamm log repair`") from None
+        from klamm.system.command_lines import join_command
+
+        repair = join_command(["klamm", "log", "repair", log.log_dir.path])
+        raise StorageError(f"{error}. Restore that file, or run `{repair}`") from None
 
 
 def create_raft(

@@ -13,7 +13,6 @@ import contextlib
 import json
 import logging
 import os
-import shlex
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -28,6 +27,7 @@ from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
 from klamm.server.config.sources.properties import escape_value
 from klamm.system import processes
+from klamm.system.command_lines import join_command
 from klamm.testcontainers.api import Api
 from klamm.testcontainers.engine_search import find_engine
 from klamm.testcontainers.home import Home, lasting_home, temporary_home
@@ -90,7 +90,7 @@ def _greeting(home: Home, options: Options, engine_problem: str) -> str:
         others = f"Other images need a container engine, but {engine_problem}"
     return _GREETING.format(
         address=address,
-        for_shell=shlex.quote(address),
+        for_shell=join_command([address]),
         for_java=escape_value(address),
         volumes=home.volumes,
         others=others,

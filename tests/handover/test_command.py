@@ -4,6 +4,8 @@ import dataclasses
 import io
 import json
 import os
+import re
+import shlex
 import signal
 import socket
 import sys
@@ -232,12 +234,13 @@ def second_is_kafka(monkeypatch):
 def test_giving_up_after_join_leaves_nothing_behind(klamm, capsys, second_is_kafka):
     with Cluster(config=QUICK) as cluster:
         old, go = cluster.bootstrap_servers, ["hand-over", "--start", "--yes"]
-        assert "to give up, stop the new nodes" in klamm(old, *go, "--until", "join")
+        advice = re.search("to give up, stop the new nodes and run `(.*)`", klamm(old, *go, "--until", "join"))[1]
         written = fill(cluster, "orders", 4, partitions=4)
         assert set(map(tuple, replicas(old).values())) == {(1,)}
         kill(Path("hand-over-to-kafka/node-2"))
         wait_until(lambda: members.serving_brokers(run_on(old, describe_cluster())) == [1], "the end of the session")
-        assert "klamm has the whole cluster" in klamm(old, "hand-over", "--to", "klamm", "--yes")
+        assert main([*shlex.split(advice)[1:], "--yes"]) == 0
+        assert "klamm has the whole cluster" in capsys.readouterr().out
         assert list(run_on(old, members.default_settings())) == ["min.insync.replicas"]
 
         # The next new node may reuse the id, and so inherit the old cordon.

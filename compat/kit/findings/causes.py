@@ -5,7 +5,6 @@ A finding is one difference in one response. A cause is the underlying problem, 
 
 from __future__ import annotations
 
-import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
@@ -23,6 +22,7 @@ from compat.kit.guard.client import Server
 from compat.kit.report import Cause, Example, UnconfirmedCause
 from klamm.kproto import errors
 from klamm.system.addresses import address_text
+from klamm.system.command_lines import join_command
 
 WORDING: Final = "field/wording"
 OUTAGE: Final = "server/gone"
@@ -113,7 +113,7 @@ class Causes:
             "Other causes that show missing records may be consequences of this one."
         )
         example: Example = {"api": "Fetch", "target": "no record", "reference": "the record"}
-        command = f"{self._rerun} --no-suites --only {shlex.quote(case)}"
+        command = self._rerun_with("--no-suites", "--only", case)
         self._of_the_server.append(cause_row(TOPIC_SETUP, Grade.SERIOUS, summary, effect, example, command))
 
     def add_about_addresses(self, server: Server) -> None:
@@ -186,7 +186,7 @@ class Causes:
             example: Example = {"case": case, "step": number, "api": api, "version": version, "request": note}
             example |= {"path": path.lstrip("."), "target": shown(ours), "reference": shown(theirs)}
             summary = f"Some error messages are worded differently than on {self._reference}."
-            command = f"{self._rerun} --exchange {shlex.quote(f'{case}:{number}')}"
+            command = self._rerun_with("--exchange", f"{case}:{number}")
             effect = "Clients only display them. The JSON report lists them under texts."
             self._of_the_server.append(cause_row(WORDING, Grade.COSMETIC, summary, effect, example, command))
 
@@ -197,8 +197,9 @@ class Causes:
         """
         summary = f"The server stopped responding during the case {case}."
         example: Example = {"case": case, "api": "ApiVersions", "target": "no response", "reference": "responds"}
-        command = f"{self._rerun} --no-suites --only {shlex.quote(case)}"
-        effect = f"A client can bring the server down. To run the remaining cases, add --skip {shlex.quote(case)}."
+        command = self._rerun_with("--no-suites", "--only", case)
+        skip = join_command(["--skip", case])
+        effect = f"A client can bring the server down. To run the remaining cases, add {skip}."
         if request and request.api != "frame":  # raw bytes have no API, and many of them never get a response
             summary += f" The first request without a response was {request.api} v{request.version}."
             example |= {"api": request.api, "version": request.version}
@@ -207,7 +208,10 @@ class Causes:
         self._of_the_server.append(cause_row(OUTAGE, Grade.SERIOUS, summary, effect, example, command))
 
     def _command(self, finding: Finding) -> str:
-        return f"{self._rerun} --exchange {shlex.quote(f'{finding.case}:{finding.target.number}')}"
+        return self._rerun_with("--exchange", f"{finding.case}:{finding.target.number}")
+
+    def _rerun_with(self, *words: str) -> str:
+        return f"{self._rerun} {join_command(words)}"
 
     def add(self, findings: Iterable[Finding]) -> None:
         for finding in findings:

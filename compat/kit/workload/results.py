@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from typing import Final
@@ -19,6 +18,7 @@ from compat.kit.workload import load
 from compat.kit.workload.checks import CHECKS
 from compat.kit.workload.dead_producer import SWEEP_SETTING
 from compat.kit.workload.load import CheckRun, Outcome
+from klamm.system.command_lines import join_command
 
 PASSED, FAILED, NOT_TESTED = "passed", "failed", "not tested"
 ALL_CHECKS: Final = "load.*"
@@ -51,7 +51,8 @@ def add_checks(
         "topic_settings": outcome.topic_settings,
         "checks": [_check_row(name, each) for name, each in outcome.checks.items()],
     }
-    rerun += f" --restart {shlex.quote(restart)}" * bool(restart)
+    if restart:
+        rerun += f" {join_command(['--restart', restart])}"
     causes = [row for kind in Kind if (row := _cause(kind, outcome, rerun))]
     if outcome.is_server_gone:
         summary, effect = "The server stopped responding under load.", "Ordinary clients can bring the server down."

@@ -151,6 +151,16 @@ def _servers(args: argparse.Namespace) -> list[str]:
     return [address_text(*server) for server in parse_bootstrap(text)]
 
 
+def _cluster_options(args: argparse.Namespace) -> list[str]:
+    """Return the options with which another command reaches the same cluster."""
+    words = []
+    if args.bootstrap_server is not None:
+        words += ["--bootstrap-server", args.bootstrap_server]
+    if args.command_config is not None:
+        words += ["--command-config", args.command_config]
+    return words
+
+
 def _hand_over(hand_over: HandOver, options: HandOverOptions, args: argparse.Namespace, output: _Output) -> int:
     from klamm.handover import messages, new_nodes
     from klamm.handover.steps import JOIN, LEAVE, STEPS
@@ -180,7 +190,7 @@ def _hand_over(hand_over: HandOver, options: HandOverOptions, args: argparse.Nam
             output.tell("files", messages.starting(plan, options), files=[str(node.config) for node in plan.nodes])
         hand_over.run(step)
         took_s, servers = round(time.monotonic() - began_s, 1), ",".join(hand_over.addresses)
-        lines = messages.after_joining(plan, options, servers) if step == JOIN else []
+        lines = messages.after_joining(plan, options, servers, _cluster_options(args)) if step == JOIN else []
         output.tell("end", [*lines, f"  done in {took_s} s"], seconds=took_s, bootstrap_servers=servers)
         if step == args.until:
             return 0

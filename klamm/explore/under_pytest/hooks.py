@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Generator
 from functools import partial
 from typing import Any, Final
@@ -20,6 +19,7 @@ from klamm.explore.search import Search
 from klamm.explore.summary import has_failed, has_struck, summarize
 from klamm.explore.under_pytest.exploration import Exploration
 from klamm.explore.under_pytest.first_run import FirstRun, Follower, Script
+from klamm.system.command_lines import join_command
 from klamm.tuples import NamedTuple
 
 _FIXTURES: Final = frozenset({"klamm_cluster", "klamm_module_cluster", "klamm_session_cluster"})
@@ -83,7 +83,7 @@ class Explorer:
 
         def replay_of(fault: str) -> str:
             path = os.path.relpath(item.path, item.config.invocation_params.dir)
-            return shlex.join(["pytest", f"{path}::{item.nodeid.partition('::')[2]}", "--klamm-replay", fault])
+            return join_command(["pytest", f"{path}::{item.nodeid.partition('::')[2]}", "--klamm-replay", fault])
 
         if script is None:
             return not_explored("it stops its cluster")

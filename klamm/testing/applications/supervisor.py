@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import inspect
 import os
-import shlex
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -14,7 +13,7 @@ from typing import Any, Final, TypeVar
 from klamm.control.errors import ApplicationError, ClusterError
 from klamm.proxy.secrets import without_secrets
 from klamm.system import real_time
-from klamm.system.command_lines import split_command
+from klamm.system.command_lines import join_command, split_command
 from klamm.testing import fake_files
 from klamm.testing.applications.application import Application
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd, TaskLaunch, ThreadLaunch
@@ -100,7 +99,7 @@ class Supervisor:
             except OSError as error:
                 raise ApplicationError(f"cannot run {words[0]}: {error}") from None
 
-        whole = shlex.join([os.path.basename(words[0]), *without_secrets(words[1:])])
+        whole = join_command([os.path.basename(words[0]), *without_secrets(words[1:])])
         shown = whole.partition("\n")[0][:_NAME_MAX]
         return Application(f"the application `{shown}{'...' * (shown != whole)}`", launch, None, self)
 
