@@ -107,6 +107,12 @@ class Unobserved(NamedTuple):
     operation: Operation[Any]
 
 
+def unobserved(operation: Operation[R]) -> Operation[R]:
+    """Run an operation as `Unobserved` describes, and return its result."""
+    result: R = yield Unobserved(operation)
+    return result
+
+
 class Offload(NamedTuple):
     """Asks the driver to run a computation that would block the event loop for too long."""
 

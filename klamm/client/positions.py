@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from klamm.client.offsets import LATEST, Position, find_positions, list_offsets, log_ranges
-from klamm.client.operation import Backoff, Operation, ReadClock, Unobserved
+from klamm.client.operation import Backoff, Operation, ReadClock, unobserved
 from klamm.client.reading import ABORTED, RecordPace, fetch_once, open_batch
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -113,15 +113,13 @@ def _counts_records(position: Position) -> bool:
 
 def _last_records(partitions: Collection[TopicPartition], count: int, *, is_committed: bool) -> Operation[Located]:
     """Find the last `count` records of each partition. With `is_committed`, they precede any open transaction."""
-    located: Located
     if not is_committed:
         ranges = yield from log_ranges(partitions)
-        located = yield Unobserved(_count_backwards(ranges, count, is_committed=False))
-        return located
+        return (yield from unobserved(_count_backwards(ranges, count, is_committed=False)))
     # The ends are listed first, so that a record that arrives in between does not look like an open transaction.
-    ends = yield Unobserved(list_offsets(partitions, LATEST))
+    ends = yield from unobserved(list_offsets(partitions, LATEST))
     ranges = yield from log_ranges(partitions, is_committed=True)
-    located = yield Unobserved(_count_backwards(ranges, count, is_committed=True))
+    located = yield from unobserved(_count_backwards(ranges, count, is_committed=True))
     unstable = [partition for partition, (_, stable_end) in ranges.items() if stable_end < ends[partition].offset]
     if unstable:
         name, index = min(unstable)
