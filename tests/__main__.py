@@ -18,6 +18,9 @@ from tests.tiers import MARKS, files_of
 
 LONGEST = ("tests/test_readme.py", "tests/explore/test_command.py", "tests/explore/test_under_pytest.py")
 """These files mostly wait. Each has a process of its own, or the other processes would wait for its share."""
+WORKERS = min((os.cpu_count() or 1) + 1, 8)
+"""How many processes run the other files at a time. They are more than the cores, because some tests wait."""
+LAST_ROUND_FILES = 80
 NO_TESTS = 5
 """The status of pytest if its options select none of these files' tests."""
 OUTCOMES = ("passed", "failed", "error", "skipped", "xfailed", "xpassed", "warning")
@@ -25,11 +28,20 @@ SILENT_OPTIONS = {"--many-descriptors", "--ci"}
 """Any other option of pytest may ask for output, as `-rs` and `--durations` do."""
 
 
-def shares_of(files):
-    """Divide the files among the processes."""
-    others = [file for file in files if file not in LONGEST]
-    count = min((os.cpu_count() or 1) + 1, 8, len(others))  # more than there are cores, as some tests wait
-    return [(file,) for file in files if file in LONGEST] + [tuple(others[first::count]) for first in range(count)]
+def shares_of(files, tier):
+    """Divide the files into shares, each for one pytest process, in the order in which they start.
+
+    The shares get smaller from round to round, so that all workers end at about the same time. The quick tier has one
+    round, because starting more processes would cost more than it saves.
+    """
+    shares = [(file,) for file in files if file in LONGEST]
+    left = sorted((file for file in files if file not in LONGEST), key=os.path.getsize, reverse=True)
+    while left:
+        is_last = tier == "quick" or len(left) <= LAST_ROUND_FILES
+        size = len(left) if is_last else len(left) // 2
+        taken, left = left[:size], left[size:]
+        shares += [tuple(sorted(taken[first::WORKERS])) for first in range(min(WORKERS, size))]
+    return shares
 
 
 def run(files, marks, options, percentages):
@@ -55,8 +67,11 @@ def run_all(shares, marks, options):
     began = time.monotonic()
     percentages = dict.fromkeys(shares, 0)
     is_terminal = sys.stdout.isatty()
-    with ThreadPoolExecutor(len(shares)) as pool:
-        running = [pool.submit(run, files, marks, options, percentages) for files in shares]
+    with ThreadPoolExecutor(len(LONGEST)) as for_longest, ThreadPoolExecutor(WORKERS) as workers:
+        running = []
+        for files in shares:
+            pool = for_longest if files[0] in LONGEST else workers
+            running.append(pool.submit(run, files, marks, options, percentages))
         while wait(running, 1 if is_terminal else 15).not_done:
             percent = sum(len(files) * part for files, part in percentages.items()) // sum(map(len, shares))
             state = f"about {percent} % of the tests are done" if any(percentages.values()) else "collecting the tests"
@@ -96,11 +111,11 @@ def main():
     arguments, options = parser.parse_known_args()
     options = [option for option in options if option not in ("-q", "--quiet")]  # a second -q would omit the summary
     os.chdir(Path(__file__).parents[1])
-    shares = shares_of(files_of(arguments.tier))
+    shares = shares_of(files_of(arguments.tier), arguments.tier)
     print(f"running {arguments.tier} tests in {len(shares)} processes", flush=True)
     began = time.monotonic()
     results = run_all(shares, MARKS[arguments.tier], options)
-    failed = [line for done in results for line in failures(done)]
+    failed = sorted(line for done in results for line in failures(done))
     for line in failed:  # the output of later processes has scrolled these away
         print(line)
     has_run_tests = any(done.returncode == 0 for done in results)

@@ -9,6 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.__main__ import shares_of
+from tests.tiers import files_of
+
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[1]
@@ -109,6 +112,13 @@ def test_the_parallel_run_ends_with_one_summary(project):
     assert summary.startswith("OK: 2 passed, 1 skipped in ")
     assert "make test-all" in hint
     assert output.count("passed") == 1
+
+
+@pytest.mark.parametrize("tier", ["quick", "all"])
+def test_each_file_is_in_one_share(monkeypatch, tier):
+    monkeypatch.chdir(ROOT)
+    files = files_of(tier)
+    assert sorted(file for share in shares_of(files, tier) for file in share) == sorted(files)
 
 
 def test_the_parallel_run_ends_with_its_failures(project):
