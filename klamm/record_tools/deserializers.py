@@ -44,6 +44,8 @@ They are the magic byte of a value with a schema, and the high byte of a small p
 """
 _LARGE_BYTES: Final = 50_000
 """The size above which JSON is parsed on a worker thread. Parsing this much takes a few milliseconds."""
+_LENIENT: Final = json.JSONDecoder(strict=False)
+"""A decoder that allows line breaks in a string."""
 _UNKNOWN: Final = object()
 
 
@@ -87,15 +89,16 @@ class _PendingError(Exception):
 class ShownRecord:
     """A record whose key (part 0) and value (part 1) are decoded lazily, because most filters only need the bytes.
 
-    Call `shown` and `tree` only from a function that is passed to `evaluate`.
+    Call `shown`, `tree`, `unescaped` and `is_opaque` only from a function that is passed to `evaluate`.
     """
 
-    __slots__ = ("_decoders", "_shown", "_trees", "is_undecoded", "partition", "record", "topic")
+    __slots__ = ("_decoders", "_shown", "_trees", "_unescaped", "is_undecoded", "partition", "record", "topic")
 
     def __init__(self, topic: str, partition: int, record: Record, decoders: Decoders) -> None:
         self.topic, self.partition, self.record, self._decoders = topic, partition, record, decoders
         self._shown: list[Shown | None] = [None, None]
         self._trees = [_UNKNOWN, _UNKNOWN]
+        self._unescaped: dict[int, str] = {}
         self.is_undecoded = False
         """Whether data that may have a schema was needed, but could not be decoded."""
 
@@ -138,6 +141,10 @@ class ShownRecord:
             return False
         return ((value if part else key) or b"")[:1] not in _BINARY and not (headers and self._has_header(part))
 
+    def is_opaque(self, part: int) -> bool:
+        """Return whether no decoder was chosen or found for the key or value, so that it is only shown as hex."""
+        return self._decoders.names[part] == "auto" and self.shown(part).kind == "bytes"
+
     def shown(self, part: int) -> Shown:
         if (shown := self._shown[part]) is None:
             data, decoder = self.data(part), self._decoders.names[part]
@@ -163,6 +170,15 @@ class ShownRecord:
             else:
                 self._trees[part] = None if shown is NULL else _parsed(shown.text)
         return self._trees[part]
+
+    def unescaped(self, part: int) -> str:
+        """Return `unescaped_json` of the decoded key or value."""
+        if part not in self._unescaped:
+            text = self.shown(part).text
+            if len(text) > _LARGE_BYTES:
+                raise _PendingError(self._unescape(part, text))
+            self._unescaped[part] = unescaped_json(text)
+        return self._unescaped[part]
 
     def _has_header(self, part: int) -> bool:
         return bool(naming_header(PARTS[part], self.record.headers))
@@ -197,6 +213,18 @@ class ShownRecord:
 
     def _parse(self, part: int, text: str) -> Work[None]:
         self._trees[part] = yield from self._decoders.schemas.aside(lambda: _parsed(text), len(text))
+
+    def _unescape(self, part: int, text: str) -> Work[None]:
+        self._unescaped[part] = yield from self._decoders.schemas.aside(lambda: unescaped_json(text), len(text))
+
+
+def unescaped_json(text: str) -> str:
+    """Replace the escapes in JSON by their characters, for a search. Returns "" if `text` is not JSON with escapes."""
+    if "\\" not in text or not is_json(text):
+        return ""
+    # With all its quotes escaped, the whole document is one JSON string, which the C decoder reads at once.
+    content = text.replace("\\\\", "\\u005c").replace('\\"', '"').replace('"', '\\"')
+    return str(_LENIENT.decode(f'"{content}"'))
 
 
 def _read(form: Form, data: bytes) -> tuple[Any, str]:

@@ -1,7 +1,4 @@
-"""The filter language: `"a phrase" key:42 value.customer.id=7 headers.trace-id:ab -partition:3`.
-
-All terms must match; `or` separates alternatives. A word without a field matches key, value or a header.
-"""
+"""Compiles a filter into a predicate on records. `filter_syntax.py` has the grammar."""
 
 from __future__ import annotations
 
@@ -12,15 +9,12 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, Final, TypeVar
 
-from klamm.record_tools.deserializers import ShownRecord
+from klamm.record_tools.deserializers import ShownRecord, unescaped_json
+from klamm.record_tools.filter_mistakes import doubts_about, refuse_mistakes
+from klamm.record_tools.filter_syntax import FilterError as FilterError
+from klamm.record_tools.filter_syntax import Term, alternatives_of, read_terms
 from klamm.schemas.exact_json import Quantity, decimal_of, write_exact
 
-_TERM: Final = re.compile(
-    r"""\s*(?P<not>-)?
-        (?:(?P<path>(?:key|value|headers?|partition|offset|timestamp)(?:[.\[][^\s:=!<>"]*)?)(?P<op>:|!=|>=|<=|=|>|<))?
-        (?:"(?P<quoted>(?:[^"\\]|\\.)*)"|(?P<word>[^\s"]\S*))?""",
-    re.VERBOSE,
-)
 _STEP: Final = re.compile(r"\.?([^.\[\]]+)|\[(\d+)\]")
 _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     ">": operator.gt,
@@ -28,6 +22,8 @@ _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     ">=": operator.ge,
     "<=": operator.le,
 }
+_STEPS_MAX: Final = 100
+_BACKSLASH: Final = ord("\\")
 _MISSING: Final = object()
 _NUMBER: Final = re.compile(r"-?(\d{1,300}|\d{0,300}\.\d{1,300})([eE][-+]?\d{1,3})?")
 _DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
@@ -36,35 +32,26 @@ RecordPredicate = Callable[[ShownRecord], bool]
 _Source = TypeVar("_Source")
 
 
-class FilterError(ValueError):
-    """An invalid filter."""
+def parse_filter(text: str, on_doubt: Callable[[str], object] = lambda _: None) -> RecordPredicate | None:
+    """Compile a filter into a predicate. Returns None for an empty filter; raises FilterError for an invalid one.
 
-
-def parse_filter(text: str) -> RecordPredicate | None:
-    """Compile a filter into a predicate. Returns None for an empty filter; raises FilterError for an invalid one."""
-    alternatives: list[list[RecordPredicate]] = [[]]
-    position = 0
-    while text[position:].strip():
-        term = _TERM.match(text, position)
-        assert term is not None
-        word, quoted, path = term["word"], term["quoted"], term["path"]
-        if term.end() == position or (word is None and quoted is None and path is None):
-            raise FilterError(f"the filter has a syntax error at: {text[position:].strip()[:50]}")
-        position = term.end()
-        if word is not None and word.lower() == "or" and path is None and not term["not"]:
-            alternatives.append([])
-            continue
-        wanted = re.sub(r"\\(.)", r"\1", quoted) if quoted is not None else word or ""
-        test = _anywhere(wanted) if path is None else _field(path, term["op"], wanted)
-        alternatives[-1].append(_negated(test) if term["not"] else test)
-    if not alternatives[-1]:
-        if len(alternatives) == 1:
-            return None
-        raise FilterError("the filter ends with `or`")
-    if not all(alternatives):
-        raise FilterError("the filter has nothing before `or`")
-    groups = [_all(tests) for tests in alternatives]
+    `on_doubt` gets a warning for each term that may not do what its author means, now or when it meets a record.
+    """
+    terms = read_terms(text)
+    if not terms:
+        return None
+    refuse_mistakes(terms)
+    alternatives = alternatives_of(terms)
+    groups = [_all([_compiled(term, on_doubt) for term in alternative]) for alternative in alternatives]
+    for alternative in alternatives:
+        for doubt in doubts_about(alternative):
+            on_doubt(doubt)
     return groups[0] if len(groups) == 1 else lambda record: any(group(record) for group in groups)
+
+
+def _compiled(term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
+    test = _field(term, on_doubt) if term.field else _anywhere(term.text)
+    return _negated(test) if term.is_negated else test
 
 
 def _all(tests: list[RecordPredicate]) -> RecordPredicate:
@@ -78,15 +65,24 @@ def _negated(test: RecordPredicate) -> RecordPredicate:
 def _part_contains(part: int, wanted: str) -> RecordPredicate:
     """Return a case-insensitive substring test for the key or value. Most records are searched without decoding."""
     folded, raw = wanted.casefold(), wanted.lower().encode("utf-8", "replace")
-    is_ascii = wanted.isascii()
+    is_ascii, is_number = wanted.isascii(), _is_integer(wanted)
+
+    def is_in_bytes(data: bytes) -> bool:
+        return raw in data.lower() if is_ascii else folded in data.decode("utf-8", "replace").casefold()
 
     def test(candidate: ShownRecord) -> bool:
         data = candidate.data(part)
         if data is None:
             return False
-        if is_ascii and candidate.is_literal(part):
-            return raw in data.lower()
-        return folded in candidate.shown(part).text.casefold()
+        if candidate.is_literal(part):
+            if is_in_bytes(data):
+                return True
+            may_be_shown_as_number = is_number and len(data) in (4, 8)
+            if _BACKSLASH not in data and not may_be_shown_as_number:
+                return False
+        elif candidate.is_opaque(part) and is_in_bytes(data):
+            return True
+        return folded in candidate.shown(part).text.casefold() or folded in candidate.unescaped(part).casefold()
 
     return test
 
@@ -94,10 +90,13 @@ def _part_contains(part: int, wanted: str) -> RecordPredicate:
 def _header_contains(name: str | None, wanted: str) -> RecordPredicate:
     folded = wanted.casefold()
 
+    def is_in_value(data: bytes | None) -> bool:
+        text = _header_text(data) or ""
+        return folded in text.casefold() or folded in unescaped_json(text).casefold()
+
     def test(candidate: ShownRecord) -> bool:
         return any(
-            folded in (data or b"").decode("utf-8", "replace").casefold()
-            or (name is None and folded in header.casefold())
+            is_in_value(data) or (name is None and folded in header.casefold())
             for header, data in candidate.record.headers
             if name is None or header == name
         )
@@ -107,44 +106,73 @@ def _header_contains(name: str | None, wanted: str) -> RecordPredicate:
 
 def _anywhere(wanted: str) -> RecordPredicate:
     in_key, in_value, in_header = _part_contains(0, wanted), _part_contains(1, wanted), _header_contains(None, wanted)
-    raw, is_ascii = wanted.lower().encode("utf-8", "replace"), wanted.isascii()
 
     def test(candidate: ShownRecord) -> bool:
-        _, _, key, value, headers, _ = candidate.record
-        if is_ascii and not headers and candidate.is_literal(1) and candidate.is_literal(0):  # the common case
-            return raw in (value or b"").lower() or raw in (key or b"").lower()
-        return in_value(candidate) or in_key(candidate) or in_header(candidate)
+        return in_value(candidate) or in_key(candidate) or (bool(candidate.record.headers) and in_header(candidate))
 
     return test
 
 
-def _field(path: str, op: str, wanted: str) -> RecordPredicate:
-    name = re.split(r"[.\[]", path, maxsplit=1)[0]
-    steps = path[len(name) :]
+def _is_integer(text: str) -> bool:
+    return text.removeprefix("-").isdecimal()
+
+
+def _field(term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
+    if term.op == "!=":  # so a record without the field matches, and no value of a repeated header may be equal
+        return _negated(_field(term._replace(op="="), on_doubt))
+    name = re.split(r"[.\[]", term.field, maxsplit=1)[0]
+    steps = term.field[len(name) :]
     if name in ("header", "headers"):
-        if op == ":":
-            return _header_contains(steps[1:] or None, wanted)
-        return _header_compared(steps[1:], op, wanted)
+        return _header(steps, term)
     if name in ("partition", "offset", "timestamp"):
-        if steps or not re.fullmatch(r"-?\d+", wanted):
-            raise FilterError(f"{name} needs a number: {path}{op}{wanted}")
+        if steps or not _is_integer(term.text):
+            unit = " of milliseconds since 1970" if name == "timestamp" else ""
+            raise FilterError(f"{name} needs a number{unit}: {term.source}")
         return _compared(
             lambda candidate: candidate.partition if name == "partition" else getattr(candidate.record, name),
-            "=" if op == ":" else op,
-            wanted,
+            term._replace(op="=" if term.op == ":" else term.op, is_quoted=False),
         )
     part = 0 if name == "key" else 1
-    if op == ":" and not steps:
-        return _part_contains(part, wanted)
-    route = [index or key for key, index in _STEP.findall(steps)]
-    return _compared(lambda candidate: _at(candidate.tree(part), route), op, wanted)
+    if steps:
+        return _inner_field(part, [index or key for key, index in _STEP.findall(steps)], term, on_doubt)
+    if term.op == ":":
+        return _part_contains(part, term.text)
+    matches: RecordPredicate = _compared(lambda candidate: candidate.tree(part), term)
+    if term.op == "=" and term.is_quoted:  # text that happens to be JSON, such as `null`, also equals itself
+        raw = term.text.encode("utf-8", "replace")
+        return lambda candidate: matches(candidate) or candidate.data(part) == raw
+    return matches
 
 
-def _header_compared(name: str, op: str, wanted: str) -> RecordPredicate:
-    """A repeated header matches if any of its values does. For `!=`, none may be equal."""
-    if op == "!=":
-        return _negated(_header_compared(name, "=", wanted))
-    matches = _compared(_header_text, op, wanted)
+def _inner_field(part: int, route: list[str], term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
+    if len(route) > _STEPS_MAX:
+        raise FilterError(f"a field in a filter can have up to {_STEPS_MAX} levels")
+    if term.op not in _ORDERS or _number(term.text) is not None:
+        return _compared(lambda candidate: _at(candidate.tree(part), route), term)
+    has_warned = False
+
+    def unless_number(candidate: ShownRecord) -> Any:
+        """Hide a number, which is neither above nor below a text such as `10k` or a date."""
+        nonlocal has_warned
+        value = _at(candidate.tree(part), route)
+        if isinstance(value, bool) or not isinstance(value, int | float):
+            return value
+        if not has_warned:
+            has_warned = True
+            on_doubt(f"`{term.source}` is false where the field is a number, such as {value!r}: compare it with one")
+        return _MISSING
+
+    return _compared(unless_number, term)
+
+
+def _header(steps: str, term: Term) -> RecordPredicate:
+    """Return a test that any value of a repeated header can pass."""
+    name = steps[1:]
+    if term.op == ":":
+        return _header_contains(name or None, term.text)
+    if not steps:
+        raise FilterError(f"`{term.source[:50]}` needs a header's name, as in headers.trace=ab, or a colon: headers:ab")
+    matches = _compared(_header_text, term)
     return lambda candidate: any(matches(data) for header, data in candidate.record.headers if header == name)
 
 
@@ -153,23 +181,33 @@ def _header_text(data: bytes | None) -> str | None:
 
 
 def _at(value: Any, route: list[str]) -> Any:
-    """Return the value at the path `route` in a JSON value, or `_MISSING`."""
-    for step in route:
-        if isinstance(value, dict) and step in value:
-            value = value[step]
-        elif isinstance(value, list) and step.isdecimal() and len(step) < 10 and int(step) < len(value):
-            value = value[int(step)]
-        else:
-            return _MISSING
-    return value
+    """Return the value at the path `route` in a JSON value, or `_MISSING`.
+
+    A name can contain dots, as in the console's columns: `http.status` also finds `{"http.status": 200}`.
+    """
+    if not route:
+        return value
+    if isinstance(value, list):
+        step = route[0]
+        if step.isdecimal() and len(step) < 10 and int(step) < len(value):
+            return _at(value[int(step)], route[1:])
+    elif isinstance(value, dict):
+        if len(route) == 1:
+            return value.get(route[0], _MISSING)
+        for count in range(1, len(route) + 1):
+            name = ".".join(route[:count])
+            if name in value and (found := _at(value[name], route[count:])) is not _MISSING:
+                return found
+    return _MISSING
 
 
-def _compared(find: Callable[[_Source], Any], op: str, wanted: str) -> Callable[[_Source], bool]:
-    """Return a test that compares the field selected by `find` with `wanted`.
+def _compared(find: Callable[[_Source], Any], term: Term) -> Callable[[_Source], bool]:
+    """Return a test that compares the field selected by `find` with the term's text. The operator is not `!=`.
 
     Numbers are compared exactly, and times chronologically. An Avro date or time can also be compared as its underlying
     number.
     """
+    op, wanted = term.op, term.text
     number, moment, folded = _number(wanted), _moment(wanted), wanted.casefold()
 
     def sides(value: Any) -> tuple[Any, Any]:
@@ -188,10 +226,13 @@ def _compared(find: Callable[[_Source], Any], op: str, wanted: str) -> Callable[
         own, other = sides(value)
         return own is not None and _ORDERS[op](own, other)
 
+    def equals_as_text(value: Any) -> bool:
+        return value is not _MISSING and value is not None and _text(value) == wanted
+
+    if op == "=" and term.is_quoted:
+        return lambda candidate: equals_as_text(find(candidate))
     if op == "=":
         return lambda candidate: equals(find(candidate))
-    if op == "!=":
-        return lambda candidate: not equals(find(candidate))
     if op == ":":
         return lambda candidate: (value := find(candidate)) is not _MISSING and folded in _text(value).casefold()
     return is_in_order

@@ -6,6 +6,7 @@ import argparse
 from typing import TYPE_CHECKING, Final
 
 from klamm.cli.commands.parts import registry_url
+from klamm.cli.connecting import report
 
 if TYPE_CHECKING:
     from klamm.cli.commands.registry_client import RegistryClient
@@ -13,8 +14,8 @@ if TYPE_CHECKING:
 
 FILTERS: Final = """\
 A filter has terms that must all match, such as: ann "a phrase" key=42 key:4 value.customer.id=7 value.total>100
-headers.trace:ab offset<500 value=null. A colon means "contains", a minus negates a term (write --filter=-ann), and `or`
-separates alternatives."""
+headers.trace:ab offset<500 value=null. A colon means "contains", a minus negates a term (write --filter=-ann), `and` is
+optional, and `or` separates alternatives. Parentheses do not group. With = and !=, a quoted value is text."""
 
 
 def add_filter_argument(parser: argparse.ArgumentParser) -> None:
@@ -36,4 +37,4 @@ def selection_of(text: str, registry: RegistryClient | None) -> Selection:
     from klamm.record_tools.selection import Selection
     from klamm.schemas.lookup import Schemas
 
-    return Selection(text, Decoders(Schemas(None) if registry is None else registry.schemas))
+    return Selection(text, Decoders(Schemas(None) if registry is None else registry.schemas), on_doubt=report)

@@ -1,0 +1,131 @@
+"""Recognizes habits from SQL, jq, Lucene and programming languages, which a filter would misread as plain text.
+
+A form that nobody means as text is refused, such as `value.total>1,000`. A form that can be an honest search only gets
+a warning: `status=failed` finds a line of a log, but no field. Quotes make any text literal, and so avoid both.
+"""
+
+from __future__ import annotations
+
+import re
+from itertools import pairwise
+from typing import Final
+
+from klamm.record_tools.filter_syntax import AND, FIELD, FIELD_NAME, OPERATOR, OR, ORDERS, FilterError, Term, quoted
+
+_SHOWN_CHARACTERS: Final = 80
+_PATH: Final = rf"{FIELD_NAME}\.[\w.\[\]-]{{1,200}}+"
+_OPERATORS: Final = "the operators are = != < <= > >= and : for 'contains'"
+_SIGNS: Final = (",", ";", "&", "|")
+_SEPARATORS: Final = "separate terms with spaces, as in `value.a=1 and value.b=2`"
+_GROUPS: Final = "parentheses do not group terms: write `A C or B C` for `(A or B) C`, and `-A or -B` for `-(A B)`"
+
+_MISTAKES: Final = (
+    (rf"^-?\(+[-!]?(?:{FIELD}{OPERATOR}|{_PATH}$)", _GROUPS),
+    (rf"^-?[!+]+\(*{FIELD}{OPERATOR}", "only a minus can precede a term, and negates it, as in -value.id=7"),
+    # `&key=` alone is no mistake, because it occurs in URLs.
+    (rf"(?:&&|\|\|)[-!]?{FIELD_NAME}{OPERATOR}|[,;&|][-!]?{_PATH}(?:{OPERATOR}|$)", _SEPARATORS),
+    # `value=<order>` and `value.path=~/x` compare with a text, so these signs only count before a number or a quote.
+    (rf"""^-?{FIELD}\s*+(?:===|!==|<>|(?:=[<>]|:[<>]=?)(?:-?\d|["'])|=~["'])""", _OPERATORS),
+    (rf"^-?{_PATH}(?:!?~|[*^$]=)", _OPERATORS),
+    (
+        rf"^-?{FIELD}\s*+[<>]=?\s*+-?(?:[$€£]\d|\d+[,_'][\d,_'.]*+$)",
+        "write a number with only digits and a decimal point, such as 1000 or 12.5",
+    ),
+    (
+        r"""^-?(?:(?:key|value)(?:[.\[][^\s:=!<>"]*?)?(?:\[(?:["']|\*?\]|-\d)|\.["'])|headers?\[)""",
+        "write a field as value.name, value.items[0] or headers.name",
+    ),
+)
+"""Patterns for one term as it was written, each with the advice."""
+_REFUSED: Final = [(re.compile(pattern), advice) for pattern, advice in _MISTAKES]
+_FIELD_PATH: Final = re.compile(_PATH)
+_FOREIGN_OPERATOR: Final = re.compile(
+    r"(?:not )?(?:in|i?like|contains|between|matches|startswith|endswith)\b|is (?:not )?null\b|[=!]?~", re.IGNORECASE
+)
+_APPARENT_COMPARISON: Final = re.compile(
+    rf"""[A-Za-z_.$][\w.$\[\]-]*+(?:[=<>]|!=|:(?!//)) | [=:] | [<>][-=\d"'] | \d[\d.]*+[<>]=?{FIELD_NAME}""", re.VERBOSE
+)
+"""Matches `status=failed`, `.total>5`, `>5` and `5<value.total`, but not `http://host`, `<order>` or `12:30`."""
+_APPARENT_OPERATOR: Final = re.compile(r"[=!<>&|~]+$|!\S|(?i:not|xor)$")
+_APPARENT_SYNTAX: Final = re.compile(rf"[*'`\u2018\u201c\u201e].|.*\*$|{_PATH}$|\[.*,")
+"""Matches a wildcard, other quotes, a second field, or a list."""
+_APPARENT_VALUE: Final = re.compile(
+    r"(?:True|TRUE|False|FALSE|None|NULL)$|\d+[,_]\d{3}|\d+,\d|[~!<>]=?\d|\w+\|\w|/.+/$"
+)
+"""Matches, after `=`, another language's constant, `1,000`, `a|b` or a regular expression."""
+
+
+def refuse_mistakes(terms: list[Term]) -> None:
+    """Raise FilterError, with the right form, if the terms would not do what they appear to say."""
+    for term in terms:
+        syntax = _syntax_of(term)
+        for pattern, advice in _REFUSED:
+            if pattern.search(syntax):
+                raise _refusal([term], advice)
+    for index, (term, following) in enumerate(pairwise(terms)):
+        if term.is_word and _FIELD_PATH.fullmatch(term.text):  # `value.name is not null`
+            operator = " ".join(each.source for each in terms[index + 1 : index + 4])
+            if _FOREIGN_OPERATOR.match(operator):
+                raise _refusal([term, following], _OPERATORS)
+        ends_with_sign = term.field and not term.is_quoted and term.text in (*ORDERS, "~")
+        if ends_with_sign and not following.field and not following.is_keyword(*OR, *AND):  # `value.total => 5`
+            raise _refusal([term, following], _OPERATORS)
+        if term.is_keyword(*AND) and following.is_keyword("not"):
+            raise _refusal([term, following], "negate a text with a minus, as in -timeout")
+        if following.field and (term.field or term.text in _SIGNS) and term.source.endswith(_SIGNS):
+            raise _refusal([term, following], _SEPARATORS)
+        is_date = term.field and not term.is_quoted and re.fullmatch(r"\d{4}-\d\d-\d\d", term.text)
+        if is_date and following.is_word and re.match(r"\d\d:\d\d", following.text):
+            time = quoted(f"{term.text} {following.text}")
+            raise _refusal([term, following], f"a time with a space needs quotes, as in {term.field}{term.op}{time}")
+    _refuse_groups(terms)
+
+
+def doubts_about(terms: list[Term]) -> list[str]:
+    """Return a warning for each term that is taken as plain text, although it looks like syntax."""
+    doubts = []
+    for term in terms:
+        if not term.is_quoted and (advice := _advice_for_text(term)):
+            text = term.text[:_SHOWN_CHARACTERS]
+            doubts.append(f"the filter takes `{text}` as plain text. If you mean that, write {quoted(text)}. {advice}")
+    return doubts
+
+
+def _advice_for_text(term: Term) -> str:
+    if term.is_word:
+        if _APPARENT_COMPARISON.match(term.text) or _FIELD_PATH.match(term.text):
+            return "A field is compared as in value.status=failed"
+        if _APPARENT_OPERATOR.match(term.text) or term.is_keyword(*AND):
+            return "Terms are combined as in `value.total>5 and ann or -timeout`, where the minus negates"
+    if _APPARENT_SYNTAX.match(term.text) or (term.op in ("=", "!=") and _APPARENT_VALUE.match(term.text)):
+        return "A value is one number, text, true, false or null, and a colon means 'contains', as in value.name:ann"
+    return ""
+
+
+def _syntax_of(term: Term) -> str:
+    """Return the term as it was written, with a minus for `not`, and without what follows an opening quote."""
+    source = re.sub(r"^(?i:not)\s+", "-", term.source) if term.is_negated else term.source
+    if not term.is_quoted:
+        return source
+    quote = source[-1]
+    return source[: source.index(quote) + 1]
+
+
+def _refuse_groups(terms: list[Term]) -> None:
+    """Refuse parentheses that are negated, or enclose a keyword or a comparison. `(connection reset)` is two words."""
+    start = None
+    for index, term in enumerate(terms):
+        if term.is_quoted:
+            continue
+        if start is None and term.text.startswith("(") and term.text.count("(") > term.text.count(")"):
+            start = index
+        elif start is not None and term.text.count(")") > term.text.count("("):
+            group = terms[start : index + 1]
+            if group[0].is_negated or any(each.field or each.is_keyword(*OR, *AND) for each in group):
+                raise _refusal(group, _GROUPS)
+            start = None
+
+
+def _refusal(terms: list[Term], advice: str) -> FilterError:
+    source = " ".join(term.source for term in terms)[:_SHOWN_CHARACTERS]
+    return FilterError(f"the filter cannot read `{source}`: {advice}. Plain text goes in double quotes")

@@ -1,0 +1,92 @@
+"""A filter means what it appears to say, or is refused, or gives a warning."""
+
+import json
+import textwrap
+from pathlib import Path
+
+import pytest
+
+from klamm.client.reading import Consumed
+from klamm.kproto.records import Record
+from klamm.record_tools import filter_syntax
+from tests.record_tools.filter_judge import faults, selected
+
+
+def search(text, value, key=None, headers=()):
+    """Return whether the record matches, or None if the filter is refused, and what klamm has said."""
+    data = value.encode() if isinstance(value, str) else value
+    found, said = selected(text, [Consumed(("t", 0), Record(0, 0, key, data, headers), False)])
+    return (None if found is None else bool(found)), said
+
+
+@pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 60), marks=pytest.mark.soak("more filters"))])
+def test_generated_filters_select_what_they_mean(seeds):
+    assert [fault for seed in seeds for fault in faults(seed, 400)] == []
+
+
+@pytest.mark.parametrize(
+    "text", ["O'Brien", "(retry)", "(connection reset)", "http://host/a", "12:30", "<order>", "value:<order", "f(x)"]
+)
+def test_free_text_finds_itself_without_a_warning(text):
+    assert search(text, f"a {text} b") == (True, "")
+    assert search(text, "other") == (False, "")
+
+
+@pytest.mark.parametrize("text", ["status=failed", "not found", "and", "and then", "'90s", "a > b", "key.serializer"])
+def test_text_that_looks_like_syntax_is_found_with_a_warning_unless_quoted(text):
+    is_found, said = search(text, f"a {text} b")
+    assert is_found and "as plain text" in said
+    assert search(f'"{text}"', f"a {text} b") == (True, "")
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        ("value.a>1,000", "1000"),
+        ("(a or b) c", "A C or B C"),
+        ("-(a b)", "-A or -B"),
+        ("value.a => 5", ">="),
+        ("value.a is not null", "!="),
+        ("value.a=1 and", "each side"),
+        ("a and not b", "minus"),
+        ("value.a >", "needs a value"),
+        ("value.tags[]=a", "value.items[0]"),
+        ("headers=a", "headers.trace=ab"),
+        ('"a\\nb"', "backslash"),
+        ("value.at>2020-01-01 10:00", 'value.at>"2020-01-01 10:00"'),
+        ("value" + ".a" * 101 + "=1", "100 levels"),
+    ],
+)
+def test_a_refusal_shows_the_right_form(text, advice):
+    is_found, said = search(text, "{}")
+    assert is_found is None and advice in said
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["value.empty= value.id=7", "value.empty= or a", "headers.trace: -value.id=8", "value.url=/?a=1&key=2",
+     'key="null"', 'value.id="7"', 'offset="0"', "value.op=>", "value.name='O'Brien'", "value.a.b=1"],
+)  # fmt: skip
+def test_unusual_comparisons(text):
+    value = {"empty": "", "id": 7, "url": "/?a=1&key=2", "op": ">", "name": "O'Brien", "a": {}, "a.b": 1}
+    assert search(text, json.dumps(value), b"null", (("trace", b""),)) == (True, "")
+
+
+def test_a_number_is_not_ordered_against_a_text():
+    is_found, said = search("value.at<2020-01-01", '{"at": 1700000000000}')
+    assert is_found is False and "is a number" in said
+
+
+def test_a_word_matches_the_raw_or_the_decoded_text():
+    escaped = json.dumps("Müller").encode()
+    large = json.dumps(["x" * 60_000, "Müller"])
+    for value in escaped, large, b"\1" + "A. Müller".encode(), b"\xff" + "A. Müller".encode():
+        assert search("müller", value) == (True, "")
+    assert search("müller", None, key=escaped)[0] and search("müller", None, headers=(("by", escaped),))[0]
+    assert search("u00fc", escaped)[0] and search("16909060", b"\1\2\3\4")[0]
+    assert not search("müller", escaped[1:])[0] and not search("müller", json.dumps("M\\u00fcller"))[0]
+
+
+def test_the_reference_has_the_same_grammar_as_the_code():
+    grammar = textwrap.dedent(filter_syntax.__doc__.split("\n\n")[1])
+    assert grammar in (Path(__file__).parents[2] / "docs/reference/console.md").read_text("utf-8")
