@@ -196,8 +196,7 @@ class Schemas:
 
     def codecs_of(self, content: dict[str, Any], context: str = "") -> Work[dict[tuple[int, ...], Codec]]:
         """Compile a schema, given as the registry's JSON representation, with its references. Raises ValueError."""
-        referenced: dict[str, str] = {}
-        yield from self._resolve(content, context, referenced, set())
+        referenced = yield from self._referenced(content, context)
         texts = _kind(content), content["schema"], tuple(referenced.items())
         if (codecs := self._compiled.get(texts)) is None:
             try:
@@ -296,22 +295,33 @@ class Schemas:
             yield
         return min(ranks)[1]
 
-    def _resolve(self, content: dict[str, Any], context: str, texts: dict[str, str], seen: set[str]) -> Work[None]:
-        """Add the texts of all transitive references to `texts`, in dependency order."""
-        for reference in content.get("references") or ():
-            if reference["name"] not in seen:
-                seen.add(reference["name"])
-                subject = (
-                    reference["subject"] if reference["subject"].startswith(":.") else context + reference["subject"]
-                )
-                path = f"/subjects/{quote(subject, safe='')}/versions/{reference['version']}?deleted=true"
-                try:
-                    other = yield from self.ask(path)
-                except NoSchemaError as error:
-                    raise ValueError(f"the schema refers to {subject}: {error}") from None
-                yield from self._resolve(other, context_prefix(subject), texts, seen)
-                texts[reference["name"]] = other["schema"]
+    def _referenced(self, content: dict[str, Any], context: str) -> Work[dict[str, str]]:
+        """Return the texts of all transitive references by name, in dependency order.
+
+        This uses a stack instead of recursion, because a chain of references can exceed Python's recursion limit.
+        """
+        texts: dict[str, str] = {}
+        seen: set[str] = set()
+        stack = [("", "", iter(content.get("references") or ()), context)]
+        while True:
+            name, text, references, context = stack[-1]
+            reference = next((each for each in references if each["name"] not in seen), None)
+            if reference is None:
+                stack.pop()
+                if not stack:
+                    return texts
+                texts[name] = text
                 yield
+                continue
+            seen.add(reference["name"])
+            subject = reference["subject"] if reference["subject"].startswith(":.") else context + reference["subject"]
+            path = f"/subjects/{quote(subject, safe='')}/versions/{reference['version']}?deleted=true"
+            try:
+                other = yield from self.ask(path)
+            except NoSchemaError as error:
+                raise ValueError(f"the schema refers to {subject}: {error}") from None
+            inner = iter(other.get("references") or ())
+            stack.append((reference["name"], other["schema"], inner, context_prefix(subject)))
 
 
 def _kind(content: dict[str, Any]) -> str:
