@@ -26,9 +26,9 @@ def open_registry(args: argparse.Namespace) -> RegistryClient | None:
     url = registry_url(args)
     if not url:
         return None
-    from klamm.cli.commands.registry_client import RegistryClient
+    from klamm.cli.commands.registry_choice import connect_registry
 
-    return RegistryClient(url, args)
+    return connect_registry(url, args)
 
 
 def selection_of(text: str, registry: RegistryClient | None) -> Selection:

@@ -28,6 +28,7 @@ POSITIONS: Final = (
 )
 DRY_RUN: Final = "this is a dry run: nothing is changed"
 REGISTRY_VARIABLE: Final = "KLAMM_REGISTRY"
+AUTO_REGISTRY: Final = "auto"
 _UNITS_MS: Final = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
@@ -42,13 +43,20 @@ def add_command(parser: argparse.ArgumentParser, function: Command, json_help: s
 
 
 def add_registry_argument(parser: argparse.ArgumentParser, effect: str) -> None:
+    text = f"{effect} with this Schema Registry; auto is the broker's (default: ${REGISTRY_VARIABLE})"
+    parser.add_argument("-r", "--registry", metavar="URL", help=text)
+
+
+def add_include_argument(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "-r", "--registry", metavar="URL", help=f"{effect} with this Schema Registry (default: ${REGISTRY_VARIABLE})"
-    )
+        "-I", "--proto-path", "--proto_path", action="append", type=not_empty, metavar="FOLDER",
+        help="where to look for Protobuf imports, before the file's folder, the working directory and the registry; "
+        "can be repeated",
+    )  # fmt: skip
 
 
 def registry_url(args: argparse.Namespace) -> str:
-    """Return the Schema Registry URL, or "" if there is none. `--registry ""` overrides the environment variable."""
+    """Return the Schema Registry URL, `auto`, or "" for none. `--registry ""` overrides the environment variable."""
     return (os.environ.get(REGISTRY_VARIABLE, "") if args.registry is None else str(args.registry)).strip()
 
 

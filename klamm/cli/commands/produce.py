@@ -18,6 +18,7 @@ from klamm.cli.commands.input_warnings import InputWarnings, ReversedExport
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
     add_command,
+    add_include_argument,
     add_registry_argument,
     amount,
     not_empty,
@@ -92,6 +93,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     parser.add_argument("--acks", choices=("all", "-1", "1"), default="all", help="1 waits only for the leader")
     add_registry_argument(parser, "encode keys and values")
+    add_include_argument(parser)
     for part in PARTS:
         parser.add_argument(f"--{part}-schema", type=not_empty, metavar="SCHEMA", help=f"the schema of the {part}s")
         parser.add_argument(
@@ -204,7 +206,7 @@ def _reader(args: argparse.Namespace) -> Callable[[bytes | None, bytes], NewReco
 
         schemas = SchemaInput(url, args)
         return (lambda _, line: schemas.from_json(line)) if args.json else schemas.from_text
-    for option in ("key_schema", "key_message", "value_schema", "value_message"):
+    for option in ("key_schema", "key_message", "value_schema", "value_message", "proto_path"):
         if getattr(args, option) is not None:
             raise ValueError(f"--{option.replace('_', '-')} requires --registry")
 

@@ -35,6 +35,7 @@ class RegistryClient:
     """
 
     def __init__(self, urls: str, args: argparse.Namespace) -> None:
+        self.command_config: str | None = args.command_config
         self._settings = settings = read_settings(args.command_config)
         own = {name.removeprefix(_PREFIX): text for name, text in settings.items() if name.startswith(_PREFIX)}
         has_own_tls = any(name.startswith("ssl.") for name in own)
@@ -48,6 +49,11 @@ class RegistryClient:
         self._schemas, self._since_s = Schemas(self._respond), time.monotonic()
         if (status := self._respond(Request("GET", "/schemas/types")).status) != 200:
             raise ValueError(f"{self._urls[0]} is not a Schema Registry: /schemas/types has the status {status}")
+
+    @property
+    def address(self) -> str:
+        """The URL that has responded last, without credentials."""
+        return str(self._urls[0])
 
     @property
     def schemas(self) -> Schemas:

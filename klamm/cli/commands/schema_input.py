@@ -6,8 +6,9 @@ import argparse
 import os
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli.commands.registry_client import RegistryClient, subject_path
-from klamm.cli.commands.schema_files import schema_body
+from klamm.cli.commands.registry_choice import connect_registry
+from klamm.cli.commands.registry_client import subject_path
+from klamm.cli.commands.schema_files import SchemaFiles
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.exported_records import from_export
 from klamm.schemas.lookup import Form, NoSchemaError, Schema
@@ -28,7 +29,8 @@ class SchemaInput:
     """
 
     def __init__(self, url: str, args: argparse.Namespace) -> None:
-        self._registry, self._args = RegistryClient(url, args), args
+        self._registry, self._args = connect_registry(url, args), args
+        self._files = SchemaFiles(self._registry, args, registers_imports=True)
         self._chosen: dict[str, Form | None] = {}
         """The schemas that command-line options have selected, under the keys "key" and "value"."""
         self._latest: dict[str, Form | None] = {}
@@ -104,7 +106,7 @@ class SchemaInput:
     def _form(self, part: str, text: str, message: str) -> Form | None:
         choice, topic = parse_choice(text), self._args.topic
         if not text.startswith("subject:") and (kind := SCHEMA_TYPES.get(os.path.splitext(text)[1].lower())):
-            content = schema_body(self._registry, kind, text, registers_imports=True)
+            content = self._files.body(kind, text)
             if message and kind == "PROTOBUF":  # check the message name before registering anything
                 Schema(0, kind, "", run_to_completion(self._registry.schemas.codecs_of(content))).form(message)
             choice = {"id": self._registry.ask(subject_path(f"{topic}-{part}") + "/versions", content)["id"]}

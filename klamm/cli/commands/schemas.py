@@ -10,19 +10,21 @@ from collections.abc import Callable
 from typing import Any, Final
 from urllib.parse import quote
 
-from klamm.cli.commands.parts import REGISTRY_VARIABLE, Row, add_command, count, not_empty, registry_url, show
-from klamm.cli.commands.registry_client import RegistryClient, subject_path
-from klamm.cli.commands.registry_hints import find_registry, is_confirmed
-from klamm.cli.commands.schema_files import schema_body
-from klamm.cli.connecting import (
-    access_of,
-    open_client,
-    parse_bootstrap,
-    plain,
-    report,
-    run_reporting,
+from klamm.cli.commands.parts import (
+    AUTO_REGISTRY,
+    REGISTRY_VARIABLE,
+    Row,
+    add_command,
+    add_include_argument,
+    count,
+    not_empty,
+    registry_url,
+    show,
 )
-from klamm.client.blocking import Unreachable
+from klamm.cli.commands.registry_choice import connect_registry
+from klamm.cli.commands.registry_client import RegistryClient, subject_path
+from klamm.cli.commands.schema_files import SchemaFiles
+from klamm.cli.connecting import plain, report, run_reporting
 from klamm.schemas.lookup import NoSchemaError
 from klamm.schemas.record_json import SCHEMA_TYPES
 
@@ -39,7 +41,8 @@ examples:
   klamm schemas show orders-value --version 1 --json
   klamm schemas show --id 7
   klamm schemas check orders-value order.avsc
-  klamm schemas register orders-value order.avsc"""
+  klamm schemas register orders-value order.avsc
+  klamm schemas register orders-value protos/shop/v1/order.proto -I protos"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -49,7 +52,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     def add(name: str, function: Callable[..., int], text: str, *aliases: str) -> argparse.ArgumentParser:
         sub = commands.add_parser(name, aliases=aliases, help=text, description=f"{text[0].upper()}{text[1:]}.")
         add_command(sub, function)
-        where = f"the Schema Registry (default: ${REGISTRY_VARIABLE}, or the broker's)"
+        where = f"the Schema Registry, or auto for the broker's (default: ${REGISTRY_VARIABLE}, or auto)"
         sub.add_argument("-r", "--registry", metavar="URL", help=where)
         return sub
 
@@ -66,6 +69,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         sub.add_argument("file", metavar="FILE", help="a schema: .avsc (Avro), .proto or .json (JSON Schema)")
         kinds = sorted(SCHEMA_TYPES.values())
         sub.add_argument("--type", type=str.upper, choices=kinds, help="its type (default: by the file's extension)")
+        add_include_argument(sub)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -73,33 +77,11 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _run(args: argparse.Namespace) -> int:
-    if url := registry_url(args):
-        registry = RegistryClient(url, args)
-    else:  # credentials go only to a registry that the user has named
-        registry = RegistryClient(
-            _brokers_registry(args), argparse.Namespace(command_config=None, timeout=args.timeout)
-        )
+    registry = connect_registry(registry_url(args) or AUTO_REGISTRY, args)
     try:
         return int(args.function(registry, args))
     except NoSchemaError as error:
         return report(error)
-
-
-def _brokers_registry(args: argparse.Namespace) -> str:
-    try:
-        with open_client(parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout) as client:
-            registry = find_registry(client)
-    except Unreachable as error:
-        raise ValueError(f"pass --registry URL, because no broker responds that could name one: {error}") from None
-    if registry is None:
-        raise ValueError("the broker names no Schema Registry: pass --registry URL")
-    if not registry.url:
-        raise ValueError("the broker runs no Schema Registry: start it with --http, or pass --registry URL")
-    if not registry.is_open:
-        raise ValueError(f"the broker's Schema Registry has TLS, a login or ACLs: pass --registry {registry.url}")
-    if not is_confirmed(registry, args.timeout):
-        raise ValueError(f"the broker's Schema Registry does not respond at {registry.url}: pass --registry URL")
-    return registry.url
 
 
 def _summary(stored: dict[str, Any]) -> Row:
@@ -126,7 +108,7 @@ def _show(registry: RegistryClient, args: argparse.Namespace) -> int:
 
 
 def _register(registry: RegistryClient, args: argparse.Namespace) -> int:
-    body = schema_body(registry, _kind(args), args.file, registers_imports=True)
+    body = SchemaFiles(registry, args, registers_imports=True).body(_kind(args), args.file)
     stored = registry.ask(f"{subject_path(args.subject)}/versions", body)
     if "version" not in stored:  # older registries respond with only the id
         stored |= registry.find(subject_path(args.subject), body) or {}
@@ -136,7 +118,7 @@ def _register(registry: RegistryClient, args: argparse.Namespace) -> int:
 
 
 def _check(registry: RegistryClient, args: argparse.Namespace) -> int:
-    body = schema_body(registry, _kind(args), args.file, registers_imports=False)
+    body = SchemaFiles(registry, args, registers_imports=False).body(_kind(args), args.file)
     versions = f"{subject_path(args.subject)}/versions"
     config = registry.find(f"/config/{quote(args.subject, safe='')}?defaultToGlobal=true") or registry.ask("/config")
     level = config.get("compatibilityLevel")
