@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from klamm.client.groups import CONSUMER, assigned_partitions, commit_offsets, committed_offsets
 from klamm.client.offsets import EARLIEST, LATEST, Position, find_positions
+from klamm.client.open_transactions import find_stable_ends
 from klamm.client.operation import Backoff, FindLeaders, Operation
 from klamm.client.positions import locate
 from klamm.client.reading import Consumed, Reader
@@ -48,7 +49,7 @@ class Consumer:
     - `start` is the initial position in partitions that have no committed offset.
     - `indexes` selects the partitions to read. It cannot be combined with a group.
     - If `has_end` is set, reading stops at the end offsets that the partitions had when they were assigned.
-    - `on_warning` is called if `start` is ignored or looks like a mistake.
+    - `on_warning` is called if `start` is ignored or looks like a mistake, or if an open transaction hides records.
     - `wall_time_ms` is the current time. It is needed only to warn of a `start` in the future.
     """
 
@@ -126,8 +127,7 @@ class Consumer:
         offsets |= yield from self._find_start([partition for partition in unknown if partition not in added])
         ends = None
         if self._has_end:
-            latest = dict.fromkeys(partitions, Position("latest"))
-            ends = yield from find_positions(latest, is_committed=self._is_committed)
+            ends = yield from self._find_ends(partitions)
         self._processed = {partition: offsets[partition] for partition in partitions}
         reset = LATEST if self._start.kind == "latest" else EARLIEST
         self._reader = Reader(self._processed, ends, is_committed=self._is_committed, reset=reset)
@@ -137,6 +137,14 @@ class Consumer:
         for warning in located.warnings:
             self._on_warning(warning)
         return located.offsets
+
+    def _find_ends(self, partitions: list[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
+        if not self._is_committed:
+            return (yield from find_positions(dict.fromkeys(partitions, Position("latest"))))
+        ends, warning = yield from find_stable_ends(partitions)
+        if warning:
+            self._on_warning(warning)
+        return ends
 
     # -- the group
 

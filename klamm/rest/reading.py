@@ -9,7 +9,8 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final
 
-from klamm.client.offsets import LATEST, Position, list_offsets
+from klamm.client.offsets import Position
+from klamm.client.open_transactions import find_stable_ends
 from klamm.client.positions import locate_in_log, parse_time
 from klamm.client.reading import Consumed, Reader, RecordPace
 from klamm.http.message import Response
@@ -55,8 +56,9 @@ def respond(steps: Scope, call: RestCall) -> Work[Response]:
     positions, warnings = yield from call.cluster.run(locate_in_log(partitions, query.start, now_ms))
     ends = None
     if not query.follows:
-        stable = yield from call.cluster.run(list_offsets(partitions, LATEST, is_committed=True))
-        ends = {partition: row.offset for partition, row in stable.items()}
+        ends, hidden = yield from call.cluster.run(find_stable_ends(partitions))
+        if hidden:
+            warnings.append(hidden)
     reader = Reader(positions, ends, is_committed=True)
 
     def begin(body: StreamedBody) -> None:
