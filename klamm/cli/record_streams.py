@@ -12,18 +12,20 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.operation import Denied
+from klamm.client.producing import may_be_stored
 from klamm.kproto.errors import KafkaError
+from klamm.record_tools.number_sets import EVERY_NUMBER, NumberSet
 from klamm.system.calls import SYSTEM
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
     from klamm.client.consumer import Consumer
-    from klamm.client.producing import Appended, NewRecord, Producer
+    from klamm.client.producing import NewRecord, Producer, Results
     from klamm.client.reading import Consumed
 
 _READ_BYTES: Final = 256 * 1024
-_LINE_BYTES_MAX: Final = 512 * 1024 * 1024
-"""Five times a broker's default limit for a request, because JSON and compression make a line exceed its record."""
+_LINE_BYTES_MAX: Final = 256 * 1024 * 1024
+"""Over twice a broker's default limit for a request, because JSON and compression make a line exceed its record."""
 _WAIT_MS: Final = 500
 
 
@@ -33,10 +35,10 @@ def input_chunks() -> Iterator[bytes]:
     return iter(lambda: stream.read1(_READ_BYTES), b"")
 
 
-def split_lines(chunks: Iterable[bytes], line_end: bytes = rb"\r?\n") -> Iterator[list[bytes]]:
+def split_lines(chunks: Iterable[bytes], line_end: bytes = rb"\n") -> Iterator[list[bytes]]:
     """Split chunks into lines, and yield each chunk's completed lines. The last line needs no line end.
 
-    Raises ValueError as soon as an unfinished line is too long.
+    A carriage return before a line end is removed too. Raises ValueError as soon as an unfinished line is too long.
     """
     rest: list[bytes] = []
     rest_bytes = 0
@@ -50,39 +52,89 @@ def split_lines(chunks: Iterable[bytes], line_end: bytes = rb"\r?\n") -> Iterato
             rest = [last]
             rest_bytes = len(last)
             number += len(lines)
-            yield lines
+            yield [line.removesuffix(b"\r") for line in lines]
         if rest_bytes > _LINE_BYTES_MAX:
             raise ValueError(f"line {number} is longer than the limit of {_LINE_BYTES_MAX // 2**20} MiB")
     if last := b"".join(rest):
         yield [last.removesuffix(b"\r")]
 
 
-def produce_lines(
-    client: Client, producer: Producer, lines: Iterable[list[bytes]], parse: Callable[[bytes, int], NewRecord | None]
-) -> Iterator[Appended]:
-    """Produce the record that `parse(line, number)` returns for each line, and yield the results.
+class LineProducer:
+    """Produces the record that `parse(line, number)` returns for each `wanted` line, and keeps track of what is stored.
 
-    If `parse` raises ValueError, the earlier lines are produced first, and then the error is re-raised. Raises
-    KafkaError if a record cannot be produced.
+    - `count` is the number of stored records, and `offsets` has their offset range in each partition.
+    - `in_doubt` has the lines that were sent, but neither confirmed nor refused.
+    - While `signals` is entered, the first stop signal waits for the responses, so that no line is in doubt.
     """
-    number = 0
-    for part in lines:
+
+    def __init__(
+        self,
+        client: Client,
+        producer: Producer,
+        parse: Callable[[bytes, int], NewRecord | None],
+        wanted: NumberSet = EVERY_NUMBER,
+    ) -> None:
+        self._client, self._producer, self._parse, self._wanted = client, producer, parse, wanted
+        self.count = 0
+        self.offsets: dict[int, range] = {}
+        self.in_doubt: list[int] = []
+        self.has_sent = False
+        self.signals = StopSignals()
+        self._next_line = 1
+        self._stored_later: list[int] = []
+        """The lines after `_next_line` that are stored, because their partitions had no failure."""
+
+    @property
+    def remaining(self) -> NumberSet:
+        """The lines that are not known to be stored."""
+        return self._wanted.within(self._next_line).without(self._stored_later)
+
+    def send(self, lines: list[bytes], before_sending: Callable[[], object] = lambda: None) -> None:
+        """Produce the next lines of the input. Do not call it again after an error.
+
+        If `parse` raises ValueError, the earlier lines are produced first, and then the error is re-raised. Raises
+        KafkaError if a record cannot be produced, and KeyboardInterrupt after a stop signal.
+        """
         records: dict[int, NewRecord] = {}
         invalid = None
-        try:
-            for line in part:
-                if (record := parse(line, number := number + 1)) is not None:
+        end = self._next_line + len(lines)
+        for number, line in enumerate(lines, self._next_line):
+            try:
+                if number in self._wanted and (record := self._parse(line, number)) is not None:
                     records[number] = record
-        except ValueError as error:
-            invalid = error
-        results = client.run(producer.produce(list(records.values()), time.time_ns() // 1_000_000))
-        for line_number, result in zip(records, results, strict=True):
-            if isinstance(result, KafkaError):
-                message = result.named_message if isinstance(result, Denied) else result.message
-                raise KafkaError(result.code, f"line {line_number}: {message}")
-            yield result
+            except ValueError as error:
+                invalid, end = error, number
+                break
+        before_sending()
+        self.signals.is_deferred = True
+        self.in_doubt = list(records)
+        self.has_sent = self.has_sent or bool(records)
+        results = self._client.run(self._producer.produce(list(records.values()), time.time_ns() // 1_000_000))
+        self._settle(list(records), results, end)
+        self.signals.is_deferred = False
         if invalid is not None:
             raise invalid
+        if self.signals.status:
+            raise KeyboardInterrupt
+
+    def _settle(self, numbers: list[int], results: Results, end: int) -> None:
+        """Count the results of the lines before `end`. Raises KafkaError for the first line that has failed."""
+        failed: dict[int, KafkaError] = {}
+        for number, result in zip(numbers, results, strict=True):
+            if isinstance(result, KafkaError):
+                failed[number] = result
+                continue
+            self.count += 1
+            earlier = self.offsets.get(result.partition)
+            self.offsets[result.partition] = range(earlier.start if earlier else result.offset, result.offset + 1)
+            if failed:
+                self._stored_later.append(number)
+        self._next_line = min(failed, default=end)
+        self.in_doubt = [number for number, error in failed.items() if may_be_stored(error)]
+        if failed:
+            error = failed[self._next_line]
+            message = error.named_message if isinstance(error, Denied) else error.message
+            raise KafkaError(error.code, f"line {self._next_line}: {message}")
 
 
 class StopSignals:

@@ -21,6 +21,8 @@ _RECORDS_PER_PARTITION: Final = 50
 _EARLIER_COUNT_MAX: Final = 128
 _KEY_BYTES_MAX: Final = 1024
 """Longer keys are ignored, because hashing them in Python would block the event loop."""
+_TELLING_KEYS: Final = 10
+"""Fewer keys may have been placed by hand, or may fit a partitioner by chance."""
 
 
 class KeyPlacement:
@@ -31,6 +33,7 @@ class KeyPlacement:
         self.partition_count = partition_count
         self.is_readable = True
         self._keys: set[tuple[bytes, int]] = set()
+        self._highest_index = 0
         self._misplaced = Counter[str]()
         self._earlier_counts = range(1, min(partition_count, _EARLIER_COUNT_MAX + 1))
         self._earlier_fits = {name: Counter[int]() for name in HASHES}
@@ -38,6 +41,7 @@ class KeyPlacement:
 
     def add(self, key: bytes | None, index: int) -> None:
         """Count a key. librdkafka spreads empty keys at random, so they tell nothing."""
+        self._highest_index = max(self._highest_index, index)
         if not key or len(key) > _KEY_BYTES_MAX or (key, index) in self._keys:
             return
         self._keys.add((key, index))
@@ -55,6 +59,24 @@ class KeyPlacement:
     @property
     def key_count(self) -> int:
         return len(self._keys)
+
+    @property
+    def confirms_partition_count(self) -> bool:
+        """Whether the keys show that they were placed among this many partitions."""
+        return self.key_count >= _TELLING_KEYS and bool(self.fitting)
+
+    def may_split_keys(self, *, counts_unused: bool) -> bool:
+        """Return whether the keys, which come from another topic, may be where this topic's producers do not put them.
+
+        With `counts_unused`, an unused last partition is enough for a doubt, unless the keys confirm the count. Set it
+        only once all keys are added.
+        """
+        if not self._keys or self.confirms_partition_count:
+            return False
+        source_may_be_smaller = self._highest_index + 1 < self.partition_count
+        if self.fitting:
+            return counts_unused and source_may_be_smaller
+        return source_may_be_smaller or self.key_count >= _TELLING_KEYS
 
     def check(self, key: bytes | None, index: int) -> str:
         """Count the key of a new record whose partition is given, and return a warning or ""."""

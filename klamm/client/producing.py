@@ -43,6 +43,10 @@ _HASHED_BYTES_PER_STEP: Final = 8192
 _TOO_LARGE: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE})
 _FORGOTTEN: Final = frozenset({errors.UNKNOWN_PRODUCER_ID, errors.OUT_OF_ORDER_SEQUENCE_NUMBER})
 """Errors that mean the broker has lost an idempotent producer's state, for example after its records were deleted."""
+_REFUSALS: Final = _TOO_LARGE | {
+    errors.INVALID_RECORD, errors.INVALID_TIMESTAMP, errors.TOPIC_AUTHORIZATION_FAILED, errors.INVALID_TOPIC_EXCEPTION,
+}  # fmt: skip
+"""The errors after which a record is certainly not stored."""
 
 
 class NewRecord(NamedTuple):
@@ -66,6 +70,15 @@ class Appended(NamedTuple):
 
 Results = list[Appended | KafkaError]
 """One result per record, in the same order."""
+
+
+class NotSent(KafkaError):
+    """The result of a record that was held back, because an earlier record of its partition had failed."""
+
+
+def may_be_stored(error: KafkaError) -> bool:
+    """Return whether a record with this result may be in the log nevertheless, as after a lost response."""
+    return not isinstance(error, NotSent) and error.code not in _REFUSALS
 
 
 class _Batch:
@@ -99,6 +112,9 @@ class Producer:
     partition count.
 
     With a `transaction`, all records become part of it. The caller must end it.
+
+    With `stops_at_failure`, a partition gets no further records of a `produce` call once one has failed. The caller can
+    then send the rest later without changing their order.
     """
 
     def __init__(
@@ -110,7 +126,9 @@ class Producer:
         compression: int = 0,
         transaction: Transaction | None = None,
         partitioner: str = JAVA,
+        stops_at_failure: bool = False,
     ) -> None:
+        self._stops_at_failure = stops_at_failure
         self._hash = HASHES[partitioner]
         self._topic, self._acks, self._compression = topic, acks, compression
         self._any_partition = first_partition
@@ -209,6 +227,10 @@ class Producer:
             queue.appendleft(batch)
         else:
             numbers = batch.numbers
+            while queue and self._stops_at_failure:
+                not_sent = NotSent(row.code, row.message)
+                for number in queue.pop().numbers:
+                    results[number] = not_sent
             while queue and row.code in LEADER_MOVED | NO_RESPONSE:  # fail queued batches, which would time out too
                 numbers += queue.pop().numbers
             for number in numbers:

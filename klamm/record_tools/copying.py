@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 from klamm.client.key_placement import AUTO, SAME, find_placement
 from klamm.client.offsets import Position, find_positions
+from klamm.client.open_transactions import hidden_records_warning
 from klamm.client.partitioners import JAVA
 from klamm.client.permissions import MAY_WRITE, with_permissions
 from klamm.client.positions import Located, locate_in_log
-from klamm.client.producing import NewRecord, Producer, record_size
+from klamm.client.producing import NewRecord, Producer, may_be_stored, record_size
 from klamm.client.reading import Consumed, Reader
 from klamm.client.routing import partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.record_tools.number_sets import EVERY_NUMBER, NumberSet, offsets_text
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -24,16 +26,13 @@ if TYPE_CHECKING:
     from klamm.record_tools.selection import Selection
     from klamm.runtime.steps import Work
 
+    _Offsets = dict[TopicPartition, int]
+
 _CHUNK_RECORDS: Final = 2000
 _CHUNK_BYTES: Final = 1024 * 1024
 _WAIT_MS: Final = 500
 _EXAMPLES: Final = 10
 _CHECKED_KEYS: Final = 1000
-_REFUSALS: Final = frozenset({
-    errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE, errors.INVALID_RECORD, errors.INVALID_TIMESTAMP,
-    errors.TOPIC_AUTHORIZATION_FAILED, errors.INVALID_TOPIC_EXCEPTION,
-})  # fmt: skip
-"""The errors after which a record is certainly not stored."""
 
 
 class CopyPlan(NamedTuple):
@@ -49,6 +48,8 @@ class CopyPlan(NamedTuple):
     keeps_timestamps: bool = False
     compression: int = 0
     is_dry_run: bool = False
+    source_offsets: Mapping[int, NumberSet] | None = None
+    """The only offsets to read, by partition, such as those that a stopped copy has left."""
 
 
 class SourceProgress(TypedDict):
@@ -61,10 +62,16 @@ class SourceProgress(TypedDict):
 
 
 class CopyResult(TypedDict):
-    """What was sent, or would be in a dry run. `unconfirmed` further records may have been stored."""
+    """What was sent, or would be in a dry run. `unconfirmed` further records may have been stored.
+
+    `unconfirmed_offsets` names these records, and `remaining_offsets` all that are not known to be stored. Both are in
+    the form of `parse_offsets`.
+    """
 
     records: int
     unconfirmed: int
+    unconfirmed_offsets: str
+    remaining_offsets: str
     dry_run: bool
     partitioner: str
     targets: list[dict[str, int]]
@@ -82,7 +89,9 @@ class Copy:
         self._run = run
         self._sources: dict[int, SourceProgress] = {}
         self._sent = Counter[int]()
-        self._unconfirmed = 0
+        self._sent_later: defaultdict[int, list[int]] = defaultdict(list)
+        """The offsets of the stored records that follow a failed one, by source partition."""
+        self._unconfirmed: list[Consumed] = []
         self._key_warning = ""
         self.warnings: list[str] = []
         self.on_warning: Callable[[str], object] = lambda text: None
@@ -95,7 +104,12 @@ class Copy:
         plan = self._plan
         if plan.start.kind == plan.end.kind and plan.start.value > plan.end.value:
             raise ValueError("the range ends before it begins")
-        partitions = yield from self._run(partitions_of([plan.source], plan.partitions))
+        partitions = yield from self._run(partitions_of([plan.source], self._chosen_partitions()))
+        if plan.source == plan.target:
+            self._warn(
+                f"{plan.source} is both the source and the target, so it gets these records twice, "
+                "and a deleted key may come back"
+            )
         self._placement = yield from self._run(find_placement(plan.target))
         permitted = (yield from self._run(with_permissions(plan.target))).topic_authorized_operations
         if permitted > 0 and not permitted & MAY_WRITE:
@@ -107,6 +121,34 @@ class Copy:
         highest = max(index for _, index in partitions)
         if self._partitioner == SAME and highest >= self._placement.partition_count:
             raise ValueError(f"{plan.target} has no partition {highest}, so the records cannot keep their partitions")
+        starts, ends = yield from self._find_ranges(partitions, now_ms)
+        for each in partitions:
+            self._sources[each[1]] = SourceProgress(
+                partition=each[1], next_offset=starts[each], end_offset=ends[each], sent_later=0
+            )
+        self._reader = Reader(starts, ends, is_committed=True, reset=None)
+        hashing = JAVA if self._partitioner == SAME else self._partitioner
+        self._producer = Producer(
+            plan.target, 0, partitioner=hashing, compression=plan.compression, stops_at_failure=True
+        )
+        if not plan.is_dry_run:
+            yield from self._run(self._producer.make_idempotent())
+
+    def _chosen_partitions(self) -> Sequence[int]:
+        """Return the partitions to read, or none for all. Raises ValueError."""
+        plan = self._plan
+        if plan.source_offsets is None:
+            return plan.partitions
+        if plan.partitions and (others := plan.source_offsets.keys() - plan.partitions):
+            raise ValueError(f"the source offsets name partition {min(others)}, which is not among the chosen ones")
+        return list(plan.source_offsets)
+
+    def _wanted_offsets(self, index: int) -> NumberSet:
+        return EVERY_NUMBER if self._plan.source_offsets is None else self._plan.source_offsets[index]
+
+    def _find_ranges(self, partitions: list[TopicPartition], now_ms: int) -> Work[tuple[_Offsets, _Offsets]]:
+        """Return each partition's first offset and its end offset."""
+        plan = self._plan
         starts = yield from self._locate(partitions, plan.start, now_ms)
         if plan.ends is None:
             wanted_ends = yield from self._locate(partitions, plan.end, now_ms)
@@ -115,22 +157,19 @@ class Copy:
             wanted_ends = yield from self._run(find_positions(limits))
         latest = dict.fromkeys(partitions, Position("latest"))
         stable_ends = yield from self._run(find_positions(latest, is_committed=True))
+        if plan.source_offsets is not None:
+            for each in partitions:
+                ranges = plan.source_offsets[each[1]].ranges
+                if ranges[0].start < starts[each]:
+                    self._warn(f"{each[0]}-{each[1]} is read from offset {starts[each]}, so earlier ones are left out")
+                starts[each] = max(starts[each], ranges[0].start)
+                wanted_ends[each] = min(wanted_ends[each], ranges[-1].stop)
         ends = {each: max(starts[each], min(wanted_ends[each], stable_ends[each])) for each in partitions}
-        if any(ends[each] < wanted_ends[each] for each in partitions):
-            self._warn(f"{plan.source} has an open transaction, so the records from there on are left out")
-        for each in partitions:
-            self._sources[each[1]] = SourceProgress(
-                partition=each[1], next_offset=starts[each], end_offset=ends[each], sent_later=0
-            )
-        self._reader = Reader(starts, ends, is_committed=True, reset=None)
-        hashing = JAVA if self._partitioner == SAME else self._partitioner
-        self._producer = Producer(plan.target, 0, partitioner=hashing, compression=plan.compression)
-        if not plan.is_dry_run:
-            yield from self._run(self._producer.make_idempotent())
+        if warning := hidden_records_warning(ends, wanted_ends):
+            self._warn(warning)
+        return starts, ends
 
-    def _locate(
-        self, partitions: list[TopicPartition], position: Position, now_ms: int
-    ) -> Work[dict[TopicPartition, int]]:
+    def _locate(self, partitions: list[TopicPartition], position: Position, now_ms: int) -> Work[_Offsets]:
         located: Located = yield from self._run(locate_in_log(partitions, position, now_ms))
         for warning in located.warnings:
             self._warn(warning)
@@ -172,7 +211,8 @@ class Copy:
         while not self._reader.is_done and len(chosen) < room and read_count < _CHUNK_RECORDS and size < _CHUNK_BYTES:
             records = yield from self._run(self._reader.read(_WAIT_MS, room - len(chosen)))
             read_count += len(records)
-            for each in (yield from self._selection.matching(records)):
+            wanted = [each for each in records if each.record.offset in self._wanted_offsets(each.partition[1])]
+            for each in (yield from self._selection.matching(wanted)):
                 chosen.append(each)
                 size += record_size(each.record)
             yield
@@ -199,28 +239,30 @@ class Copy:
             return []
         if self._plan.is_dry_run:
             return list((yield from self._run(self._producer.place(records))))
-        self._unconfirmed = len(records)
+        self._unconfirmed = chosen
         results = yield from self._run(self._producer.produce(records, now_ms))
-        self._unconfirmed = 0
         return [each if isinstance(each, KafkaError) else each.partition for each in results]
 
     def _count(self, chosen: list[Consumed], results: Sequence[int | KafkaError]) -> None:
         first_failed: dict[int, int] = {}
+        unconfirmed = []
         for each, result in zip(chosen, results, strict=True):
             index = each.partition[1]
             if isinstance(result, KafkaError):
                 self.error = self.error or self._describe_failure(each, result)
                 first_failed.setdefault(index, each.record.offset)
-                if result.code not in _REFUSALS:
-                    self._unconfirmed += 1
+                if may_be_stored(result):
+                    unconfirmed.append(each)
                 continue
             self._sent[result] += 1
             if index in first_failed:
                 self._sources[index]["sent_later"] += 1
+                self._sent_later[index].append(each.record.offset)
             if len(self.examples) < _EXAMPLES:
                 self.examples.append((each, result))
         for (_, index), offset in self._reader.positions.items():
             self._sources[index]["next_offset"] = first_failed.get(index, offset)
+        self._unconfirmed = unconfirmed
 
     def _describe_failure(self, failed: Consumed, error: KafkaError) -> str:
         topic, index = failed.partition
@@ -229,10 +271,20 @@ class Copy:
             return f"{text} (it may fit with `klamm copy --compression gzip`)"
         return text
 
+    def _remaining(self, index: int) -> NumberSet:
+        source = self._sources[index]
+        unread = self._wanted_offsets(index).within(source["next_offset"], source["end_offset"])
+        return unread.without(self._sent_later[index])
+
     def result(self) -> CopyResult:
+        unconfirmed = defaultdict(list)
+        for each in self._unconfirmed:
+            unconfirmed[each.partition[1]].append(each.record.offset)
         return CopyResult(
             records=self._sent.total(),
-            unconfirmed=self._unconfirmed,
+            unconfirmed=len(self._unconfirmed),
+            unconfirmed_offsets=offsets_text({index: NumberSet.of(each) for index, each in unconfirmed.items()}),
+            remaining_offsets=offsets_text({index: self._remaining(index) for index in self._sources}),
             dry_run=self._plan.is_dry_run,
             partitioner=self._partitioner,
             targets=[{"partition": index, "records": count} for index, count in sorted(self._sent.items())],

@@ -14,6 +14,8 @@ from klamm.schemas.exact_json import write_exact
 from klamm.schemas.record_json import PARTS, as_base64, from_base64, read_json_line
 
 SCHEMA_KINDS: Final = {"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "json schema"}
+CSV_HEADER: Final = "partition,offset,timestamp,key,value,headers"
+"""The start of an export in CSV, which cannot be read back."""
 _LITERAL_KINDS: Final = ("text", "null")
 _BINARY_KINDS: Final = ("bytes", "base64", "internal")
 _WAY_OUT: Final = "edit the output of `klamm consume --json` instead"

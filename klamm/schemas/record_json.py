@@ -203,7 +203,9 @@ def read_json_line(line: bytes, *, is_strict: bool) -> Any:
     """Parse a line without reformatting numbers. `is_strict` rejects NaN and Infinity. Raises ValueError."""
     try:
         return read_exact(line.decode()) if is_strict else LENIENT.decode(line.decode())
-    except (ValueError, RecursionError) as error:
+    except RecursionError:
+        raise ValueError("invalid JSON: it is nested too deeply") from None
+    except ValueError as error:
         raise ValueError(f"invalid JSON: {getattr(error, 'msg', error)}") from None
 
 

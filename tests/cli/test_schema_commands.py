@@ -130,7 +130,8 @@ def test_a_copy_has_the_same_records(cluster):
     assert [number for number, row in enumerate(shown) if "base64" in (row["value_schema"] or ())] == [11, 12, 13]
     assert [number for number, row in enumerate(shown) if "error" in row] == [14]
     assert shown[15]["value"] == "h"
-    run("produce copy --json", lines + run("consume source -e --json --registry="))
+    run("produce copy --json", lines)
+    run("produce copy --json", run("consume source -e --json --registry="))
     assert stored(cluster, "copy") == stored(cluster, "source") * 2
     # An edited value is re-encoded, and a schema on the command line overrides the line's.
     run("produce edited --json", json.dumps(json.loads(lines.splitlines()[11]) | {"value": {"price": 2}}))

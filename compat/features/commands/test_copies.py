@@ -123,7 +123,7 @@ def test_an_edited_or_reversed_export_is_not_sent_silently(own):
     fill(own, "edits", [(b"\xff", b'{"n": 1}', HEADERS), (b"b", b"text", [])])
     exported = console_of(own).ask("/api/export?topic=edits&format=jsonl").body
     command = f"produce edited --json -b {own.bootstrap_servers}"
-    assert '"oldest first" (0 records produced)' in run(command, exported, status=2).err
+    assert '"oldest first"' in run(command, exported, status=2).err
     exported = exported.splitlines()[1]
     run(command, exported.replace(b'"n": 1', b'"n": 2'))
     assert stored(own, "edited") == [(b"\xff", b'{"n":2}', HEADERS)]
@@ -164,10 +164,10 @@ def test_a_failure_says_what_was_sent(cluster):
     fill(cluster, "mixed", [(None, value, []) for value in (b"a", b"x" * 5000, b"c")])
     run("topics create small --config max.message.bytes=1000")
     done = run("copy mixed small", status=1)
-    assert "mixed-0, offset 1" in done.err and len(stored(cluster, "small")) == 2
+    assert "mixed-0, offset 1" in done.err and len(stored(cluster, "small")) == 1
     assert done.out.splitlines() == [
-        "small: 2 records sent, with the partitioner java",
-        "to go on, repeat the command with --partition 0 --offset 1 --before 3 (1 of these records are already sent)",
+        "small: 1 record sent, with the partitioner java",
+        "to go on, repeat the command with --source-offsets 0:1-2 --partitioner java",
     ]
 
 
@@ -177,7 +177,7 @@ def test_the_commands_name_the_registry_of_a_topic_with_a_schema(own, monkeypatc
     fill(own, "typed", RECORDS[:1] * 2)
     printed = run("consume typed --exit --json")
     assert printed.err.count(f"pass --registry {own.registry_url}") == 1
-    assert run("produce typed --json", printed.out).err == ""
+    assert "--registry" not in run("produce typed --json", printed.out).err
     assert run("produce typed", '{"id": 1}\n{"id": 2}').err.count(f"pass --registry {own.registry_url}") == 1
 
 

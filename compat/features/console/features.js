@@ -108,6 +108,20 @@ const features = {
     await see("1 committed record would be sent");
     assert.equal((await get("records?topic=retries")).records.length, 4);
   },
+  async "copy: send the rest after a refusal"(page, see) {
+    await post("topics", { name: "narrow", partitions: 1 });
+    await post("topic/settings", { name: "narrow", settings: { "max.message.bytes": "10" } });
+    await page.goto(`${console_}topic?name=orders&filter=${encodeURIComponent("value.id<4")}`);
+    await button(page, "Send to…").click();
+    await page.getByLabel("To topic").fill("narrow");
+    await button(page, "Preview").click();
+    await see("4 committed records would be sent");
+    await button(page, "Send").click();
+    await see("0 committed records sent");
+    await post("topic/settings", { name: "narrow", settings: { "max.message.bytes": "100000" } });
+    await button(page, "Send the rest").click();
+    await see("4 committed records sent");
+  },
   async "groups: lag, and offsets reset with the present ones shown"(page, see) {
     await post("group/offsets", { group: "billing", topic: "orders", to: "latest" });
     await page.goto(`${console_}groups`);

@@ -115,4 +115,4 @@ def test_features(tmp_path: Path) -> None:
     print(*results, sep="\n")
     assert browser.returncode == 0
     assert [result for result in results if "error" in result] == []
-    assert len(results) == 25
+    assert len(results) == 26

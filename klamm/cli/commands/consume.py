@@ -163,7 +163,7 @@ def _chooser(
                     "that record may match, so the group has committed neither it nor the others of the same read. "
                     "To skip offset N of partition P, use the filter 'offset!=N TERMS or partition!=P TERMS'"
                 )
-        notices.on_poll(records, len(chosen))
+        notices.on_poll(records, chosen)
         return chosen
 
     return choose

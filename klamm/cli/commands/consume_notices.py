@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Final
 
+from klamm.cli.commands.parts import registry_url
 from klamm.cli.commands.registry_hints import hint_for_consume
 from klamm.cli.connecting import report
 from klamm.cli.progress import file_size, progress_bar
@@ -32,14 +33,18 @@ class Notices:
         self._read_count = 0
         self._empty_since_s: float | None = None
         self._may_say_waiting = sys.stderr.isatty() and not args.exit
+        is_one_value_per_line = not (args.json or args.format or registry_url(args))
+        self._checks_line_breaks = is_one_value_per_line and not sys.stdout.isatty()  # a terminal gets them escaped
 
-    def on_poll(self, records: list[Consumed], printed_count: int) -> None:
+    def on_poll(self, records: list[Consumed], printed: list[Consumed]) -> None:
         """Update the terminal, before a poll's records are printed."""
         self._check_schemas(records)
+        if self._checks_line_breaks:
+            self._check_line_breaks(printed)
         read_count = len(records)
         self._read_count += read_count
         is_waiting = self._empty_since_s is not None and time.monotonic() - self._empty_since_s >= _WAITING_S
-        is_searching = bool(self._args.filter) and not printed_count and not is_waiting
+        is_searching = bool(self._args.filter) and not printed and not is_waiting
         if self._is_to_file or is_searching:
             self._show_progress(read_count)
         else:  # the bar would mix with the records, or with the output of a pipe's reader
@@ -60,6 +65,15 @@ class Notices:
             if hint := hint_for_consume(self._client, self._args, each):
                 self._schema_checks_left = 0
                 report(hint)
+                return
+
+    def _check_line_breaks(self, records: list[Consumed]) -> None:
+        for (topic, index), record, _ in records:
+            if record.value and b"\n" in record.value:
+                self._checks_line_breaks = False
+                report(
+                    f"{topic}-{index}, offset {record.offset} has a line break: for one line per record, pass --json"
+                )
                 return
 
     def _show_progress(self, count: int) -> None:

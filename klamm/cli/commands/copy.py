@@ -26,11 +26,14 @@ from klamm.cli.progress import progress_bar
 from klamm.cli.record_streams import StopSignals
 from klamm.client.blocking import Client
 from klamm.client.key_placement import AUTO, PARTITIONERS
+from klamm.client.offsets import Position
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import ProtocolError
 from klamm.record_tools.copying import Copy, CopyPlan, CopyResult
 from klamm.record_tools.deserializers import Decoders, ShownRecord
+from klamm.record_tools.number_sets import NumberSet, parse_offsets
 from klamm.runtime.steps import run_to_completion
+from klamm.system.command_lines import join_command
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
@@ -38,7 +41,7 @@ if TYPE_CHECKING:
 
 _EPILOG: Final = f"""\
 Sends the committed records that SOURCE has now. Keys, values and headers stay exact, and SOURCE is not changed. After
-a failure or Ctrl-C, the command says how far it has come in each partition.
+a failure or Ctrl-C, the command says what it has sent, and how to send the rest.
 
 {FILTERS}
 
@@ -65,11 +68,22 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "-p", "--partition", type=partition_numbers, action="extend", default=[], metavar="N,N",
         help="the partitions to read (default: all)",
     )  # fmt: skip
+    add(
+        "--source-offsets", type=_source_offsets, metavar="RANGES",
+        help="read only these offsets of these partitions, such as 0:2,5-9/1:40-",
+    )  # fmt: skip
     add("-n", "--max-messages", type=count, metavar="N", help="send at most N records")
     add("--partitioner", choices=PARTITIONERS, default=AUTO, help=f"{PARTITIONER_HELP} (default: auto)")
     add("--keep-timestamps", action="store_true", help="keep the timestamps, although retention may then delete sooner")
     add("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     add("--dry-run", action="store_true", help="show what would be sent")
+
+
+def _source_offsets(text: str) -> dict[int, NumberSet]:
+    try:
+        return parse_offsets(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def _copy(client: Client, args: argparse.Namespace) -> int:
@@ -90,6 +104,7 @@ def _copy(client: Client, args: argparse.Namespace) -> int:
         keeps_timestamps=args.keep_timestamps,
         compression=NAMES.index(args.compression),
         is_dry_run=args.dry_run,
+        source_offsets=args.source_offsets,
     )
     selection = selection_of(args.filter, open_registry(args) if args.filter or args.dry_run else None)
     copy = Copy(plan, selection, run_operation)
@@ -104,7 +119,7 @@ def _copy(client: Client, args: argparse.Namespace) -> int:
     else:
         if args.dry_run:
             _print_examples(copy, selection.decoders)
-        _print_result(args.target, args.max_messages, result)
+        _print_result(plan, result)
     return report(copy.error, status or 1) if copy.error else 0
 
 
@@ -136,17 +151,28 @@ def _print_examples(copy: Copy, decoders: Decoders) -> None:
     print_table(rows)
 
 
-def _print_result(target: str, limit: int | None, result: CopyResult) -> None:
+def _print_result(plan: CopyPlan, result: CopyResult) -> None:
     verb = "would be sent" if result["dry_run"] else "sent"
-    print(f"{target}: {amount(result['records'], 'record')} {verb}, with the partitioner {result['partitioner']}")
+    print(f"{plan.target}: {amount(result['records'], 'record')} {verb}, with the partitioner {result['partitioner']}")
     if result["error"] is None or result["dry_run"]:
         return
     if result["unconfirmed"]:
-        print(f"{result['unconfirmed']} more may have been stored without a confirmation")
-    if limit is not None:
-        print(f"{limit - result['records']} of --max-messages are left")
-    for each in result["sources"]:
-        if each["next_offset"] < each["end_offset"]:
-            options = f"--partition {each['partition']} --offset {each['next_offset']} --before {each['end_offset']}"
-            repeats = f" ({each['sent_later']} of these records are already sent)" if each["sent_later"] else ""
-            print(f"to go on, repeat the command with {options}{repeats}")
+        offsets = result["unconfirmed_offsets"]
+        print(f"{result['unconfirmed']} more may have been stored without a confirmation: source offsets {offsets}")
+    if result["remaining_offsets"] and result["records"] != plan.limit:
+        print(f"to go on, repeat the command with {join_command(_options_for_rest(plan, result))}")
+
+
+def _options_for_rest(plan: CopyPlan, result: CopyResult) -> list[str]:
+    """Return the options that make the same command send the rest. Each replaces an earlier one of its name."""
+    options = ["--source-offsets", result["remaining_offsets"]]
+    # A position such as -10 or 2h means other records by then, and auto would see other records in the target.
+    if plan.start != Position("earliest"):
+        options += ["--offset", "start"]
+    if plan.end != Position("latest"):
+        options += ["--before", "end"]
+    if plan.partitioner == AUTO:
+        options += ["--partitioner", result["partitioner"]]
+    if plan.limit is not None:
+        options += ["--max-messages", str(plan.limit - result["records"])]
+    return options

@@ -1,19 +1,26 @@
-"""Warns if the input of `klamm produce` lacks its topic's schema, or would spoil the order of a key's records."""
+"""Warns if `klamm produce` would change its input's records, their order or their keys' partitions."""
 
 from __future__ import annotations
 
 import argparse
-from typing import Final
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, Final
 
 from klamm.cli.commands.registry_hints import hint_for_produce
 from klamm.cli.connecting import report
 from klamm.client.blocking import Client
 from klamm.client.key_placement import KeyPlacement
-from klamm.schemas.record_json import read_json_line
+from klamm.client.offsets import LATEST, list_offsets
+from klamm.client.operation import unobserved
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.schemas.exported_records import CSV_HEADER
 
-_CHECKED_LINES: Final = 1000
-_TELLING_KEYS: Final = 10
-"""Fewer keys may have been placed by hand."""
+_REFUSED_LINES: Final = 1000
+"""A reversed export is refused within this many lines. Later, stopping would leave half an import, so it only warns."""
+_CHECKED_KEYS: Final = 1000
+_JSON_RECORD: Final = re.compile(rb'\{"topic": ?"[^"]+", ?"partition": ?\d+, ?"offset": ?\d+, ?"timestamp"')
 
 
 class ReversedExport(Exception):
@@ -21,58 +28,83 @@ class ReversedExport(Exception):
 
 
 class InputWarnings:
-    """Looks at the first lines, and prints each warning once."""
+    """Checks each line before it is sent, and prints each warning once."""
 
     def __init__(self, client: Client, args: argparse.Namespace, partition_count: int) -> None:
         self._client = client
         self._args = args
-        self._checks_schema = True
         self._topic = args.topic
-        self._lines_left = _CHECKED_LINES
+        self._line_count = 0
+        self._checks_schema = True
+        self._checks_order = True
         self._checks_keys = args.partition is None and args.partitioner is None
+        self._checks_target = True
         self._placement = KeyPlacement(args.topic, partition_count)
-        self._highest_partition = 0
-        self._offsets: dict[str, int] = {}
+        self._last_offsets: dict[str, int] = {}
+        self._target_ends: dict[int, int] | None = None
 
-    def check(self, line: bytes, key: bytes | None, partition: int | None) -> None:
-        """Check a valid line, whose record goes to `partition`."""
-        if not self._lines_left:
-            self.finish()
-            return
-        self._lines_left -= 1
-        row = read_json_line(line, is_strict=False) if self._args.json else {}
-        is_from_a_topic = isinstance(row.get("offset"), int)
-        if not is_from_a_topic:
+    def check_line(self, line: bytes, row: Mapping[str, Any], key: bytes | None, partition: int | None) -> None:
+        """Check a valid line, whose record goes to `partition`. With --json, `row` has the line's fields."""
+        self._line_count += 1
+        if self._line_count == 1 and not self._args.json:
+            self._check_format(line)
+        if not isinstance(row.get("offset"), int):
             self._check_schema()
             return
-        if "value_kind" in row:
-            self._check_order(f"{row.get('topic')}-{row.get('partition')}", row["offset"])
-        if partition is not None:
+        self._check_order(row)
+        if self._checks_target and row.get("topic") == self._topic:
+            self._check_target(row.get("partition") or 0, row["offset"])
+        if partition is not None and self._checks_keys and self._placement.key_count < _CHECKED_KEYS:
             self._placement.add(key, partition)
-            self._highest_partition = max(self._highest_partition, partition)
+
+    def _check_format(self, line: bytes) -> None:
+        if _JSON_RECORD.match(line):
+            report("each line is sent as a value, although the first looks like a whole record: for those, pass --json")
+        elif line.startswith(CSV_HEADER.encode()):
+            report(
+                "each line of this CSV export is sent as a value: for the records, export JSON Lines and pass --json"
+            )
 
     def _check_schema(self) -> None:
         if self._checks_schema and (hint := hint_for_produce(self._client, self._args, self._topic)):
             report(hint)
         self._checks_schema = False
 
-    def _check_order(self, source: str, offset: int) -> None:
-        if offset < self._offsets.get(source, offset):
-            raise ReversedExport(
-                f"offset {offset} of {source} follows {self._offsets[source]}: "
-                'remove the field "offset", or export with "oldest first"'
-            )
-        self._offsets[source] = offset
-
-    def finish(self) -> None:
-        """Judge the partitions by the input alone, because a fetch could use up a test's fault rule."""
-        placement = self._placement
-        if not self._checks_keys or not placement.key_count:
+    def _check_order(self, row: Mapping[str, Any]) -> None:
+        source, offset = f"{row.get('topic')}-{row.get('partition')}", row["offset"]
+        previous = self._last_offsets.get(source, offset)
+        self._last_offsets[source] = offset
+        if offset >= previous:
             return
-        self._checks_keys = False
-        may_have_fewer_partitions = self._highest_partition + 1 < placement.partition_count
-        fits_no_partitioner = placement.key_count >= _TELLING_KEYS and not placement.fitting
-        if may_have_fewer_partitions or fits_no_partitioner:
+        finding = f"offset {offset} of {source} follows {previous}"
+        if "value_kind" in row and self._line_count <= _REFUSED_LINES:
+            raise ReversedExport(f'{finding}: remove the field "offset", or export with "oldest first"')
+        if self._checks_order:
+            self._checks_order = False
+            report(f"{finding}, so a key's old value may arrive after its new one: sort the lines by offset")
+
+    def _check_target(self, index: int, offset: int) -> None:
+        """Warn if a line seems to come from the target. The name does not tell: a restore elsewhere keeps it too."""
+        if self._target_ends is None:
+            self._target_ends = self._find_target_ends()
+        if offset < self._target_ends.get(index, 0):
+            self._checks_target = False
+            report(
+                f"the input comes from {self._topic}, and the target already has its offsets, "
+                "so it may get these records twice, and a deleted key may come back"
+            )
+
+    def _find_target_ends(self) -> dict[int, int]:
+        partitions = [(self._topic, index) for index in range(self._placement.partition_count)]
+        with suppress(KafkaError, ProtocolError):
+            ends = self._client.run(unobserved(list_offsets(partitions, LATEST, is_partial=True)))
+            return {index: end.offset for (_, index), end in ends.items()}
+        return {}
+
+    def check_keys(self, *, is_complete: bool = False) -> None:
+        """Check the partitions of the keys so far. Call it before they are sent, and at the end of the input."""
+        if self._checks_keys and self._placement.may_split_keys(counts_unused=is_complete):
+            self._checks_keys = False
             report(
                 f"the records keep their partition numbers, so a key may be in two partitions of {self._topic}. "
                 "Pass --partitioner auto to place them by key, or --partitioner same to accept that"

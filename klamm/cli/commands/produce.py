@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import chain
-from typing import Final
+from typing import Any, Final
 
 from klamm.cli.commands.input_warnings import InputWarnings, ReversedExport
 from klamm.cli.commands.parts import (
@@ -26,23 +26,28 @@ from klamm.cli.commands.parts import (
     registry_url,
 )
 from klamm.cli.commands.parts import run as run
-from klamm.cli.connecting import report
+from klamm.cli.connecting import report, run_reporting
 from klamm.cli.progress import file_size, progress_bar
-from klamm.cli.record_streams import input_chunks, produce_lines, split_lines
+from klamm.cli.record_streams import LineProducer, input_chunks, split_lines
 from klamm.client.blocking import Client
 from klamm.client.configs import BROKER, describe_configs
-from klamm.client.key_placement import PARTITIONERS, SAME, find_placement
+from klamm.client.key_placement import AUTO, PARTITIONERS, SAME, find_placement
 from klamm.client.partitioners import JAVA
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import KafkaError
+from klamm.record_tools.number_sets import EVERY_NUMBER, NumberSet
 from klamm.schemas.exported_records import from_export
 from klamm.schemas.record_json import PARTS, from_object, read_json_line
+from klamm.system.command_lines import join_command
+
+_Read = Callable[[bytes | None, bytes, Any], NewRecord | None]
 
 _EPILOG: Final = f"""\
 Each line is sent without its line ending. With --json, a line is a record as `klamm consume --json` prints it or the
-console exports it; only "value" is required. The command stops at the first invalid line or rejected record.
+console exports it; only "value" is required. The command stops at the first invalid line or rejected record, although
+other partitions may have got later lines. After a failure or Ctrl-C, it says what is stored, and how to send the rest.
 
 With --registry, keys and values are JSON, and are encoded with the latest schemas of TOPIC-key and TOPIC-value if
 these exist. SCHEMA is latest, none, an id, SUBJECT or SUBJECT@VERSION, or a file (.avsc, .proto, .json) to register.
@@ -89,6 +94,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     # These abbreviations worked before there was --partitioner.
     abbreviations = ["--partition"[:length] for length in range(len("--p"), len("--partition"))]
     place.add_argument(*abbreviations, dest="partition", type=_partition, help=argparse.SUPPRESS)
+    parser.add_argument(
+        "--lines", type=_line_numbers, default=EVERY_NUMBER, metavar="RANGES",
+        help="send only these lines of the input, such as 2,5-9,40-",
+    )  # fmt: skip
     parser.add_argument("-Z", "--tombstone", action="store_true", help="send empty values as null")
     parser.add_argument("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     parser.add_argument("--acks", choices=("all", "-1", "1"), default="all", help="1 waits only for the leader")
@@ -119,7 +128,17 @@ def _partition(text: str) -> int:
     return partition_numbers(text)[0]
 
 
-def _produce(client: Client, args: argparse.Namespace) -> None:
+def _line_numbers(text: str) -> NumberSet:
+    try:
+        numbers = NumberSet.parse(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+    if 0 in numbers:
+        raise argparse.ArgumentTypeError("lines are counted from 1")
+    return numbers
+
+
+def _produce(client: Client, args: argparse.Namespace) -> int:
     if sys.stdin is None:
         raise ValueError("the standard input is closed")
     if args.json and args.key_separator:
@@ -129,29 +148,63 @@ def _produce(client: Client, args: argparse.Namespace) -> None:
     if args.partition is not None and args.partition >= count:
         raise NoSuchPartition(args.topic, args.partition)
     acks = 1 if args.acks == "1" else -1
+    partitioner = _partitioner(client, args)
     producer = Producer(
         args.topic,
         random.getrandbits(31),
         acks=acks,
-        partitioner=_partitioner(client, args),
+        partitioner=partitioner,
         compression=NAMES.index(args.compression),
+        stops_at_failure=True,
     )
     if acks == -1:
         client.run(producer.make_idempotent())
-    ranges: dict[int, dict[str, int]] = {}
-    total = 0
     warnings = InputWarnings(client, args, count)
-    with progress_bar("producing", file_size(sys.stdin), not sys.stdin.isatty(), is_delayed=True) as progress:
-        lines = split_lines(_input(progress))
-        try:
-            for index, offset, _ in produce_lines(client, producer, lines, _parser(args, read, count, warnings)):
-                ranges.setdefault(index, {"partition": index, "first_offset": offset})["last_offset"] = offset
-                total += 1
-        except ReversedExport as error:
-            raise ValueError(f"{error} ({amount(total, 'record')} produced)") from None
-    warnings.finish()
-    result = {"topic": args.topic, "records": total, "partitions": [ranges[index] for index in sorted(ranges)]}
-    print(json.dumps(result) if args.json else f"{args.topic}: {amount(total, 'record')} produced")
+    sender = LineProducer(client, producer, _parser(args, read, count, warnings), args.lines)
+    status = run_reporting(lambda: _send_input(sender, warnings))
+    summary = f"{amount(sender.count, 'record')} produced"
+    if status:
+        if sender.has_sent or sender.signals.status:
+            report(summary)
+            _report_rest(sender, args, partitioner)
+        return status
+    partitions = [
+        {"partition": index, "first_offset": offsets.start, "last_offset": offsets[-1]}
+        for index, offsets in sorted(sender.offsets.items())
+    ]
+    result = {"topic": args.topic, "records": sender.count, "partitions": partitions}
+    print(json.dumps(result) if args.json else f"{args.topic}: {summary}")
+    return 0
+
+
+def _send_input(sender: LineProducer, warnings: InputWarnings) -> int:
+    """Send standard input, and return the exit status for the signal that has stopped it, or 0."""
+    bar = progress_bar("producing", file_size(sys.stdin), not sys.stdin.isatty(), is_delayed=True)
+    try:
+        with sender.signals, bar as progress:
+            for lines in split_lines(_input(progress)):
+                sender.send(lines, before_sending=warnings.check_keys)
+    except KeyboardInterrupt:
+        return sender.signals.status or 130
+    except ReversedExport as error:
+        raise ValueError(error) from None
+    except MemoryError:
+        raise ValueError("a line of the input does not fit into memory") from None
+    warnings.check_keys(is_complete=True)
+    return 0
+
+
+def _report_rest(sender: LineProducer, args: argparse.Namespace, partitioner: str) -> None:
+    """Say which lines are in doubt after a stop, and how to send those that are not known to be stored."""
+    if sender.in_doubt:
+        noun = "line" if len(sender.in_doubt) == 1 else "lines"
+        report(f"more may have been stored without a confirmation: {noun} {NumberSet.of(sender.in_doubt)}")
+    options = ["--lines", str(sender.remaining)]
+    if args.partitioner == AUTO:  # the topic has other records now, so auto could choose differently
+        options += ["--partitioner", partitioner]
+    can_repeat_input = not sys.stdin.isatty()
+    if sender.remaining and can_repeat_input:
+        report(f"to go on with the same lines in the same order, repeat the command with {join_command(options)}")
 
 
 def _partitioner(client: Client, args: argparse.Namespace) -> str:
@@ -196,8 +249,8 @@ def _input(progress: Callable[[int], None] | None) -> Iterator[bytes]:
         decoder.decode(b"", final=True)
 
 
-def _reader(args: argparse.Namespace) -> Callable[[bytes | None, bytes], NewRecord | None]:
-    """Return a function that builds a record from a line's key (or None) and the rest of the line.
+def _reader(args: argparse.Namespace) -> _Read:
+    """Return a function that builds a record from a line's key (or None), the rest of the line, and its parsed JSON.
 
     Raises ValueError for invalid options. The returned function raises ValueError for an invalid line.
     """
@@ -205,16 +258,15 @@ def _reader(args: argparse.Namespace) -> Callable[[bytes | None, bytes], NewReco
         from klamm.cli.commands.schema_input import SchemaInput
 
         schemas = SchemaInput(url, args)
-        return (lambda _, line: schemas.from_json(line)) if args.json else schemas.from_text
+        if args.json:
+            return lambda key, rest, row: schemas.from_json(rest)
+        return lambda key, rest, row: schemas.from_text(key, rest)
     for option in ("key_schema", "key_message", "value_schema", "value_message", "proto_path"):
         if getattr(args, option) is not None:
             raise ValueError(f"--{option.replace('_', '-')} requires --registry")
 
-    def read(key: bytes | None, rest: bytes) -> NewRecord:
-        if args.json:
-            record = from_object(from_export(read_json_line(rest, is_strict=False)))
-        else:
-            record = NewRecord(None, key, rest)
+    def read(key: bytes | None, rest: bytes, row: Any) -> NewRecord:
+        record = from_object(from_export(row)) if args.json else NewRecord(None, key, rest)
         if args.key is not None:
             record = record._replace(key=args.key)
         return record._replace(value=None) if args.tombstone and not record.value else record
@@ -224,7 +276,7 @@ def _reader(args: argparse.Namespace) -> Callable[[bytes | None, bytes], NewReco
 
 def _parser(
     args: argparse.Namespace,
-    read: Callable[[bytes | None, bytes], NewRecord | None],
+    read: _Read,
     partition_count: int,
     warnings: InputWarnings,
 ) -> Callable[[bytes, int], NewRecord | None]:
@@ -236,8 +288,11 @@ def _parser(
             key, separator, line = line.partition(args.key_separator)
             if not separator:
                 raise ValueError(f"line {number} has no key separator {os.fsdecode(args.key_separator)!r}")
+        if args.json and not line.strip():
+            return None
         try:
-            record = None if args.json and not line.strip() else read(key, line)
+            row = read_json_line(line, is_strict=False) if args.json else {}
+            record = read(key, line, row)
         except ValueError as error:
             raise ValueError(f"line {number}: {error}") from None
         if record is None:
@@ -252,7 +307,7 @@ def _parser(
                 report(f"{args.topic} has no partition {partition}: such records go to the partitions of their keys")
             missing.add(partition)
             partition = None
-        warnings.check(line, record.key, partition)
+        warnings.check_line(line, row, record.key, partition)
         return NewRecord(partition, record.key, record.value, (*record.headers, *args.header), record.timestamp_ms)
 
     return parse

@@ -11,7 +11,7 @@ from itertools import chain
 from typing import Final
 
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, properties
-from klamm.cli.record_streams import input_chunks, produce_lines, split_lines
+from klamm.cli.record_streams import LineProducer, input_chunks, split_lines
 from klamm.client.blocking import failure_text
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import find_topic
@@ -119,8 +119,9 @@ def run(name: str, arguments: Sequence[str]) -> int:
                 producer = Producer(args.topic, random.getrandbits(31), acks=acks, compression=compression)
                 if acks == -1:
                     client.run(producer.make_idempotent())
-                for _ in produce_lines(client, producer, chain([first], lines), form.record):
-                    pass
+                line_producer = LineProducer(client, producer, form.record)
+                for part in chain([first], lines):
+                    line_producer.send(part)
         return 0
     except (ValueError, KafkaError, ProtocolError, OSError) as error:
         print(failure_text(error), file=sys.stderr)

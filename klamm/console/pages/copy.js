@@ -7,8 +7,8 @@ import { html, useState } from "./vendor/preact-htm.js";
 
 const PARTITIONERS = [
   ["auto", "as the topic's records show"],
-  ["java", "Java, KafkaJS, kafka-python, franz-go"],
-  ["librdkafka", "librdkafka, Confluent's clients"],
+  ["java", "Java, kafka-python, franz-go, KafkaJS and Confluent's KafkaJS mode"],
+  ["librdkafka", "librdkafka, Confluent's Python, Go and .NET clients"],
   ["sarama", "sarama"],
   ["same", "keep each record's partition"],
 ];
@@ -18,7 +18,7 @@ const PARTITIONERS = [
  * @typedef {{ kind: string, text: string }} Part
  * @typedef {{ partition: number, offset: number, to_partition: number, key: Part, value: Part }} Example
  * @typedef {{ records: number, unconfirmed: number, dry_run: boolean, partitioner: string, sources: Source[],
- *   examples: Example[], warnings: string[], error: string | null }} Result
+ *   unconfirmed_offsets: string, remaining_offsets: string, examples: Example[], warnings: string[], error: string | null }} Result
  */
 
 /**
@@ -39,6 +39,7 @@ export function CopyRecords({ parameters, onClose }) {
   /** @type {Result | undefined} */
   const result = state.result;
   const canSend = result?.dry_run && result.records > 0 && !result.error;
+  const canResume = result?.error && !result.dry_run && result.remaining_offsets;
 
   /** @param {object} changes */
   function edit(changes) {
@@ -46,7 +47,7 @@ export function CopyRecords({ parameters, onClose }) {
     setState({});
   }
 
-  /** @param {{ dry_run: boolean, ends?: object }} fields */
+  /** @param {{ dry_run: boolean, ends?: object, source_offsets?: string, partitioner?: string }} fields */
   async function request(fields) {
     setState({ isBusy: true });
     try {
@@ -68,6 +69,10 @@ export function CopyRecords({ parameters, onClose }) {
     request({ dry_run: false, ends: Object.fromEntries(ends) });
   }
 
+  function sendRest() {
+    request({ dry_run: false, source_offsets: result?.remaining_offsets, partitioner: result?.partitioner });
+  }
+
   const what = parameters.copy === "view" ? "all records of this view" : "this record";
   return html`<${Dialog} title=${`Send ${what} to a topic`} onClose=${onClose}>
     <form class="fields" onSubmit=${preview} inert=${Boolean(state.isBusy)}>
@@ -83,6 +88,7 @@ export function CopyRecords({ parameters, onClose }) {
       <div class="actions">
         <button class=${canSend ? "" : "main"}>Preview</button>
         <button type="button" class=${canSend ? "main" : ""} disabled=${!canSend} onClick=${sendPreviewed}>Send</button>
+        ${canResume && html`<button type="button" class="main" onClick=${sendRest}>Send the rest</button>`}
       </div>
     </form>
   <//>`;
@@ -95,7 +101,8 @@ function Outcome({ result }) {
   const count = `${plural(result.records, "committed record")} ${result.dry_run ? "would be sent" : "sent"}`;
   return html`${[...result.warnings, result.error].map((text) => html`<${Problem} text=${text} />`)}
     <p class=${isDone ? "done" : ""} role="status">${count}, with the partitioner ${result.partitioner}.</p>
-    ${result.unconfirmed > 0 && html`<p>${number(result.unconfirmed)} more may have been stored without a confirmation.</p>`}
+    ${result.unconfirmed > 0 && html`<p>${number(result.unconfirmed)} more may have been stored without a confirmation:
+      source offsets ${result.unconfirmed_offsets}.</p>`}
     ${unfinished.map((each) => html`<p>Partition ${each.partition} is still to do from offset ${each.next_offset}.
       ${each.sent_later > 0 && ` ${number(each.sent_later)} of these records are already sent.`}</p>`)}
     ${result.dry_run && result.records > 0 && html`<${Examples} rows=${result.examples} />`}`;

@@ -18,6 +18,7 @@ from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
 from klamm.record_tools.copying import Copy, CopyPlan
 from klamm.record_tools.deserializers import DECODERS, Decoders, ShownRecord
+from klamm.record_tools.number_sets import NumberSet, parse_offsets
 from klamm.record_tools.selection import Selection
 from klamm.schemas.exact_json import json_bytes
 from klamm.schemas.record_json import PARTS
@@ -37,9 +38,11 @@ _EXPORT_MAX: Final = 10_000_000
 _ROUND_MS: Final = 250.0
 _ROWS_PER_ROUND: Final = 200
 _PROGRESS_MS: Final = 100.0
+_OFFSETS_CHARACTERS_MAX: Final = 50_000
+"""Parsing longer `source_offsets` would block the event loop."""
 _COPY_FIELDS: Final = (
     "topic", "to", "dry_run", "filter", "start", "ends", "partitions", "limit", "partitioner", "keep_timestamps",
-    "key_decoder", "value_decoder",
+    "key_decoder", "value_decoder", "source_offsets",
 )  # fmt: skip
 
 
@@ -91,7 +94,20 @@ def _copy_plan(parameters: Parameters) -> CopyPlan:
         partitioner=partitioner,
         keeps_timestamps=parameters.flag("keep_timestamps"),
         is_dry_run=parameters.flag("dry_run"),
+        source_offsets=_source_offsets(parameters),
     )
+
+
+def _source_offsets(parameters: Parameters) -> dict[int, NumberSet] | None:
+    if parameters.get("source_offsets") is None:
+        return None
+    text = parameters.text("source_offsets")
+    if len(text) > _OFFSETS_CHARACTERS_MAX:
+        raise ConsoleError(400, f"source_offsets can have {_OFFSETS_CHARACTERS_MAX} characters: use klamm copy")
+    try:
+        return parse_offsets(text)
+    except ValueError as error:
+        raise ConsoleError(400, f"source_offsets: {error}") from None
 
 
 def _end_offsets(given: object) -> dict[int, int] | None:
@@ -166,10 +182,17 @@ class Records:
         """Stream all matching records as a file download."""
         query = query_from(parameters, parameters.number("limit", _EXPORT_MAX, 1, _EXPORT_MAX))._replace(is_whole=True)
         kind = parameters.text("format", "csv")
-        query = query._replace(has_bytes=kind == "jsonl")
+        query = query._replace(has_bytes=kind == "jsonl", keeps_offset_order=kind == "jsonl" and not query.newest)
         content_type, head, formatted = export.writer(kind)
         cluster, decoders = self._cluster.for_user(parameters.request), self._decoders(parameters)
-        cluster.topic(query.topic)
+        registrations = cluster.topic(query.topic).partitions
+        headers = [("Content-Disposition", f'attachment; filename="{query.topic}.{kind}"')]
+        offline = sorted(index for index, registration in registrations.items() if registration.leader < 0)
+        left_out = [str(index) for index in offline if query.partitions is None or index in query.partitions]
+        if left_out:
+            warning = f"the export of {query.topic} leaves out partitions that have no leader: {', '.join(left_out)}"
+            log.warning("%s", warning)
+            headers.append(("Warning", f'299 klamm "{warning}"'))
 
         def begin(body: StreamedBody) -> None:
             def progress(done: int, total: int) -> Reply[None] | None:
@@ -195,8 +218,7 @@ class Records:
             body.write(head.encode())
             steps.begin(work())
 
-        name = f'attachment; filename="{query.topic}.{kind}"'
-        return Response(200, content_type=content_type, headers=[("Content-Disposition", name)], stream=begin)
+        return Response(200, content_type=content_type, headers=headers, stream=begin)
 
     def copy(self, parameters: Parameters) -> Work[Json]:
         """Send the matching records to the topic `to`. After a failure midway, the result has an `error`."""

@@ -57,12 +57,14 @@ class ScanQuery(NamedTuple):
     """Whether to return long values untruncated."""
     has_bytes: bool = False
     """Whether each row also has the bytes that `klamm produce` needs to send the record again."""
+    keeps_offset_order: bool = False
+    """Whether a forward scan keeps each partition's order, even where a timestamp is lower than the one before."""
 
 
 class _Lane:
     """The unread offset range of one partition: from `low` (inclusive) to `high` (exclusive)."""
 
-    __slots__ = ("bound", "high", "index", "low", "span")
+    __slots__ = ("bound", "high", "index", "low", "newest_ms", "span")
 
     def __init__(self, index: int, low: int, high: int) -> None:
         self.index, self.low, self.high, self.span = index, low, high, _SPAN
@@ -71,6 +73,8 @@ class _Lane:
 
         A record's sort key is its timestamp, which is negated if the newest records come first.
         """
+        self.newest_ms: float = float("-inf")
+        """The highest timestamp of the matches so far. It is their sort key if the scan `keeps_offset_order`."""
 
 
 class RecordScan:
@@ -183,7 +187,7 @@ class RecordScan:
         self._done += before - (lane.high - lane.low)
         if bound is not None:
             lane.bound = max(lane.bound, self._sign * bound)
-        yield from self._add(lane.index, matches)
+        yield from self._add(lane, matches)
         if size > 2 * _FETCH_BYTES:
             lane.span = max(lane.span * _FETCH_BYTES // size, 1)
         elif size < _FETCH_BYTES:
@@ -213,17 +217,19 @@ class RecordScan:
                 break
         return first if self._query.newest else last
 
-    def _add(self, index: int, matches: Iterable[tuple[Record, Mark]]) -> Work[None]:
+    def _add(self, lane: _Lane, matches: Iterable[tuple[Record, Mark]]) -> Work[None]:
         """Convert matches to rows, and buffer them until no unread record can come before them."""
         pace = RecordPace()
         for record, mark in matches:
             if pace.is_over(record):
                 yield
-            shown = ShownRecord(self._query.topic, index, record, self._decoders)
+            shown = ShownRecord(self._query.topic, lane.index, record, self._decoders)
             row = yield from shown.row(is_whole=self._query.is_whole)
             if self._query.has_bytes:
                 row |= raw_field(row, record)
-            entry = self._sign * record.timestamp, self._sign * record.offset, index, row | mark
+            lane.newest_ms = max(lane.newest_ms, record.timestamp)
+            sort_key = lane.newest_ms if self._query.keeps_offset_order else self._sign * record.timestamp
+            entry = sort_key, self._sign * record.offset, lane.index, row | mark
             heapq.heappush(self._pending, entry)
         if len(self._pending) > 4 * self._query.limit:
             self._pending = heapq.nsmallest(self._left, self._pending)
