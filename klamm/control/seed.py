@@ -35,13 +35,15 @@ class Seed(NamedTuple):
 
     `schemas` has (subject, request body) pairs in the order of registration. `records` is keyed by topic. A record that
     uses a schema is kept as a dict in the format of `klamm produce --json`, because it can only be encoded once the
-    schema is registered. If the seed is in JSON Lines, `line_numbers` has the line of each record, by topic.
+    schema is registered. If the seed is in JSON Lines, `line_numbers` has the line of each record, by topic,
+    and `guessed_counts` names the topics whose partition count only follows from those lines.
     """
 
     topics: Sequence[NewTopic] = ()
     records: Mapping[str, Sequence[NewRecord | dict[str, Any]]] = {}
     schemas: Sequence[tuple[str, Mapping[str, Any]]] = ()
     line_numbers: Mapping[str, Sequence[int]] = {}
+    guessed_counts: Sequence[str] = ()
 
 
 def parse_topic(text: str, source: str = "--topic") -> NewTopic:

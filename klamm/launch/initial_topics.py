@@ -46,8 +46,10 @@ def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
         topic.name: topic
         for topic in (*seed.topics, *(parse_topic(each) for each in spec.topics if isinstance(each, str)))
     }
+    declared_counts = {name for name, topic in topics.items() if topic.partitions > 0}
+    guessed_counts = [topic.name for topic in implied if topic.name not in declared_counts]
     for topic in implied:
         declared = topics.get(topic.name, topic)
         count = declared.partitions if declared.partitions > 0 else topic.partitions
         topics[topic.name] = declared._replace(partitions=count, config={**topic.config, **declared.config})
-    return seed._replace(topics=list(topics.values()))
+    return seed._replace(topics=list(topics.values()), guessed_counts=guessed_counts)

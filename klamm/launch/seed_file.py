@@ -5,20 +5,23 @@ from __future__ import annotations
 import json
 import os
 import re
-import tomllib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.seed import DECODED_LINE_ADVICE, NewTopic, Seed
 from klamm.launch.spec import setting_texts
 from klamm.schemas.exact_json import Number
+from klamm.schemas.exported_records import CSV_HEADER
 from klamm.schemas.record_json import LENIENT, PARTS, SCHEMA_TYPES, from_object, from_python
+from klamm.system.nesting import parse_toml
 from klamm.system.text_files import MIB, decode_text, read_limited
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
 
 _SEED_BYTES_MAX: Final = 1024 * MIB
+_JSON_ARRAY: Final = r"""\s*\[\s*(?:[{\]]|(?:"[^"\n]*"|[\w.-]+)\s*,)"""
+"""The start of an array, such as `[{` or `["a",`. A TOML table's header also starts with a bracket."""
 _List: Final = list | tuple
 _TOPIC_KEYS: Final = {
     "name": str,
@@ -46,12 +49,24 @@ def read_seed(path: str) -> Seed:
             from klamm.launch.seed_lines import parse_lines
 
             return parse_lines(text, _from_fields)
-        content = LENIENT.decode(text) if text.lstrip().startswith("{") else tomllib.loads(text, parse_float=_number)
-        return parse_seed(content, os.path.dirname(path), "the file")
-    except (ValueError, RecursionError) as error:
+        return parse_seed(_parse_document(text), os.path.dirname(path), "the file")
+    except RecursionError:
+        raise ValueError(f"--seed {path}: the file is nested too deeply") from None
+    except ValueError as error:
         raise ValueError(f"--seed {path}: {error}") from None
     except MemoryError:
         raise ValueError(f"--seed {path}: the file does not fit into memory; load it with 'klamm produce'") from None
+
+
+def _parse_document(text: str) -> Any:
+    """Parse a seed in JSON or TOML. Raises ValueError."""
+    if re.match(r"\s*\{", text):
+        return LENIENT.decode(text)
+    if re.match(_JSON_ARRAY, text):
+        raise ValueError("the file is a JSON array, but records must be JSON Lines: convert it with jq -c '.[]'")
+    if text.startswith(CSV_HEADER):
+        raise ValueError("the file is a CSV export, which lacks the exact bytes: export JSON Lines instead")
+    return parse_toml(text, _number)
 
 
 def _is_json_lines(text: str) -> bool:

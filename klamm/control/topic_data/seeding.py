@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from klamm.client import configs, offsets
+from klamm.client.key_placement import KeyPlacement
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import partitions_of
 from klamm.control.call import ControlCall
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("klamm.control.seeding")  # a released name, which users configure
 
 _SERVER_ERROR: Final = 500
+_CHECKED_KEYS: Final = 1000
 
 
 async def create_seed(seed: Seed, call: ControlCall) -> None:
@@ -43,7 +45,8 @@ async def create_seed(seed: Seed, call: ControlCall) -> None:
         await call.retry(lambda: call.run_on_any_broker(_register, subject, body))  # noqa: B023
     for name, records in seed.records.items():
         rows = Rows(records, line_numbers=seed.line_numbers.get(name, ()))
-        placed = await call.retry(lambda: call.run_on_any_broker(_produce, name, rows))  # noqa: B023
+        is_guessed = name in seed.guessed_counts
+        placed = await call.retry(lambda: call.run_on_any_broker(_produce, name, rows, is_guessed))  # noqa: B023
         keep_writes(call, placed)
 
 
@@ -91,7 +94,7 @@ def _bytes(body: Mapping[str, Any]) -> bytes:
     return json.dumps(body).encode()
 
 
-def _produce(context: NodeContext, name: str, rows: Rows) -> Work[list[Write]]:
+def _produce(context: NodeContext, name: str, rows: Rows, is_count_guessed: bool) -> Work[list[Write]]:
     partitions = yield from context.run(partitions_of([name]))
     if any(end.offset for end in (yield from context.run(offsets.list_offsets(partitions, offsets.LATEST))).values()):
         return []
@@ -103,12 +106,38 @@ def _produce(context: NodeContext, name: str, rows: Rows) -> Work[list[Write]]:
             place = f"{rows.place(number, name)}: " if rows.line_numbers else ""
             reason = f"a record of {name} is for partition {record.partition}, which it lacks"
             raise ControlError(BAD_ARGUMENT, place + reason)
+    if rows.line_numbers:
+        yield from _warn_of_split_keys(name, len(partitions), records, is_count_guessed)
     yield from _warn_of_retention(context, name, records)
     results = yield from context.run(Producer(name, 0).produce(records, context.clock.time_ms()))
     for number, result in enumerate(results, 1):
         if isinstance(result, KafkaError):
             raise ControlError(BAD_ARGUMENT, f"{rows.place(number, name)} is refused: {result}")
     return note_writes(context, name, records, results)
+
+
+def _warn_of_split_keys(name: str, count: int, records: Sequence[NewRecord], is_count_guessed: bool) -> Work[None]:
+    """Warn if exported records, which keep their partitions, may come from a topic with another partition count."""
+    if count == 1:
+        return
+    placement = KeyPlacement(name, count)
+    for record in records:
+        if placement.key_count == _CHECKED_KEYS:
+            break
+        if record.partition is not None:
+            placement.add(record.key, record.partition)
+        yield
+    if is_count_guessed and placement.key_count and not placement.confirms_partition_count:
+        reason = "that is a guess from the seed's highest partition"
+    elif placement.may_split_keys(counts_unused=False):
+        reason = "the seed's keys do not fit that"
+    else:
+        return
+    log.warning(
+        "topic %s has %d partitions, but %s. Declare the source's count, as in --topic %s:N, "
+        "or a key may end up in two partitions",
+        name, count, reason, name,
+    )  # fmt: skip
 
 
 def _warn_of_retention(context: NodeContext, name: str, records: Sequence[NewRecord]) -> Work[None]:
