@@ -145,6 +145,7 @@ class StopSignals:
 
     def __init__(self) -> None:
         self.status = 0
+        self._number: int | None = None
         self.is_deferred = False
 
     def __enter__(self) -> StopSignals:
@@ -157,9 +158,14 @@ class StopSignals:
         for number, handler in self._handlers.items():
             signal.signal(number, handler)
 
+    def pass_on(self) -> None:
+        """Give a stop signal other than Ctrl-C its usual effect, so that a parent process sees it as the cause."""
+        if self._number is not None and self._number != signal.SIGINT:
+            signal.raise_signal(self._number)
+
     def _interrupt(self, number: int, _frame: object) -> None:
         is_first = not self.status
-        self.status = 128 + number
+        self.status, self._number = 128 + number, number
         if not (self.is_deferred and is_first):
             raise KeyboardInterrupt
 

@@ -22,6 +22,7 @@ class Parameters:
 
     def __init__(self, values: Mapping[str, Any], request: Request | None = None) -> None:
         self._values, self._request = values, request
+        self.filter_warnings: list[str] = []
 
     @property
     def request(self) -> Request:
@@ -47,11 +48,15 @@ class Parameters:
         return value
 
     def filter(self) -> RecordPredicate | None:
-        """Return the compiled parameter `filter`, or None if it is empty."""
+        """Return the compiled parameter `filter`, or None if it is empty. Its doubts go to `filter_warnings`."""
         try:
-            return parse_filter(self.text("filter", ""))
+            return parse_filter(self.text("filter", ""), self._warn_of_filter)
         except FilterError as error:
             raise ConsoleError(400, str(error)) from None
+
+    def _warn_of_filter(self, text: str) -> None:
+        if text not in self.filter_warnings:
+            self.filter_warnings.append(text)
 
     def number(self, name: str, default: int | None = None, low: int = 0, high: int = (1 << 63) - 1) -> int:
         value = self._values.get(name, default)

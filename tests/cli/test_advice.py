@@ -3,6 +3,7 @@
 import io
 import os
 import re
+import signal
 import subprocess
 import sys
 import urllib.request
@@ -99,3 +100,15 @@ def test_counting_the_last_records_uses_up_no_fault_rule(cluster):
             assert response.status == 200
         hits.append(fetches.hits - before)
     assert hits[0] == hits[1] > 0
+
+
+@needs_sh
+def test_produce_gives_its_advice_and_then_dies_of_sigterm(cluster):
+    command = [sys.executable, "-m", "klamm", "produce", "stopped", "-b", cluster.bootstrap_servers]
+    cluster.create_topic("stopped")
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0) as process:
+        process.stdin.write(b"tea\n")
+        cluster.wait(topic="stopped", records=1)
+        process.terminate()
+        assert process.wait(60) == -signal.SIGTERM
+        assert b"--lines 2-" in process.stderr.read()

@@ -100,6 +100,20 @@ def test_a_filter_searches_the_whole_topic(console: Console) -> None:
     assert json.loads(events["done"]) == {"complete": True}
 
 
+def test_each_route_with_a_filter_returns_its_warnings(console):
+    console.post("topics", name="doubted")
+    console.post("topics", name="doubted-copy")
+    doubted = {"topic": "doubted", "filter": "größe=7"}
+    (warning,) = console.get("records", **doubted)["warnings"]
+    assert "`größe=7` as plain text" in warning
+    assert console.post("records/copy", **doubted, to="doubted-copy", dry_run=True)["warnings"] == [warning]
+    query = "topic=doubted&filter=gr%C3%B6%C3%9Fe%3D7"
+    assert json.loads(console.ask(f"/api/records/stream?{query}").body.rpartition(b"data: ")[2])["warnings"] == [
+        warning
+    ]
+    assert json.loads(console.ask(f"/api/export?{query}").headers["Warning"].removeprefix("299 klamm ")) == warning
+
+
 def test_formats_and_raw_bytes(console: Console) -> None:
     console.post("topics", name="formats")
     for kind, text in (("long", "-3"), ("hex", "00 ff 10"), ("base64", "aGk="), ("null", "")):

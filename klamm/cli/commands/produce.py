@@ -167,6 +167,7 @@ def _produce(client: Client, args: argparse.Namespace) -> int:
         if sender.has_sent or sender.signals.status:
             report(summary)
             _report_rest(sender, args, partitioner)
+        sender.signals.pass_on()
         return status
     partitions = [
         {"partition": index, "first_offset": offsets.start, "last_offset": offsets[-1]}

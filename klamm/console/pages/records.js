@@ -35,7 +35,7 @@ function useRecords(path, isFollowing) {
     const events = {
       progress: (value) => update(() => ({ progress: value })),
       rows: (rows) => update((before) => ({ rows: [...before.rows, ...rows] })),
-      done: ({ complete }) => update(() => ({ isReading: false, isComplete: complete })),
+      done: ({ complete, warnings }) => update(() => ({ isReading: false, isComplete: complete, warnings })),
       error: ({ error }) => ((isRefused = true), update(() => ({ problem: error }))),
       new: ({ rows, skipped }) =>
         update((before) => ({
@@ -89,7 +89,7 @@ export function Records({ parameters, cluster }) {
     </div>
     ${parameters.copy && html`<${CopyRecords} parameters=${parameters} onClose=${() => change("topic", parameters, { copy: null })} />`}
     <${Progress} state=${state} stop=${stop} isFiltered=${Boolean(filter)} />
-    <${Problem} text=${state.problem} />
+    <${Problem} text=${state.problem || state.warnings?.join(". ")} />
     ${isApart && html`<section class="apart">
       <header class="head">
         <h2>This record is not in the list below</h2>

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
@@ -38,6 +39,7 @@ _EXPORT_MAX: Final = 10_000_000
 _ROUND_MS: Final = 250.0
 _ROWS_PER_ROUND: Final = 200
 _PROGRESS_MS: Final = 100.0
+_WARNING_HEADERS_MAX: Final = 10
 _OFFSETS_CHARACTERS_MAX: Final = 50_000
 """Parsing longer `source_offsets` would block the event loop."""
 _COPY_FIELDS: Final = (
@@ -119,6 +121,14 @@ def _end_offsets(given: object) -> dict[int, int] | None:
     return {each.number("a partition"): each.number("an end offset") for each in pairs}
 
 
+def _ending(scan: RecordScan, parameters: Parameters) -> Json:
+    """Return whether a scan has found all matching records, and the warnings about its filter if there are any."""
+    ending: Json = {"complete": scan.is_complete}
+    if parameters.filter_warnings:
+        ending["warnings"] = parameters.filter_warnings
+    return ending
+
+
 class Records:
     def __init__(self, cluster: Cluster, schemas: Schemas) -> None:
         self._cluster, self._schemas = cluster, schemas
@@ -129,7 +139,7 @@ class Records:
         rows: list[Json] = []
         scan = RecordScan(self._cluster.for_user(parameters.request), self._decoders(parameters), query, rows.extend)
         yield from scan.run()
-        return {"records": rows, "complete": scan.is_complete}
+        return {"records": rows, **_ending(scan, parameters)}
 
     def stream(self, stream: EventStream, parameters: Parameters) -> Work[None]:
         """Stream matching records and progress events. With `follow`, continue with records that are appended later."""
@@ -149,7 +159,7 @@ class Records:
         decoders = self._decoders(parameters)
         scan = RecordScan(cluster, decoders, query, lambda rows: stream.send("rows", rows), progress)
         yield from scan.run()
-        stream.send("done", {"complete": scan.is_complete})
+        stream.send("done", _ending(scan, parameters))
         if not parameters.flag("follow"):
             return
         tail = Tail(cluster, self._schemas, topic=query.topic, test=query.test, decoders=decoders.names)
@@ -189,10 +199,12 @@ class Records:
         headers = [("Content-Disposition", f'attachment; filename="{query.topic}.{kind}"')]
         offline = sorted(index for index, registration in registrations.items() if registration.leader < 0)
         left_out = [str(index) for index in offline if query.partitions is None or index in query.partitions]
+        warnings = parameters.filter_warnings[:_WARNING_HEADERS_MAX]
         if left_out:
             warning = f"the export of {query.topic} leaves out partitions that have no leader: {', '.join(left_out)}"
             log.warning("%s", warning)
-            headers.append(("Warning", f'299 klamm "{warning}"'))
+            warnings.append(warning)
+        headers += [("Warning", f"299 klamm {json.dumps(warning)}") for warning in warnings]
 
         def begin(body: StreamedBody) -> None:
             def progress(done: int, total: int) -> Reply[None] | None:
@@ -227,8 +239,9 @@ class Records:
         plan = _copy_plan(parameters)
         cluster.topic(plan.source, *plan.partitions)
         cluster.topic(plan.target)
+        doubts: list[str] = []
         try:
-            copy = Copy(plan, Selection(parameters.text("filter", ""), decoders), cluster.run)
+            copy = Copy(plan, Selection(parameters.text("filter", ""), decoders, doubts.append), cluster.run)
             yield from copy.begin(cluster.broker.kafka_clock.time_ms())
         except ValueError as error:
             raise ConsoleError(400, str(error)) from None
@@ -238,7 +251,8 @@ class Records:
         for each, target in copy.examples:
             row = yield from ShownRecord(*each.partition, each.record, decoders).row()
             examples.append(row | {"to_partition": target})
-        return {**copy.result(), "examples": examples}
+        result = copy.result()
+        return {**result, "warnings": [*doubts, *result["warnings"]], "examples": examples}
 
     def _decoders(self, parameters: Parameters) -> Decoders:
         key, value = (parameters.text(f"{part}_decoder", "").lower() or "auto" for part in PARTS)
