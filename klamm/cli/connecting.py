@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import re
 import sys
 import time
 from collections.abc import Callable, Iterable
@@ -14,6 +13,7 @@ from klamm.cli.client_access import ClientSecurity, access_from, read_settings
 from klamm.client.blocking import Client, ConnectionFailed, Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.addresses import Address, address_text, parse_address
+from klamm.system.plain_text import plain as plain
 
 DEFAULT_SERVER: Final = "127.0.0.1:9092"
 SERVER_VARIABLE: Final = "KLAMM_BOOTSTRAP_SERVER"
@@ -108,8 +108,3 @@ def report(error: object, status: int = 1) -> int:
     """Print an error to stderr and return `status`."""
     print(f"klamm: {plain(str(error))}", file=sys.stderr)
     return status
-
-
-def plain(text: str) -> str:
-    """Escape control characters as in JSON, so that untrusted text is safe to print on one terminal line."""
-    return re.sub("[\0-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]", lambda match: f"\\u{ord(match[0]):04x}", text)

@@ -12,10 +12,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from klamm.cli.connecting import plain, report
+from klamm.cli.connecting import report
 from klamm.explore.options import APPLICATION, VARIABLES, ExploreError, Options
 from klamm.system.command_lines import join_command
 from klamm.system.durations import DURATIONS, parse_duration_ms
+from klamm.system.plain_text import plain
 
 _EPILOG: Final = """\
 The command gets the cluster's address in KAFKA_BOOTSTRAP_SERVERS, and in place of {bootstrap_servers}.

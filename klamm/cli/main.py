@@ -81,6 +81,8 @@ _EPILOG: Final = """\
 address, or -b HOST:PORT, or the variable KLAMM_BOOTSTRAP_SERVER.
 See 'klamm COMMAND --help' for the options."""
 _ESCAPE: Final = "klamm-escape"
+_OWN_ESCAPING: Final = ("start", "embed", "cluster", "explore", "compat")
+"""The commands that draw on standard output or print only ASCII there. All others get control characters escaped."""
 
 
 class _Parser(argparse.ArgumentParser):
@@ -203,6 +205,16 @@ def _escape(error: UnicodeError) -> tuple[str, int]:
     return json.dumps(error.object[error.start : error.end])[1:-1], error.end
 
 
+def _run(args: argparse.Namespace) -> int:
+    command = command_module(args.command)
+    if args.command in _OWN_ESCAPING:
+        return int(command.run(args))
+    from klamm.system.plain_text import plain_terminal
+
+    with plain_terminal("stdout"):
+        return int(command.run(args))
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     """Run a command and return its exit status: 0 for success, 1 for failure, 2 for invalid arguments.
 
@@ -224,7 +236,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         gc.set_threshold(50_000)  # avoid collections during imports; the node sets its own later
     args = parser(arguments[0]).parse_args(arguments)
     try:
-        return int(command_module(args.command).run(args))
+        return _run(args)
     except KeyboardInterrupt:
         return 130
     except BrokenPipeError:

@@ -16,6 +16,7 @@ from klamm.launch.own_files import has_other_data, is_trace
 from klamm.system.addresses import port_chosen_by
 from klamm.system.calls import SYSTEM
 from klamm.system.collector import collect_periodically
+from klamm.system.plain_text import plain, plain_terminal
 from klamm.system.processes import on_stop, on_user_signal
 
 if TYPE_CHECKING:
@@ -119,7 +120,7 @@ def run(args: argparse.Namespace) -> int:
         prepare_ready_file(args.ready_file)
         return _serve(_run_proxy(args, listen, to, rules, access))
     except (ConfigError, RuleError, TraceError) as error:
-        print(f"klamm: {error}", file=sys.stderr)
+        print(f"klamm: {plain(str(error))}", file=sys.stderr)
         return 2
     except OSError as error:
         print(f"klamm: {error.strerror or error}{f': {error.filename}' if error.filename else ''}", file=sys.stderr)
@@ -218,7 +219,7 @@ def _rules(args: argparse.Namespace) -> list[Rule]:
 def _serve(proxy: Coroutine[None, None, int]) -> int:
     from klamm.server.network.event_loop import new_event_loop
 
-    with asyncio.Runner(loop_factory=new_event_loop) as runner:
+    with plain_terminal("stderr"), asyncio.Runner(loop_factory=new_event_loop) as runner:
         return runner.run(proxy)
 
 

@@ -10,6 +10,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from klamm.faults.rules import RuleError
+from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
     from klamm.cli.client_access import ClientSecurity
@@ -77,7 +78,7 @@ def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: ClientS
         print(json.dumps(summary(result)))
     else:
         for line in difference_lines(result):
-            print(line)
+            print(plain(line))
         totals, redacted_count = summary(result), len(result.redacted)
         redacted = f", {redacted_count} not sent because of hidden secrets" if redacted_count else ""
         print(

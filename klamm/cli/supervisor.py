@@ -27,6 +27,7 @@ from klamm.runtime.tasks import spawn
 from klamm.server.security.node_secret import node_login, secret_from
 from klamm.system import processes
 from klamm.system.addresses import parse_address
+from klamm.system.plain_text import plain_lines
 
 RESTART_DELAY_S: Final = 0.5
 RESTART_DELAY_MAX_S: Final = 30.0
@@ -227,7 +228,7 @@ class Supervisor:
     def _write(self, name: str | None, text: str) -> None:
         """Print a line of a node's output, or of the supervisor's if `name` is None."""
         if not self._is_json:
-            line = f"klamm: {text}" if name is None else f"{name} | {text}"
+            line = plain_lines(f"klamm: {text}" if name is None else f"{name} | {text}")
         elif name is not None and text.startswith('{"'):
             line = f'{{"node": "{name}", {text[1:]}'
         else:

@@ -11,6 +11,7 @@ from klamm.explore.outputs import ROWS
 from klamm.explore.phrases import ERROR_LINE, counted, record_text
 from klamm.explore.summary import FindingJson, RunJson, Summary
 from klamm.explore.verdicts import FINDINGS, Verdict
+from klamm.system.plain_text import plain
 
 _WIDTH: Final = 100
 _RECORDS_SHOWN: Final = 3
@@ -29,7 +30,7 @@ def report(summary: Summary, *, has_timelines: bool, option: str = "--replay") -
     lines += ["", *_wrapped(f"Tested: {summary['tested']}", "")]
     for subjects, explanation in grouped_gaps(summary):
         lines += [*_wrapped(f"Not tested: {subjects}", ""), *_wrapped(explanation, "  ")]
-    return "".join(f"{_printable(line)}\n" for line in [*lines, "", totals(summary)])
+    return "".join(f"{plain(line)}\n" for line in [*lines, "", totals(summary)])
 
 
 def _runs_with_timelines(summary: Summary) -> Iterator[str]:
@@ -128,8 +129,3 @@ def _explanation(finding: FindingJson) -> Iterator[str]:
 
 def _wrapped(text: str, indent: str) -> list[str]:
     return textwrap.wrap(text, _WIDTH, initial_indent=indent, subsequent_indent=indent, break_on_hyphens=False)
-
-
-def _printable(line: str) -> str:
-    """Escape control characters, because records and output could otherwise steer the terminal."""
-    return "".join(letter if letter.isprintable() else repr(letter)[1:-1] for letter in line)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import traceback
 
 TEXT_FORMAT = logging.Formatter("%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s", "%H:%M:%S")
 
@@ -23,6 +24,29 @@ class JsonFormatter(logging.Formatter):
         return json.dumps(line)
 
 
+def escape_record(record: logging.LogRecord) -> bool:
+    """Escape the control characters in a record's message and traceback. Return True, as a logging filter does.
+
+    Clients' text reaches the log as arguments, so a message with arguments becomes one line. Other messages, such as
+    asyncio's, and tracebacks keep their lines.
+    """
+    try:
+        message = record.getMessage()
+    except Exception:
+        return True  # the handler reports the faulty call
+    error = record.exc_info[1] if record.exc_info else None
+    if message.isprintable() and error is None:
+        return True
+    from klamm.system.plain_text import plain, plain_message
+
+    if not message.isprintable():
+        record.msg = plain(message) if record.args else plain_message(message)
+        record.args = ()
+    if error is not None:
+        record.exc_text = "".join(map(plain_message, traceback.format_exception(error))).removesuffix("\n")
+    return True
+
+
 def configure(form: str, level: str) -> None:
     """Write the log of this process to standard error. `form` is 'text' or 'json'."""
     handler = logging.StreamHandler()
@@ -30,4 +54,5 @@ def configure(form: str, level: str) -> None:
         handler.setFormatter(JsonFormatter())
     else:
         handler.setFormatter(TEXT_FORMAT)
+        handler.addFilter(escape_record)
     logging.basicConfig(level=level.upper(), handlers=[handler], force=True)

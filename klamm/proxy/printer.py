@@ -13,6 +13,7 @@ from klamm.kproto.message_summary import TopicNames, errors_in, summarize, topic
 from klamm.kproto.schema import Message
 from klamm.proxy.exchange import Exchange, response_start
 from klamm.proxy.secrets import hide_secrets
+from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
     from klamm.proxy.watcher import WatchedLink
@@ -102,7 +103,7 @@ class Printer:
             self._write(json.dumps(row, ensure_ascii=False) + "\n")
             return
         now = datetime.fromtimestamp(now_ms / 1000).strftime("%H:%M:%S.%f")[:-3]
-        self._write(f"{now} #{connection:<3} {text_}\n")
+        self._write(f"{now} #{connection:<3} {plain(text_)}\n")
         if "json" in fields:
             self._write(json.dumps(fields["json"], indent=2, ensure_ascii=False) + "\n")
 

@@ -21,7 +21,7 @@ from typing import Final
 
 from klamm.http.connection import HttpLimits
 from klamm.http.server import HttpServer
-from klamm.launch.logs import TEXT_FORMAT
+from klamm.launch.logs import TEXT_FORMAT, escape_record
 from klamm.launch.runner import run_main
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
@@ -106,6 +106,7 @@ def _import_the_broker() -> None:
 def main() -> int:
     handler = ContainerLogs()
     handler.setFormatter(TEXT_FORMAT)
+    handler.addFilter(escape_record)
     logging.root.addHandler(handler)
     logging.getLogger("klamm").setLevel(logging.INFO)
     options = Options(**json.loads(sys.argv[1]))

@@ -24,7 +24,12 @@ _KLAMM: Final = logging.getLogger("klamm")
 class _Gate(logging.Handler):
     """Forwards a record to the root logger only if the user has set a level for it, or if it is a startup warning."""
 
+    forwards_all = False
+
     def emit(self, record: logging.LogRecord) -> None:
+        from klamm.launch.logs import escape_record
+
+        escape_record(record)
         logger: logging.Logger | None = logging.getLogger(record.name)
         while logger is not None and logger is not _PARENT and logger is not logging.root and not logger.level:
             logger = logger.parent
@@ -32,8 +37,9 @@ class _Gate(logging.Handler):
         thread = threading.current_thread()
         started = _started.get(owner_thread())
         is_startup_warning = record.levelno >= logging.WARNING and started is not None and not started.is_set()
+        is_wanted = self.forwards_all or has_level or is_startup_warning
         # Records from the main thread are never a cluster's. Without any handler, Python prints warnings to stderr.
-        if has_level or is_startup_warning or thread is threading.main_thread() or not logging.root.handlers:
+        if is_wanted or thread is threading.main_thread() or not logging.root.handlers:
             logging.root.callHandlers(record)
         elif not testing.hook.watchers and logging.lastResort and record.levelno >= logging.lastResort.level:
             logging.lastResort.handle(record)  # print it as a child process would; under pytest the report has it
@@ -43,7 +49,8 @@ class _Gate(logging.Handler):
 # registered logger that does not propagate.
 _PARENT: Final = logging.Logger("klamm-gate")
 _PARENT.parent, _PARENT.propagate = logging.root, False
-_PARENT.addHandler(_Gate())
+_GATE: Final = _Gate()
+_PARENT.addHandler(_GATE)
 _lock: Final = threading.Lock()
 _started: Final[dict[threading.Thread, threading.Event]] = {}
 """The thread of each running cluster, with an event that is set when its startup has finished."""
@@ -64,7 +71,8 @@ def separate_log(started: threading.Event) -> Iterator[None]:
     thread = threading.current_thread()  # a later call returns another object if gevent has patched `threading`
     with _lock:
         _started[thread] = started
-        _KLAMM.parent = logging.root if is_earlier("log") else _PARENT
+        _KLAMM.parent = _PARENT
+        _GATE.forwards_all = is_earlier("log")
         logging.getLogger("asyncio").addFilter(_divert_asyncio)
     try:
         yield

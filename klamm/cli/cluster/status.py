@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.cli.connecting import access_of, add_server_argument, open_client, parse_bootstrap, report, seconds
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -80,7 +81,7 @@ def show(
     quorum = state.quorum
     leader = f"node {quorum.leader_id}" if quorum.leader_id >= 0 else "[red]none[/]"
     console.print(
-        f"cluster [bold]{state.cluster_id}[/], active controller [bold]{leader}[/], epoch {quorum.leader_epoch}"
+        f"cluster [bold]{_literal(state.cluster_id)}[/], active controller [bold]{leader}[/], epoch {quorum.leader_epoch}"
     )
     console.print()
     is_mixed = left is not None or len(set(software.values())) > 1
@@ -117,6 +118,13 @@ def _left_to_move(state: ClusterState, software: Mapping[int, Software], left: R
     return "; ".join(describe(held_by(state, {node for node in software if software[node] == kind})) for kind in kinds)
 
 
+def _literal(value: object) -> str:
+    """Escape text from the cluster, so that it is neither rich's markup nor a control sequence."""
+    from rich.markup import escape
+
+    return escape(plain(str(value)))
+
+
 def _table(title: str, *columns: str) -> Table:
     """Create a table. Columns whose name begins with `#` hold numbers and are right-aligned."""
     from rich import box
@@ -137,7 +145,8 @@ def _nodes(state: ClusterState, software: Mapping[int, Software] | None) -> Tabl
     for node in state.nodes:
         is_active = node.node_id == state.quorum.leader_id
         roles = ", ".join(node.roles) + (" [green](active)[/]" if is_active else "")
-        cells = [str(node.node_id), node.address or "?", roles, *([node.rack or ""] if racks else []), _state(node)]
+        cells = [str(node.node_id), _literal(node.address or "?"), roles]
+        cells += [*([_literal(node.rack or "")] if racks else []), _state(node)]
         if software is not None:
             cells.insert(1, software[node.node_id].name if node.node_id in software else "?")
         if "broker" in node.roles:

@@ -21,12 +21,13 @@ from klamm.cli.commands.parts import (
     topic_and_partitions,
 )
 from klamm.cli.commands.parts import run as run
-from klamm.cli.connecting import plain, report
+from klamm.cli.connecting import report
 from klamm.client import groups
 from klamm.client.blocking import Client
 from klamm.client.routing import partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.system.plain_text import plain
 
 _EXAMPLES = """\
   klamm groups list --lag

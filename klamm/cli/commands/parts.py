@@ -10,12 +10,13 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli.connecting import add_server_argument, plain, report, run_connected, seconds
+from klamm.cli.connecting import add_server_argument, report, run_connected, seconds
 from klamm.client.blocking import Client, ConnectionFailed
 from klamm.client.offsets import Position
 from klamm.client.operation import Denied
 from klamm.client.positions import parse_time
 from klamm.kproto.errors import KafkaError
+from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
     Command = Callable[[Client, argparse.Namespace], int | None]

@@ -20,7 +20,7 @@ from klamm.cli.commands.parts import (
     subcommands,
 )
 from klamm.cli.commands.parts import run as run
-from klamm.cli.connecting import plain, report
+from klamm.cli.connecting import report
 from klamm.client import topics
 from klamm.client.blocking import Client
 from klamm.client.configs import TOPIC, alter_configs
@@ -29,6 +29,7 @@ from klamm.client.positions import locate_in_log
 from klamm.client.routing import find_topic, partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.system.plain_text import plain
 
 _REPLICAS_MAX = 32767
 _TYPO_SIMILARITY = 0.85

@@ -54,8 +54,14 @@ def tool_module(name: str) -> ModuleType:
 
 def run_tool(name: str, arguments: Sequence[str]) -> int:
     """Run a tool. Returns its exit status."""
+    from klamm.system.plain_text import plain_terminal
+
+    tool = tool_module(name)
     try:
-        return int(tool_module(name).run(name, list(arguments)))
+        if not hasattr(tool, "OPTIONS"):  # it talks to no cluster, and may draw a broker's progress
+            return int(tool.run(name, list(arguments)))
+        with plain_terminal("stdout"), plain_terminal("stderr"):
+            return int(tool.run(name, list(arguments)))
     except KeyboardInterrupt:
         return 130
     except BrokenPipeError:

@@ -54,6 +54,7 @@ class ToolParser(argparse.ArgumentParser):
 
     def __init__(self, name: str, text: str, options: Mapping[str, tuple[str | None, str]]) -> None:
         super().__init__(prog=name, description=text, allow_abbrev=False, add_help=False, usage="%(prog)s OPTION...")
+        self.color = False  # Python 3.14 colours the help, but a tool's escape sequences would be shown as text
         for option, (placeholder, help_text) in options.items():
             if placeholder is None:
                 self.add_argument(f"--{option}", action="store_true", help=help_text)

@@ -10,6 +10,7 @@ from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
 from klamm.system.paths import absolute, link_ends
+from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
@@ -171,5 +172,5 @@ def _size(disk: Disk, file: DataFile) -> int:
 
 
 def _error(message: str) -> int:
-    print(f"klamm: {message}", file=sys.stderr)
+    print(f"klamm: {plain(message)}", file=sys.stderr)
     return 2

@@ -11,15 +11,18 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from klamm.system.humanize import size_text
+from klamm.system.plain_text import plain
 
 _Fact = dict[str, Any]
 
 
 def fact_lines(fact: _Fact) -> Iterator[str]:
-    """Yield the text line for a dump entry, if it has one."""
+    """Yield the text line for a dump entry, if it has one. An empty line precedes each file."""
     line = _LINES[fact["fact"]](fact)
+    if fact["fact"] == "file":
+        yield ""
     if line is not None:
-        yield line
+        yield plain(line)
 
 
 def time_text(timestamp: int) -> str:
@@ -42,7 +45,7 @@ def _json(value: Any) -> str:
 
 def _file(fact: _Fact) -> str:
     pending = {".deleted": ", being deleted", None: ""}.get(fact.get("pending"), ", of an unfinished compaction")
-    return f"\n{fact['file']}  ({fact['kind'].replace('_', ' ')}, {size_text(fact['size'])}{pending})"
+    return f"{fact['file']}  ({fact['kind'].replace('_', ' ')}, {size_text(fact['size'])}{pending})"
 
 
 def _start(fact: _Fact) -> str:

@@ -11,6 +11,7 @@ from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 from klamm.system.paths import absolute, link_ends
+from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import ReadOnlyDisk, RealDisk
@@ -64,7 +65,7 @@ def run(args: argparse.Namespace) -> int:
     except LockedError as error:
         print(f"klamm: a running broker uses {error.filename}: stop it first", file=sys.stderr)
     except KafkaError as error:
-        print(f"klamm: {error.message}", file=sys.stderr)
+        print(f"klamm: {plain(str(error.message))}", file=sys.stderr)
     except OSError as error:
         print(f"klamm: {error.filename or ''}: {error.strerror or error}", file=sys.stderr)
     return 2
@@ -198,6 +199,6 @@ def _print_step(action: Action, is_json: bool, is_dry_run: bool) -> None:
         print(json.dumps({"fact": "step", "dry_run": is_dry_run, **action.as_json()}, ensure_ascii=False))
         return
     prefix = "would " if is_dry_run and action.action != "lost" else ""
-    print(f"{prefix}{_WORDS[action.action]}: {action.file}: {action.message}")
+    print(plain(f"{prefix}{_WORDS[action.action]}: {action.file}: {action.message}"))
     if action.quarantine is not None:
         print(f"    to {action.quarantine}")

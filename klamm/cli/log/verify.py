@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from klamm.system.paths import absolute, link_ends
+from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk, ReadOnlyDisk
@@ -114,7 +115,7 @@ def reject_cluster_directories(disk: Disk, paths: Sequence[str]) -> None:
 
 
 def print_warning(message: str) -> None:
-    print(f"klamm: warning: {message}", file=sys.stderr)
+    print(f"klamm: warning: {plain(message)}", file=sys.stderr)
 
 
 def check(
@@ -217,4 +218,5 @@ def finding_lines(finding: Finding) -> list[str]:
     if finding.offset is not None:
         where += f" (offset {finding.offset})"
     name = {"error": "ERROR", "warning": "warning", "info": "note"}[finding.severity]
-    return [f"{name}: {where}: {finding.message} [{finding.code}]", f"    at the next start: {finding.recovery}"]
+    problem = f"{name}: {where}: {finding.message} [{finding.code}]"
+    return [plain(problem), plain(f"    at the next start: {finding.recovery}")]

@@ -11,6 +11,7 @@ from klamm.control.tracking.failure_rows import OTHER_APIS, ErrorResponse, HttpE
 from klamm.control.tracking.timeline import Entry, Timeline, failed_waits
 from klamm.proxy.secrets import redact
 from klamm.server.network.rejections import UNEXPLAINED, Problem
+from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
     from klamm.control import results
@@ -76,7 +77,7 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
         lines.append(f"nodes that are not running: {', '.join(down)}")
     has_activity = bool(recorded["events"] if is_earlier("report") else has_requests or entries)
     if has_activity or doubts or down or result["causes"] or errors or result["warnings"] or faults:
-        result["text"] = "\n".join(lines)
+        result["text"] = "\n".join(map(plain, lines))
     return result
 
 
