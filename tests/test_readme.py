@@ -16,6 +16,7 @@ from kafka import KafkaConsumer
 from compat.harness.ports import free_port
 from compat.harness.targets import KlammTarget
 from compat.harness.waiting import wait_until
+from klamm.launch.spec import DEFAULT_DATA_DIR, DEFAULT_SECURE_DIR
 from klamm.testing import Cluster
 from tests.testcontainers.conftest import running
 from tools.docs.explore_picture import write_example
@@ -41,6 +42,14 @@ def test_the_example_passes_with_the_fixture(tmp_path):
     (tmp_path / "test_orders.py").write_text(example)
     done = run_python(tmp_path, "-m", "pytest")
     assert (done.returncode, "1 passed" in done.stdout) == (0, True), done.stdout
+
+
+def test_git_ignores_the_folders_that_the_commands_create():
+    gitignore = README.with_name(".gitignore")
+    if not gitignore.exists():
+        pytest.skip("not a checkout")
+    folders = [DEFAULT_DATA_DIR, DEFAULT_SECURE_DIR, *re.findall(r"--data-dir ([\w-]+)", README.read_text("utf-8"))]
+    assert {f"/{folder}/" for folder in folders} <= set(gitignore.read_text().split())
 
 
 def test_records_and_a_groups_offset_survive_a_kill(tmp_path):

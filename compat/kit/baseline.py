@@ -16,7 +16,8 @@ from compat.kit.library_runs import AFTER_LIBRARIES, SUITE_SUFFIX
 from compat.kit.report import CaseRow, CauseInCase, Change, Changes, Options, Report, response_count
 from compat.kit.workload.results import ALL_CHECKS, CLEANUP, NOT_TESTED, SETUP
 from klamm.kproto.apis import APIS
-from klamm.system.text_files import decode_text
+from klamm.system.nesting import parse_json
+from klamm.system.text_files import decode_text, read_limited
 
 _ADDRESSES: Final = "address/"
 _STEPS_MAX: Final = 100_000
@@ -35,10 +36,10 @@ _NEW_IN_SETUP: Final = {
 def read(path: Path, now: Options) -> Report:
     """Load the baseline report. Raises ValueError if it is unusable, or its options differ from this run's (`now`)."""
     try:
-        before: Report = json.loads(decode_text(path.read_bytes()))
+        before: Report = parse_json(decode_text(read_limited(path)))
     except OSError as error:
         raise ValueError(f"cannot read the baseline {path}: {error.strerror}; write one with --json") from None
-    except (ValueError, RecursionError) as error:
+    except ValueError as error:
         raise ValueError(f"the baseline {path} is not JSON ({error}); write one with --json") from None
     try:
         compared(before, before)

@@ -40,7 +40,8 @@ from compat.kit.workload.checks import CHECKS
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.system.command_lines import join_command
-from klamm.system.text_files import decode_text
+from klamm.system.nesting import parse_json
+from klamm.system.text_files import check_size, decode_text, read_limited
 
 LEFT_OUT_OF_SHORT = (
     "live_configs.*", "random_requests.*", "feature_levels.*", "configs.incremental_topic",
@@ -243,10 +244,12 @@ def _random_apis(options: argparse.Namespace) -> list[str]:
 def _wanted(options: argparse.Namespace) -> pairs.PairSpec:
     tls = None
     if options.tls or options.tls_ca or options.tls_cert:
+        for path in filter(None, (options.tls_ca, options.tls_cert)):
+            check_size(path)
         tls = ssl.create_default_context(cafile=options.tls_ca)
         if options.tls_cert:
             tls.load_cert_chain(options.tls_cert)
-    password = decode_text(options.password_file.read_bytes()).strip() if options.password_file else ""
+    password = decode_text(read_limited(options.password_file)).strip() if options.password_file else ""
     if (options.user or options.password_file) and not options.sasl:
         raise ValueError("--user and --password-file require --sasl")
     access = Access(tls, options.sasl or "", options.user, password)
@@ -357,7 +360,10 @@ def _unfinished(options: argparse.Namespace, same: Options) -> Report | None:
     """
     if not options.resume or not options.json.exists():
         return None
-    found: Report = json.loads(options.json.read_text())
+    try:
+        found: Report = parse_json(read_limited(options.json))
+    except ValueError as error:
+        raise ValueError(f"cannot resume from {options.json}: {error}") from None
     is_same = all(found.get(name, False) == value for name, value in same.items())  # older reports lack `quick`
     if not is_same:
         raise ValueError(f"{options.json} is the report of another run; leave --resume out to start again")

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TextIO
 
 from klamm.system import processes
 from klamm.system.collector import collector_paused
+from klamm.system.text_files import MIB, read_line
 
 if TYPE_CHECKING:
     from klamm.launch.spec import ClusterSpec
@@ -55,7 +56,11 @@ def _serve_many(output: TextIO) -> int:
     with collector_paused():
         from klamm.testing.embedding.shared import serve
 
-    serve(sys.stdin.buffer, output)
+    try:
+        serve(iter(lambda: read_line(sys.stdin.buffer), b""), output)
+    except ValueError as error:
+        print(f"klamm: {error}", file=sys.stderr)
+        return 1
     return 0
 
 
@@ -64,16 +69,16 @@ def _serve_one(output: TextIO) -> int:
 
     with contextlib.ExitStack() as running:
         try:
-            ready = _start(parse_options(sys.stdin.buffer.readline()), running)
+            ready = _start(parse_options(read_line(sys.stdin.buffer)), running)
         except START_ERRORS as error:
             failure = describe_failure(error)
-            if isinstance(error, json.JSONDecodeError | RecursionError):
+            if isinstance(error, json.JSONDecodeError):
                 failure["error"] = "the first line of the standard input must be a JSON object, such as {}"
             print(json.dumps(failure), file=output)
             return 1
         print(json.dumps(ready), file=output, flush=True)
         with contextlib.suppress(KeyboardInterrupt):
-            while sys.stdin.buffer.readline():
+            while sys.stdin.buffer.readline(MIB):
                 pass
     return 0
 

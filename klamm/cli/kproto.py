@@ -10,10 +10,13 @@ import argparse
 import json
 import os
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
+from klamm.cli.record_streams import split_lines
 from klamm.kproto.errors import ProtocolError
+from klamm.system.nesting import parse_json
+from klamm.system.text_files import MIB
 
 _EPILOG = """\
 decode   {"name": "FetchRequest", "version": 12, "hex": "..."} -> {"json": ..., "unknown_tags": [...]}
@@ -30,27 +33,23 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     convert = _DIRECTIONS[args.direction]
-    for lines in _available_lines(sys.stdin.fileno()):
-        results = [json.dumps(_convert(convert, line), separators=(",", ":")) for line in lines if line.strip()]
-        if results:
-            sys.stdout.write("\n".join(results) + "\n")
-            sys.stdout.flush()
+    chunks = iter(lambda: os.read(sys.stdin.fileno(), MIB), b"")
+    try:
+        for lines in split_lines(chunks, b"\n"):
+            results = [json.dumps(_convert(convert, line), separators=(",", ":")) for line in lines if line.strip()]
+            if results:
+                sys.stdout.write("\n".join(results) + "\n")
+                sys.stdout.flush()
+    except ValueError as error:
+        print(f"klamm: standard input: {error}", file=sys.stderr)
+        return 2
     return 0
-
-
-def _available_lines(source: int) -> Iterator[list[bytes]]:
-    """Read from a file descriptor. After each read, yield a list of the lines that are now complete."""
-    rest = b""
-    while data := os.read(source, 1 << 20):
-        *lines, rest = (rest + data).split(b"\n")
-        yield lines
-    yield [rest]
 
 
 def _convert(convert: Callable[[dict[str, Any]], dict[str, Any]], line: bytes) -> dict[str, Any]:
     out: dict[str, Any] = {}
     try:
-        fields = json.loads(line)
+        fields = parse_json(line)
         if not isinstance(fields, dict):
             raise ProtocolError("the line must be a JSON object")
         out.update({k: fields[k] for k in ("id", "name", "version") if k in fields})

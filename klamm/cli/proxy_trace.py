@@ -7,16 +7,24 @@ import asyncio
 import json
 import sys
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from itertools import chain
+from typing import TYPE_CHECKING, Final
 
 from klamm.faults.rules import RuleError
 from klamm.system.plain_text import plain
+from klamm.system.text_files import MIB, as_utf8, read_chunks
 
 if TYPE_CHECKING:
     from klamm.cli.client_access import ClientSecurity
     from klamm.proxy.addresses import Address
     from klamm.proxy.replay import ReplayResult
-    from klamm.proxy.trace import Trace
+    from klamm.proxy.trace import Trace, TraceStream
+
+_HEADER_BYTES_MAX: Final = 64 * 1024
+"""Checked first, so that a wrong file is refused before the much higher limit for other lines is reached."""
+_REPLAY_BYTES_MAX: Final = 1024 * MIB
+"""A replay keeps the whole trace in memory."""
 
 
 def run_trace(args: argparse.Namespace, to: Address | None, access: ClientSecurity) -> int:
@@ -24,23 +32,40 @@ def run_trace(args: argparse.Namespace, to: Address | None, access: ClientSecuri
 
     A replay returns 1 if any response differs from the recorded one, or if there was nothing to compare.
     """
-    from klamm.proxy.trace import TraceError, read_trace
-    from klamm.system.text_files import EncodingError, decode_text
+    from klamm.proxy.trace import TraceError, read_trace, stream_trace
 
     if args.trace is None:
         raise RuleError(f"klamm proxy {args.action} requires a trace: a file written with --record")
-    with open(args.trace, "rb") as file:
-        data = file.read()
     try:
-        lines = decode_text(data, args.trace).split("\n")
-    except EncodingError as error:
-        raise TraceError(str(error)) from None
-    trace = read_trace(lines)
-    if args.action == "show":
-        return _show(args, trace)
+        if args.action == "show":
+            return _show(args, stream_trace(_lines(args.trace, None)))
+        trace = read_trace(_lines(args.trace, _REPLAY_BYTES_MAX))
+    except TraceError as error:
+        raise TraceError(f"{args.trace}: {error}") from None
     if to is None:
         raise RuleError("klamm proxy replay requires --to, the server that gets the requests")
     return _replay(args, trace, to, access)
+
+
+def _lines(path: str, bytes_max: int | None) -> Iterator[str]:
+    """Yield the lines of a trace. Raises TraceError or OSError."""
+    from klamm.cli.record_streams import split_lines
+    from klamm.proxy.trace import TraceError
+
+    number = 1
+    try:
+        chunks = as_utf8(read_chunks(path, bytes_max))
+        first = next(chunks, b"")
+        if len(first.partition(b"\n")[0]) > _HEADER_BYTES_MAX:
+            raise ValueError("line 1 is longer than the limit of 64 KiB for a header; use a file written with --record")
+        for line in chain.from_iterable(split_lines(chain([first], chunks), b"\n")):
+            yield line.decode()
+            number += 1
+    except UnicodeDecodeError as error:
+        what = f"the file is not {error.encoding.upper()} text: byte 0x{error.object[error.start]:02x} in line {number}"
+        raise TraceError(f"{what}; save it with the encoding UTF-8") from None
+    except ValueError as error:
+        raise TraceError(str(error)) from None
 
 
 def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: ClientSecurity) -> int:
@@ -91,7 +116,7 @@ def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: ClientS
     return 1 if result.different or not result.comparisons else 0
 
 
-def _show(args: argparse.Namespace, trace: Trace) -> int:
+def _show(args: argparse.Namespace, trace: TraceStream) -> int:
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.playback import TraceClock, play_back
     from klamm.proxy.printer import Printer

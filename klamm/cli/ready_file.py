@@ -41,11 +41,11 @@ def prepare_ready_file(path: str | None) -> bytes | None:
         raise ConfigError("--ready-file", path, "a file, not a directory")
     if os.path.isfile(target) and os.path.getsize(target):  # keep an empty file, which its creator is polling
         from klamm.launch.own_files import has_other_data, is_ready_file
+        from klamm.system.text_files import read_limited
 
         if has_other_data(target, is_ready_file):
             raise ConfigError("--ready-file", path, "a new file, or one written by klamm; this file has other data")
-        with open(target, "rb") as file:
-            content = file.read()
+        content = read_limited(target)
         os.remove(target)
         return content
     return None

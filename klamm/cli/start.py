@@ -230,7 +230,7 @@ def read_spec(args: argparse.Namespace) -> ClusterSpec:
 
         try:
             base = ClusterSpec.from_json(read_limited(args.spec))
-        except (ValueError, RecursionError) as error:
+        except ValueError as error:
             raise ValueError(f"--spec {args.spec}: {error}") from None
     if args.file is not None and args.config_file is not None:
         raise ValueError(f"two settings files were given, {args.file} and --config {args.config_file}: remove one")

@@ -19,6 +19,7 @@ from klamm.server.config.sources.profiles import PROFILES
 from klamm.server.config.sources.properties import PropertiesError, decode, parse_properties
 from klamm.system.calls import SYSTEM
 from klamm.system.foreground import run_in_foreground
+from klamm.system.text_files import read_limited
 
 _EPILOG: Final = """\
 examples:
@@ -162,7 +163,7 @@ def _problem(command: list[str], socket: str | None, environ: Mapping[str, str])
 def user_properties(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the settings in `~/.testcontainers.properties`. The libraries themselves report a damaged file."""
     try:
-        data = Path(environ.get("HOME", ""), ".testcontainers.properties").read_bytes()
+        data = read_limited(Path(environ.get("HOME", ""), ".testcontainers.properties"))
         return {each.name: each.value.strip() for each in parse_properties(decode(data))}
     except (OSError, PropertiesError):
         return {}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection
 from pathlib import Path
 from typing import Final
@@ -10,6 +9,7 @@ from typing import Final
 from klamm.explore.faults.fault import is_added_in_0_4
 from klamm.explore.gaps import ITEMS
 from klamm.explore.verdicts import FAILURES, FINDINGS, NOT_EXACTLY_ONCE, Verdict
+from klamm.system.nesting import parse_json
 from klamm.system.text_files import decode_text, read_limited
 from klamm.tuples import NamedTuple
 
@@ -70,7 +70,7 @@ def read_accepted(option: str, path: Path | None) -> Accepted:
 def _parse_accepted(text: str) -> Accepted:
     if text.lstrip().startswith("{"):
         try:
-            content = json.loads(text)
+            content = parse_json(text)
             known = {(UNTESTED, each["subject"]) for each in content.get("gaps", ())}
             for each in content["findings"]:
                 known.update((verdict, each["fault"]) for verdict in (each["verdict"], *each.get("also", ())))

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import difflib
-import tomllib
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
 from klamm.system.command_lines import join_command
+from klamm.system.nesting import parse_toml
 from klamm.system.text_files import decode_text, read_limited
 from klamm.testing.applications.supervisor import command_words
 
@@ -29,9 +30,9 @@ _NO_VARIABLES: Final = set(_KEYS) - {"totals", "events", "fail-on"}
 def read_settings(path: Path) -> tuple[list[str], list[str]]:
     """Return the file's options as arguments, and the application's command. Raises ValueError."""
     try:
-        content = tomllib.loads(decode_text(read_limited(path)))
+        content = parse_toml(decode_text(read_limited(path)))
         keys = [key.lower().replace("_", "-") for key in content]
-        if twice := next((key for key in keys if keys.count(key) > 1), None):
+        if twice := next((key for key, count in Counter(keys).items() if count > 1), None):
             raise ValueError(f"{twice} is set twice")
         settings = dict(zip(keys, content.values(), strict=True))
         command = _words("command", settings.pop("command", []))

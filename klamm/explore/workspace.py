@@ -7,16 +7,18 @@ import shutil
 import socket
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from klamm.explore.options import APPLICATION, ExploreError, Options
 from klamm.system.addresses import address_text
-from klamm.system.text_files import decode_leniently
+from klamm.system.text_files import MIB, decode_leniently, read_limited
 
 if TYPE_CHECKING:
     from klamm.explore.instances import Launcher
     from klamm.explore.relay import Relay
     from klamm.testing.applications.launches import CommandLaunch
+
+_ROWS_BYTES_MAX: Final = 1024 * MIB
 
 
 class Workspace:
@@ -78,7 +80,10 @@ class Workspace:
         command = self.run_shell("--output", self._options.output, to_file=path)
         if command.error:
             raise ExploreError(f"--output: {command.error}")
-        return decode_leniently(path.read_bytes())
+        try:
+            return decode_leniently(read_limited(path, _ROWS_BYTES_MAX))
+        except OSError as error:
+            raise ExploreError(f"--output: cannot read what the command has printed: {error.strerror}") from None
 
     @property
     def has_state(self) -> bool:

@@ -343,11 +343,10 @@ def _error_code(value: Any) -> int:
 
 def read_rules(text: str, *, is_json: bool) -> list[Rule]:
     """Parse a rule file: TOML with `[[rule]]` tables, or JSON with a list or {"rule": [...]}. Raises RuleError."""
-    import json
-    import tomllib
+    from klamm.system.nesting import parse_json, parse_toml
 
     try:
-        content = json.loads(text) if is_json else tomllib.loads(text)
+        content = parse_json(text) if is_json else parse_toml(text)
     except ValueError as error:
         raise RuleError(f"invalid {'JSON' if is_json else 'TOML'}: {error}") from None
     if isinstance(content, dict):

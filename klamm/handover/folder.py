@@ -21,6 +21,7 @@ from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.config.sources.properties import escape_for_java
 from klamm.server.config.values import split_list
 from klamm.system.addresses import Address, address_text, parse_address
+from klamm.system.text_files import read_limited
 
 BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"
 _INDEX: Final = "hand-over.json"
@@ -145,7 +146,7 @@ def earlier_settings(log_dir: str, cluster_id: str) -> dict[str, str]:
     """
     folder = Path(log_dir).parent
     with contextlib.suppress(OSError):
-        if json_object((folder.parent / _INDEX).read_bytes()).get("cluster_id") == cluster_id:
+        if json_object(read_limited(folder.parent / _INDEX)).get("cluster_id") == cluster_id:
             return {each.name: each.value for each in read_properties(str(folder / SETTINGS_FILE))}
     return {}
 
@@ -156,7 +157,7 @@ def forget_old_controllers(nodes: list[NewNode], options: HandOverOptions) -> No
     for node in nodes:
         before = node.settings.get(BOOTSTRAP, "")
         after = ",".join(address for address in split_list(before) if address not in old)
-        content = node.config.read_bytes()
+        content = read_limited(node.config)
         changed = content.replace(f"{BOOTSTRAP}={before}".encode(), f"{BOOTSTRAP}={after}".encode())
         if after and changed != content:
             write_private(node.config, changed)
@@ -168,7 +169,7 @@ def _write_index(options: HandOverOptions, index: Mapping[str, object]) -> None:
 
 def _index(options: HandOverOptions) -> dict[str, Any]:
     path = options.directory / _INDEX
-    index = json_object(path.read_bytes()) if path.is_file() else {}
+    index = json_object(read_limited(path)) if path.is_file() else {}
     if not index.keys() >= {"cluster_id", "engine", "nodes", "client_listener", "old_controllers"}:
         raise ValueError(f"{options.directory} is not the folder of a hand-over, and not empty: choose another --dir")
     return index

@@ -12,6 +12,7 @@ from typing import Final
 
 from klamm.server.config.sources.properties import PropertiesError, decode, parse_properties
 from klamm.server.config.values import ConfigError
+from klamm.system.text_files import read_limited
 
 _VARIABLE: Final = re.compile(r"\$\{([^}:]*):(?:([^}]*?):)?([^}:]*)\}")
 _PACKAGE: Final = "org.apache.kafka.common.config.provider."
@@ -80,8 +81,7 @@ class ConfigProviders:
         def look_up(path: str, key: str) -> str | None:
             if path not in files:
                 self._check_path(provider, path)
-                with open(path, "rb") as file:
-                    files[path] = {p.name: p.value for p in parse_properties(decode(file.read()))}
+                files[path] = {p.name: p.value for p in parse_properties(decode(read_limited(path)))}
             return files[path].get(key)
 
         return look_up
@@ -91,8 +91,7 @@ class ConfigProviders:
             self._check_path(provider, path)
             if os.sep in key or not os.path.isfile(os.path.join(path, key)):
                 return None
-            with open(os.path.join(path, key), "rb") as file:
-                return decode(file.read())
+            return decode(read_limited(os.path.join(path, key)))
 
         return look_up
 

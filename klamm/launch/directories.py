@@ -41,6 +41,7 @@ from klamm.server.formatting import format_directories, parse_initial_controller
 from klamm.system import real_time
 from klamm.system.addresses import address_text, parse_voters
 from klamm.system.paths import absolute
+from klamm.system.text_files import read_limited
 from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
@@ -103,8 +104,8 @@ class ClusterDirectory:
         self.initial_voters: str | None = None
         """The initial voters of an earlier startup that was interrupted while formatting, or None."""
         self._refuse_to_replace(_FORMATTING_FILE, rb"\A[^\n]+\n(\d+@\S+)?\Z")
-        with contextlib.suppress(FileNotFoundError), open(f"{self.path}/{_FORMATTING_FILE}", encoding="utf-8") as file:
-            if text := file.read():
+        with contextlib.suppress(FileNotFoundError):
+            if text := read_limited(f"{self.path}/{_FORMATTING_FILE}").decode().replace("\r\n", "\n"):
                 self.cluster_id, self.initial_voters = text.split("\n")
                 self.voters = parse_initial_controllers(self.initial_voters) if self.initial_voters else VoterSet(())
                 self.is_new = True
@@ -354,27 +355,32 @@ def _read_quorum(log_directory: str) -> tuple[tuple[int, int] | None, VoterSet]:
             history.load(snapshot_id.offset - 1, snapshot.kraft_version, snapshot.voters)
             start = snapshot_id.offset
             end = (snapshot_id.epoch, start - 1) if start else None
-        for batch in _batches_from(path, start):
+        for batch in _batches_from(disk, path, start):
             if batch.base_offset >= start:
                 end = batch.partition_leader_epoch, batch.last_offset
                 history.add(quorum_records(batch) if batch.is_control else ())
     return end, history.voters
 
 
-def _batches_from(path: str, offset: int) -> Iterator[records.Batch]:
+def _batches_from(disk: ReadOnlyDisk, path: str, offset: int) -> Iterator[records.Batch]:
     """Yield a log's batches, starting shortly before `offset`.
 
     The start is found in the offset index, to avoid reading whole segments.
     """
+    from klamm.log.tools.dump.batch_walk import Unreadable, walk
+
     bases = sorted(int(name[:-4]) for name in os.listdir(path) if re.fullmatch(r"\d{20}\.log", name))
     for base in bases[max(sum(base <= offset for base in bases) - 1, 0) :]:
         index = b""
-        with contextlib.suppress(FileNotFoundError), open(f"{path}/{base:020}.index", "rb") as file:
-            index = file.read() if base < offset else b""
+        with contextlib.suppress(FileNotFoundError):
+            index = disk.read(f"{path}/{base:020}.index") if base < offset else b""
         entries = struct.iter_unpack(">II", index[: len(index) // 8 * 8])
-        with open(f"{path}/{base:020}.log", "rb") as file:
-            file.seek(max((position for delta, position in entries if base + delta <= offset), default=0))
-            yield from records.batches(file.read())
+        start = max((position for delta, position in entries if base + delta <= offset), default=0)
+        with contextlib.closing(disk.open(f"{path}/{base:020}.log")) as file:
+            for step in walk(file, start):
+                if isinstance(step, Unreadable):
+                    return
+                yield step.batch
 
 
 def _write_settings(path: str, properties: Sequence[Property]) -> None:

@@ -14,6 +14,8 @@ import sys
 import threading
 from typing import IO, Final
 
+from klamm.system.text_files import read_limited
+
 log = logging.getLogger(__name__)
 
 _DONE_FILE: Final = "klamm.init-scripts"
@@ -39,8 +41,8 @@ def run_init_scripts(folder: str, data_dir: str | None) -> None:
     )
     done_file = os.devnull if data_dir is None else os.path.join(data_dir, _DONE_FILE)
     done = []
-    with contextlib.suppress(FileNotFoundError), open(done_file, "rb") as file:
-        done = file.read().splitlines()
+    with contextlib.suppress(FileNotFoundError):
+        done = read_limited(done_file).splitlines()
     for name in names:
         if not name.lower().endswith(".sh"):
             log.warning("%s/%s is not run: its name does not end with .sh", folder, name)
@@ -52,8 +54,7 @@ def run_init_scripts(folder: str, data_dir: str | None) -> None:
 
 def _run(path: str) -> None:
     log.info("running %s", path)
-    with open(path, "rb") as file:
-        content = file.read()
+    content = read_limited(path)
     # Git for Windows checks out CRLF line endings, which shells do not accept.
     text = content.removeprefix(b"\xef\xbb\xbf").replace(b"\r\n", b"\n")
     is_program = text == content and text.startswith(b"#!") and os.access(path, os.X_OK)

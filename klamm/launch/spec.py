@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
@@ -90,7 +89,9 @@ class ClusterSpec(NamedTuple):
     @classmethod
     def from_json(cls, text: str | bytes) -> ClusterSpec:
         """Parse a JSON object with any of the fields; null selects the default. Raises ValueError."""
-        values = json.loads(text, parse_float=_exact_number)
+        from klamm.system.nesting import parse_json
+
+        values = parse_json(text, _exact_number)
         if not isinstance(values, dict):
             raise ValueError('expected a JSON object, such as {"brokers": 3}')
         for name in values.keys() - cls._fields:

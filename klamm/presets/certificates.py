@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from klamm.presets.secure_folder import refuse_foreign, write_private
 from klamm.runtime.clock import StoppedClock
+from klamm.system.text_files import read_limited
 from klamm.tuples import NamedTuple
 
 STORE_PASSWORD: Final = "changeit"
@@ -64,7 +65,7 @@ def _is_klamms(path: Path, files: CertificateFiles) -> bool:
     if path != files.client_key:
         return bool(_issued_by_klamm(path))
     try:
-        key = load_pem_private_key(path.read_bytes(), None).public_key()
+        key = load_pem_private_key(read_limited(path), None).public_key()
     except (ValueError, TypeError, UnsupportedAlgorithm):
         return False
     return any(
@@ -79,10 +80,10 @@ def _issued_by_klamm(path: Path) -> list[Any]:
 
     try:
         if path.suffix == ".p12":
-            store = pkcs12.load_pkcs12(path.read_bytes(), STORE_PASSWORD.encode())
+            store = pkcs12.load_pkcs12(read_limited(path), STORE_PASSWORD.encode())
             issued = [entry.certificate for entry in (store.cert, *store.additional_certs) if entry is not None]
         else:
-            issued = x509.load_pem_x509_certificates(path.read_bytes())
+            issued = x509.load_pem_x509_certificates(read_limited(path))
     except (ValueError, FileNotFoundError):
         return []
     return issued if all(each.issuer.rfc4514_string() == f"CN={_AUTHORITY}" for each in issued) else []
@@ -93,7 +94,7 @@ def _is_valid(path: Path, hosts: set[str]) -> bool:
     from cryptography import x509
 
     try:
-        certificate = x509.load_pem_x509_certificate(path.read_bytes())
+        certificate = x509.load_pem_x509_certificate(read_limited(path))
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (ValueError, x509.ExtensionNotFound):
         return False

@@ -15,6 +15,7 @@ from typing import Final
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.values import ConfigError
 from klamm.server.security.node_secret import NODE_USER, is_secret, new_secret
+from klamm.system.text_files import read_limited
 
 SECRET_FILE: Final = f"{NODE_USER}.secret"
 
@@ -22,7 +23,7 @@ SECRET_FILE: Final = f"{NODE_USER}.secret"
 def stored_secret(folder: Path) -> str:
     """Return the inter-node password stored in `folder`, or "" if it is missing, unreadable or invalid."""
     with contextlib.suppress(OSError):
-        text = (folder / SECRET_FILE).read_text("latin-1").strip()
+        text = read_limited(folder / SECRET_FILE).decode("latin-1").strip()
         return text if is_secret(text) else ""
     return ""
 

@@ -16,6 +16,7 @@ from klamm.kproto.request import LOOPBACK
 from klamm.presets.secure_folder import refuse_foreign, write_private
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.system.addresses import address_text
+from klamm.system.text_files import read_limited
 
 if TYPE_CHECKING:
     from klamm.http.message import Request
@@ -44,7 +45,7 @@ def key_set(folder: Path) -> Path:
     if not (public.exists() and private.exists()):
         # A private key without its JWKS file cannot be identified as klamm's.
         refuse_foreign([private] if private.exists() else [])
-        refuse_foreign([public] if public.exists() and f'"{_KEY_ID}"'.encode() not in public.read_bytes() else [])
+        refuse_foreign([public] if public.exists() and f'"{_KEY_ID}"'.encode() not in read_limited(public) else [])
         key = ec.generate_private_key(ec.SECP256R1())
         row = json.loads(jwt.algorithms.ECAlgorithm.to_jwk(key.public_key()))
         public.parent.mkdir(parents=True, exist_ok=True)
@@ -58,7 +59,7 @@ class TokenIssuer:
 
     def __init__(self, folder: Path, users: Mapping[str, str], network: Network, clock: Clock) -> None:
         self._keys = key_set(folder)
-        self._private = (folder / "issuer.key").read_text()
+        self._private = read_limited(folder / "issuer.key").decode()
         self._users, self._clock = users, clock
         self._server = HttpServer(network, clock, self._serve)
         self.url = ""
@@ -84,7 +85,7 @@ class TokenIssuer:
 
     def _respond(self, request: Request) -> Response:
         if request.method in ("GET", "HEAD"):
-            return Response(200, self._keys.read_bytes(), _JSON)
+            return Response(200, read_limited(self._keys), _JSON)
         if request.method != "POST":
             return _answer(405, error="invalid_request")._replace(headers=[("Allow", "GET, HEAD, POST")])
         form = dict(parse_qsl(request.body.decode("utf-8", "replace")))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from klamm.kproto.apis import APIS
 from klamm.proxy import trace as kinds
 from klamm.proxy.exchange import Exchange, read_exchange
-from klamm.proxy.trace import Event, Trace
+from klamm.proxy.trace import Event, Trace, TraceStream
 from klamm.runtime.clock import StoppedClock
 from klamm.system.addresses import split_address
 
@@ -38,7 +38,7 @@ class RecordedLink:
         self.pending: deque[Exchange] = deque()
 
 
-def play_back(trace: Trace, watcher: Watcher, clock: TraceClock) -> None:
+def play_back(trace: Trace | TraceStream, watcher: Watcher, clock: TraceClock) -> None:
     """Pass all events to a watcher that uses `clock`."""
     links: dict[int, RecordedLink] = {}
     for event in trace.events:

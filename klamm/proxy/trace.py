@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.kproto.errors import ProtocolError
 from klamm.proxy.exchange import Exchange, response_start
 from klamm.proxy.secrets import hide_secrets, may_have_secrets
+from klamm.system.nesting import parse_json
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -46,6 +47,14 @@ class Trace(NamedTuple):
     began_ms: int
     to: str
     events: list[Event]
+
+
+class TraceStream(NamedTuple):
+    """A `Trace` whose events are parsed as they are iterated over."""
+
+    began_ms: int
+    to: str
+    events: Iterator[Event]
 
 
 class TraceWriter:
@@ -121,6 +130,12 @@ class TraceWriter:
 
 def read_trace(lines: Iterable[str]) -> Trace:
     """Parse a trace. Raises TraceError with the line number."""
+    stream = stream_trace(lines)
+    return Trace(stream.began_ms, stream.to, list(stream.events))
+
+
+def stream_trace(lines: Iterable[str]) -> TraceStream:
+    """Parse a trace's header. Raises TraceError with the line number, as does iterating over the events."""
     rows = _rows(lines)
     header = next(rows, None)
     if header is None or header[1].get("klamm_trace") != FORMAT:
@@ -128,20 +143,22 @@ def read_trace(lines: Iterable[str]) -> Trace:
     for key in ("began_ms", "to"):
         if key not in header[1]:
             raise TraceError(f"line {header[0]}: {key!r} is missing")
-    events = []
+    return TraceStream(header[1]["began_ms"], header[1]["to"], _events(rows))
+
+
+def _events(rows: Iterable[tuple[int, dict[str, Any]]]) -> Iterator[Event]:
     for number, row in rows:
         try:
-            events.append(Event(row.pop("at_ms"), row.pop("connection"), row.pop("event"), row))
+            yield Event(row.pop("at_ms"), row.pop("connection"), row.pop("event"), row)
         except KeyError as missing:
             raise TraceError(f"line {number}: {missing} is missing") from None
-    return Trace(header[1]["began_ms"], header[1]["to"], events)
 
 
 def _rows(lines: Iterable[str]) -> Iterator[tuple[int, dict[str, Any]]]:
     for number, line in enumerate(lines, 1):
         if line.strip():
             try:
-                row = json.loads(line)
+                row = parse_json(line)
             except ValueError as error:
                 raise TraceError(f"line {number}: {error}") from None
             if not isinstance(row, dict):

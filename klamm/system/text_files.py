@@ -1,4 +1,4 @@
-"""Decodes hand-written text files, such as configs and fault rules.
+"""Reads input files within a size limit, and decodes hand-written ones, such as configs and fault rules.
 
 Editors save such files as UTF-8, with or without a byte-order mark, or as UTF-16. If a file has a byte-order mark, that
 determines the encoding.
@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import codecs
 import errno
+import itertools
 import os
-from typing import Final
+from collections.abc import Iterator
+from typing import IO, Final
 
 MIB: Final = 1024 * 1024
 FILE_BYTES_MAX: Final = 64 * MIB
-"""The size limit for settings, rules and schemas. A larger file was almost certainly passed by mistake."""
+"""The size limit for settings, keys, rules and schemas. A larger file was almost certainly passed by mistake."""
 _MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8-sig"),
     (codecs.BOM_UTF32_LE, "utf-32"),  # must precede UTF-16, whose mark is a prefix of this
@@ -27,19 +29,53 @@ class EncodingError(ValueError):
     """The file is not text in a known encoding."""
 
 
-def read_limited(path: str | os.PathLike[str], bytes_max: int = FILE_BYTES_MAX) -> bytes:
-    """Read a file or a pipe. Raises OSError, also if it has more than `bytes_max` bytes."""
-    chunks: list[bytes] = []
+def _too_large(path: str | os.PathLike[str], bytes_max: int) -> OSError:
+    return OSError(errno.EFBIG, f"the file is larger than the limit of {bytes_max // MIB} MiB", os.fspath(path))
+
+
+def check_size(path: str | os.PathLike[str], bytes_max: int = FILE_BYTES_MAX) -> None:
+    """Raise OSError if a regular file has more than `bytes_max` bytes. Call it before a library opens the file."""
+    if os.path.isfile(path) and os.path.getsize(path) > bytes_max:
+        raise _too_large(path, bytes_max)
+
+
+def read_chunks(path: str | os.PathLike[str], bytes_max: int | None) -> Iterator[bytes]:
+    """Yield a file or a pipe in chunks. Raises OSError, also if it has more than `bytes_max` bytes."""
     read_bytes = 0
     with open(path, "rb") as file:
         stated_bytes = os.fstat(file.fileno()).st_size  # 0 for a pipe
-        while max(stated_bytes, read_bytes) <= bytes_max:
-            chunk = file.read(MIB)
-            if not chunk:
-                return b"".join(chunks)
-            chunks.append(chunk)
+        while chunk := file.read(MIB):
             read_bytes += len(chunk)
-    raise OSError(errno.EFBIG, f"the file is larger than the limit of {bytes_max // MIB} MiB", os.fspath(path))
+            if bytes_max is not None and max(stated_bytes, read_bytes) > bytes_max:
+                raise _too_large(path, bytes_max)
+            yield chunk
+
+
+def read_limited(path: str | os.PathLike[str], bytes_max: int = FILE_BYTES_MAX) -> bytes:
+    """Read a file or a pipe. Raises OSError, also if it has more than `bytes_max` bytes."""
+    return b"".join(read_chunks(path, bytes_max))
+
+
+def read_line(stdin: IO[bytes]) -> bytes:
+    """Read a line of the standard input, or b"" at its end. Raises ValueError if the line exceeds the size limit."""
+    line = stdin.readline(FILE_BYTES_MAX + 1)
+    if len(line) > FILE_BYTES_MAX:
+        raise ValueError(f"a line of the standard input is longer than the limit of {FILE_BYTES_MAX // MIB} MiB")
+    return line
+
+
+def as_utf8(chunks: Iterator[bytes]) -> Iterator[bytes]:
+    """Convert a file's chunks to UTF-8 without a byte-order mark. Raises UnicodeDecodeError for invalid UTF-16 or 32.
+
+    UTF-8 passes unchecked, so that the caller can name the line of an invalid byte.
+    """
+    first = next(chunks, b"")
+    encoding = encoding_of(first)
+    if encoding.startswith("utf-8"):
+        yield first.removeprefix(codecs.BOM_UTF8)
+        yield from chunks
+    else:
+        yield from (text.encode() for text in codecs.iterdecode(itertools.chain([first], chunks), encoding))
 
 
 def encoding_of(data: bytes) -> str:

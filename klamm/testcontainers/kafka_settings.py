@@ -7,7 +7,6 @@ import re
 import shutil
 from collections.abc import Mapping
 from enum import Enum, auto
-from pathlib import Path
 from typing import Final
 
 from klamm.launch import image
@@ -17,6 +16,7 @@ from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENER
 from klamm.server.config.sources import environment, profiles
 from klamm.server.config.sources.environment import JAAS_FILE, Variable
 from klamm.server.config.values import Paths, split_list
+from klamm.system.text_files import read_limited
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.files import Files
@@ -124,7 +124,7 @@ async def configure(shell: Shell, words: list[str], streams: Streams) -> int:
 
 def _generated(files: Files) -> bytes:
     file = files.real(GENERATED_FILE)
-    return file.read_bytes() if file.is_file() else b""
+    return read_limited(file) if file.is_file() else b""
 
 
 def _variables(shell: Shell) -> dict[str, str]:
@@ -308,5 +308,5 @@ def _real_paths(shell: Shell, settings: Mapping[str, str], directories: list[str
         if real != value:
             paths[name] = real
     if JAAS_FILE in paths and os.path.isfile(paths[JAAS_FILE]):
-        files.with_real_paths(Path(paths[JAAS_FILE]).read_text("latin-1"))  # refuses a keytab
+        files.with_real_paths(read_limited(paths[JAAS_FILE]).decode("latin-1"))  # refuses a keytab
     return paths

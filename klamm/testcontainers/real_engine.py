@@ -18,6 +18,8 @@ from klamm.kproto.request import LOOPBACK
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
 from klamm.runtime.tasks import spawn
+from klamm.system.nesting import parse_json
+from klamm.system.text_files import read_limited
 from klamm.testcontainers.errors import ApiError
 from klamm.testcontainers.json_api import plain_path
 
@@ -41,9 +43,9 @@ def find_address(environ: Mapping[str, str]) -> str:
         return address
     folder = Path(environ.get("DOCKER_CONFIG") or Path(environ.get("HOME", ""), ".docker"))
     with contextlib.suppress(OSError, ValueError, LookupError, TypeError, AttributeError):
-        context = environ.get("DOCKER_CONTEXT") or json.loads((folder / "config.json").read_bytes())["currentContext"]
+        context = environ.get("DOCKER_CONTEXT") or parse_json(read_limited(folder / "config.json"))["currentContext"]
         meta = folder / "contexts/meta" / hashlib.sha256(context.encode()).hexdigest() / "meta.json"
-        return str(json.loads(meta.read_bytes())["Endpoints"]["docker"]["Host"])
+        return str(parse_json(read_limited(meta))["Endpoints"]["docker"]["Host"])
     return next((f"unix://{path}" for path in map(os.path.expandvars, _SOCKETS) if os.path.exists(path)), NONE)
 
 

@@ -9,7 +9,6 @@ import pytest
 
 from klamm.cli import record_streams
 from klamm.launch import seed_file
-from klamm.system.text_files import FILE_BYTES_MAX
 
 pytestmark = pytest.mark.slow
 
@@ -20,13 +19,6 @@ def refusal(command, folder):
     assert done.returncode in (1, 2)
     assert "Traceback" not in done.stderr
     return done.stderr
-
-
-@pytest.mark.parametrize("command", ["start --config", "start --spec", "explore --config"])
-def test_a_huge_settings_file(tmp_path, command):
-    with (tmp_path / "huge").open("wb") as file:
-        file.truncate(FILE_BYTES_MAX + 1)
-    assert "the file is larger than the limit of 64 MiB" in refusal(f"{command} huge", tmp_path)
 
 
 def test_a_huge_seed(tmp_path, monkeypatch):

@@ -80,9 +80,8 @@ def show(
     """Print the status tables. Each node's software is shown if the nodes differ or a hand-over is running."""
     quorum = state.quorum
     leader = f"node {quorum.leader_id}" if quorum.leader_id >= 0 else "[red]none[/]"
-    console.print(
-        f"cluster [bold]{_literal(state.cluster_id)}[/], active controller [bold]{leader}[/], epoch {quorum.leader_epoch}"
-    )
+    cluster_id = _literal(state.cluster_id)
+    console.print(f"cluster [bold]{cluster_id}[/], active controller [bold]{leader}[/], epoch {quorum.leader_epoch}")
     console.print()
     is_mixed = left is not None or len(set(software.values())) > 1
     console.print(_nodes(state, software if is_mixed else None))

@@ -13,6 +13,7 @@ from klamm.client.blocking import Client
 from klamm.client.users import ITERATIONS_MAX, ITERATIONS_MIN, MECHANISMS, delete_password, list_users, set_password
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.system.text_files import read_line
 
 _EXAMPLES = """\
   klamm users create carol --password carol-secret
@@ -66,7 +67,7 @@ def _read_password() -> bytes:
     if sys.stdin is None:
         return b""
     if not sys.stdin.isatty():
-        return sys.stdin.buffer.readline().removeprefix(b"\xef\xbb\xbf").rstrip(b"\r\n")
+        return read_line(sys.stdin.buffer).removeprefix(b"\xef\xbb\xbf").rstrip(b"\r\n")
     try:
         return os.fsencode(getpass.getpass())
     except EOFError:

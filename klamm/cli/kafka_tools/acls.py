@@ -13,6 +13,7 @@ from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, InvalidArgument, T
 from klamm.client.acls import PATTERN_TYPES, Acl, create_acls, delete_acls, list_acls
 from klamm.client.blocking import Client
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.system.text_files import read_line
 
 OPTIONS: Final = {
     **CONNECTION_OPTIONS,
@@ -120,10 +121,10 @@ def _remove(client: Client, args: argparse.Namespace, requested: dict[Acl, list[
         what = f"remove ACLs: \n {_entries(acls)}\n from" if acls else "delete all ACLs for"
         if not args.force:
             print(f"Are you sure you want to {what} resource filter `{_pattern(resource)}`? (y/n)", flush=True)
-            answer = sys.stdin.readline()
+            answer = read_line(sys.stdin.buffer)
             if not answer:
                 raise ValueError("there is no answer on the standard input: use --force")
-            if answer.strip().lower() != "y":
+            if answer.strip().lower() != b"y":
                 continue
         client.run(delete_acls(acls or [resource]))
 

@@ -29,6 +29,8 @@ Functions modify a buffer in place only if it is a writable `memoryview`.
 """
 
 _native = SYSTEM.native_path
+WHOLE_FILE_BYTES_MAX = 1 << 30
+"""The size limit for files that are read at once, such as checkpoints, indexes and snapshots. Segments have none."""
 _UNKNOWN_SIZE_BYTES = 65536
 """The read size for files in /proc, which report a size of 0."""
 _PAUSES_S: Final = (0.001, 0.004, 0.015, 0.03, 0.05, *[0.1] * 9)
@@ -122,7 +124,9 @@ class Disk(Protocol):
         """Create a directory and its parents, unless they exist."""
         ...
 
-    def read(self, path: str) -> bytes: ...
+    def read(self, path: str) -> bytes:
+        """Read a whole file. Raises OSError, on a real disk also if it exceeds `WHOLE_FILE_BYTES_MAX`."""
+        ...
 
     def read_part(self, path: str, position: int, size: int) -> bytes:
         """Read up to `size` bytes at `position`. Unlike `open`, this needs no permission to write the file."""
@@ -322,6 +326,9 @@ class RealDisk:
         fd = DESCRIPTORS.open(path, os.O_RDONLY)
         try:
             size = os.fstat(fd).st_size or _UNKNOWN_SIZE_BYTES
+            if size > WHOLE_FILE_BYTES_MAX:
+                limit = f"the limit of {WHOLE_FILE_BYTES_MAX >> 20} MiB"
+                raise OSError(errno.EFBIG, f"{os.path.basename(path)} is larger than {limit}", path)
             parts = [os.read(fd, size)]
             while len(parts[-1]) < size and parts[-1]:
                 size -= len(parts[-1])

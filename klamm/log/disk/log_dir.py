@@ -179,7 +179,7 @@ class LogDir:
         self.disk.fsync_directory(self.path)
         try:
             return int(json.loads(data)["brokerEpoch"])
-        except (ValueError, KeyError, TypeError):
+        except (ValueError, KeyError, TypeError, RecursionError):
             return UNKNOWN_BROKER_EPOCH
 
     def write_clean_shutdown(self, broker_epoch: int) -> None:

@@ -66,3 +66,5 @@ def decode(data: bytes, path: str = FILE) -> ElectionState:
         return ElectionState(int(row["leaderEpoch"]), int(row["leaderId"]), int(row["votedId"]), directory_id)
     except (ValueError, KeyError, TypeError) as error:
         raise InvalidQuorumState(path, repr(error)) from None
+    except RecursionError:
+        raise InvalidQuorumState(path, "it is nested too deeply") from None

@@ -59,11 +59,13 @@ def serve(lines: Iterable[bytes], output: TextIO) -> None:
     sys.setswitchinterval(0.001)  # after each system call, a cluster can wait this long for a busy one
     gc.set_threshold(15_000, 1, 4000)  # as in a node's own process
     threading.Thread(target=clusters.collect_garbage, name="klamm-collector", daemon=True).start()
-    with contextlib.suppress(KeyboardInterrupt):
-        for line in lines:
-            if line.strip():
-                clusters.handle(line)
-    clusters.stop_all()
+    try:
+        with contextlib.suppress(KeyboardInterrupt):
+            for line in lines:
+                if line.strip():
+                    clusters.handle(line)
+    finally:
+        clusters.stop_all()
 
 
 def _warm_up() -> None:

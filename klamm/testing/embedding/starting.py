@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from klamm.testing.cluster_thread import ClusterThread
 
-START_ERRORS: Final = (ValueError, RecursionError, ClusterError, OSError)
+START_ERRORS: Final = (ValueError, ClusterError, OSError)
 """The exceptions that invalid options and failed startups raise."""
 
 

@@ -94,6 +94,7 @@ def walk(
 
 
 _TORN: Final = "the file ends within a batch"
+_UNCHECKED_BYTES_MAX: Final = 128 * 1024 * 1024
 
 
 def _frame(window: memoryview, left: int) -> int | str:
@@ -108,6 +109,9 @@ def _frame(window: memoryview, left: int) -> int | str:
         return f"the size of the next batch is {size}, below the minimum of {SIZE_MIN}"
     if size + LOG_OVERHEAD > left:
         return f"{_TORN}: it has {size + LOG_OVERHEAD} bytes, {left} are left"
+    # Text in a huge file reads as a size of up to 2 GiB, which must not be loaded just to find that it is no batch.
+    if size > _UNCHECKED_BYTES_MAX and window[MAGIC_AT] > MAGIC:
+        return f"the next batch has {size + LOG_OVERHEAD} bytes and the unknown version {window[MAGIC_AT]}"
     return size + LOG_OVERHEAD
 
 

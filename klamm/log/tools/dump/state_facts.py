@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
@@ -15,6 +14,7 @@ from klamm.log.producers import producer_snapshot
 from klamm.log.tools.dump import data_files
 from klamm.log.tools.dump.data_files import DataFile
 from klamm.log.tools.dump.facts import DumpOptions, Fact, Facts, damage
+from klamm.system.nesting import parse_json
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
@@ -90,7 +90,7 @@ def _meta_properties(disk: Disk, file: DataFile) -> list[Fact]:
 
 def _json_object(fact: str) -> Callable[[Disk, DataFile], list[Fact]]:
     def read(disk: Disk, file: DataFile) -> list[Fact]:
-        value: Any = json.loads(disk.read(file.path))
+        value: Any = parse_json(disk.read(file.path))
         if not isinstance(value, dict):
             raise ValueError("the file has no JSON object")
         return [{"fact": fact, "data": value}]

@@ -8,10 +8,9 @@ from collections.abc import Mapping
 from http.client import HTTPException
 from typing import Final
 
-from klamm.log.disk.disk import RealDisk
 from klamm.server.config.values import ConfigError, split_list
 from klamm.system.paths import of_file_url
-from klamm.system.text_files import decode_leniently
+from klamm.system.text_files import decode_leniently, read_limited
 
 _TIMEOUT_S: Final = 10.0
 _RESPONSE_BYTES_MAX: Final = 1 << 22
@@ -49,7 +48,7 @@ class Issuer:
         """
         try:
             if self.is_file:
-                return decode_leniently(RealDisk().read(of_file_url(self.url)))
+                return decode_leniently(read_limited(of_file_url(self.url)))
             request = urllib.request.Request(self.url, form, {"Accept": "application/json", **(headers or {})})
             with urllib.request.urlopen(request, timeout=_TIMEOUT_S, context=self._tls) as response:
                 return decode_leniently(response.read(_RESPONSE_BYTES_MAX))

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Final
 
 from klamm.server.config.listener_settings import JAAS_CONFIG, ListenerSettings
@@ -19,7 +18,7 @@ from klamm.server.config.sources.environment import JAAS_FILE
 from klamm.server.config.sources.system_properties import expand
 from klamm.server.config.values import ConfigError
 from klamm.system.paths import of_file_url
-from klamm.system.text_files import decode_leniently
+from klamm.system.text_files import decode_leniently, read_limited
 from klamm.tuples import NamedTuple
 
 _GAP: Final = re.compile(r"(?:[\0- ]+|/\*.*?(?:\*/|\Z)|/[^\n]*)*", re.DOTALL)
@@ -79,7 +78,7 @@ def read_jaas_file(location: str, properties: Mapping[str, str]) -> dict[str, li
     """
     try:
         path = expand(location.removeprefix("="), properties)
-        data = Path(of_file_url(path) if path.startswith("file:") else path).read_bytes()
+        data = read_limited(of_file_url(path) if path.startswith("file:") else path)
         return parse_jaas_file(decode_leniently(data), properties)
     except KeyError as error:
         raise ConfigError(JAAS_FILE, location, f"-D{error.args[0]}=VALUE in KAFKA_OPTS") from None

@@ -12,6 +12,7 @@ from typing import Any, Final
 from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl.exchange import AuthenticationError, Identity
 from klamm.server.security.sasl.kerberos_names import KerberosRule, short_name
+from klamm.system.text_files import check_size
 
 _NO_LAYER: Final = 1
 _OFFER: Final = bytes((_NO_LAYER, 0, 0, 0))
@@ -31,11 +32,15 @@ class Keytab:
         self._gssapi = gssapi
         if "principal" not in options or "keyTab" not in options:
             raise ConfigError(setting, None, "the options principal and keyTab of the Krb5LoginModule")
+        path = options["keyTab"].removeprefix("FILE:")
         try:
+            check_size(path)
             name = gssapi.Name(options["principal"], gssapi.NameType.kerberos_principal)
-            store = {"keytab": f"FILE:{options['keyTab'].removeprefix('FILE:')}"}
+            store = {"keytab": f"FILE:{path}"}
             self._credentials = gssapi.Credentials(name=name, usage="accept", store=store)
             user = gssapi.Name("user", gssapi.NameType.kerberos_principal).canonicalize(gssapi.MechType.kerberos)
+        except OSError as error:
+            raise ConfigError(setting, path, f"a readable keytab: {error.strerror}") from None
         except gssapi.exceptions.GSSError as error:
             raise ConfigError(setting, options["principal"], f"a principal of {options['keyTab']}: {error}") from None
         self._rules, self._default_realm = rules, str(user).partition("@")[2]

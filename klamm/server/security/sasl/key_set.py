@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from klamm.server.security.sasl.issuer import Issuer
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError
+from klamm.system.nesting import NestingError, parse_json
 
 log = logging.getLogger(__name__)
 
@@ -32,9 +33,11 @@ _IDENTIFIERS: Final = ("kid", "x5t", "x5t#S256")
 def read_keys(issuer: Issuer) -> Keys:
     """Fetch the issuer's key set and return its usable keys. Raises ValueError."""
     try:
-        content = json.loads(issuer.read())
+        content = parse_json(issuer.read())
     except json.JSONDecodeError as error:
         raise ValueError(f"{issuer.url} is not JSON: {error}") from None
+    except NestingError as error:
+        raise ValueError(f"{issuer.url}: {error}") from None
     keys = content.get("keys") if isinstance(content, dict) else None
     if not isinstance(keys, list):
         raise ValueError(f'{issuer.url} is not a key set of the form {{"keys": [...]}}')

@@ -21,6 +21,7 @@ from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl.issuer import Issuer
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError
 from klamm.server.security.sasl.token_validation import decode_token, time_ms
+from klamm.system.nesting import parse_json
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -134,7 +135,7 @@ class TokenLogin:
         except ValueError as error:
             raise KafkaError(errors.SASL_AUTHENTICATION_FAILED, f"no token from {error}") from None
         try:
-            token = text.strip() if issuer.is_file else json.loads(text)["access_token"]
+            token = text.strip() if issuer.is_file else parse_json(text)["access_token"]
         except (ValueError, KeyError, TypeError):
             token = None
         if not isinstance(token, str) or not token:
