@@ -79,10 +79,14 @@ def log_denial(context: RequestContext, operation: Operation, resource: Resource
     if log.isEnabledFor(logging.INFO):
         log.info(
             "Principal = %s is Denied operation = %s from host = %s on resource = %s:LITERAL:%s for request = %s",
-            context.principal,
+            _one_line(context.principal),
             operation.name,
             context.client_host,
             resource.type.name.title().replace("_", ""),
-            resource.name,
+            _one_line(resource.name),
             APIS[context.api_key].name if context.api_key in APIS else "HTTP",
         )
+
+
+def _one_line(text: str) -> str:
+    return text if text.isprintable() else repr(text)
