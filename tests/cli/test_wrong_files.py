@@ -114,6 +114,7 @@ HUGE = {
     },
     "segment to dump": Kind("log dump data/t-0", f"{SEGMENT}.log", "DAMAGED"),
     "metadata snapshot to dump": Kind(f"log dump {METADATA}", f"{METADATA}{0:020}-{0:010}.checkpoint", "DAMAGED"),
+    "metadata log at startup": Kind(RESTART, f"{METADATA}{0:020}.log", "does not start"),
     "metadata snapshot at startup": Kind(RESTART, f"{METADATA}{0:020}-{0:010}.checkpoint", LARGE),
 }
 FROM_STDIN = {

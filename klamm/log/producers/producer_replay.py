@@ -25,8 +25,6 @@ if TYPE_CHECKING:
 
 _logger = logging.getLogger(__name__)
 
-_MARKER_BYTES_MAX: Final = 1 << 20
-"""A marker has less than 100 bytes, but a damaged header can claim 2 GiB."""
 _SEQUENCE_MAX: Final = 0x7FFFFFFF
 
 
@@ -137,7 +135,7 @@ def replay(producers: ProducerState, segments: Iterable[LogSegment], start: int)
         for position, header in segment.headers(first_batch[0], segment.size):
             if header[9] >= 0:
                 # For data batches the header is enough.
-                size = min(header[1] + LOG_OVERHEAD, _MARKER_BYTES_MAX) if header[5] & records.CONTROL else 0
+                size = header[1] + LOG_OVERHEAD if header[5] & records.CONTROL else 0
                 take_batch(producers, header, memoryview(segment.peek(position, size) if size else b""))
 
 

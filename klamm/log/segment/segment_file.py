@@ -23,6 +23,8 @@ from klamm.system.descriptors import is_out_of_descriptors
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Buffer, Disk, File
 
+ODD_BATCH_BYTES_MAX: Final = 128 * 1024 * 1024
+"""The largest batch with an unknown magic that is read. In a huge file, text looks like such a batch of up to 2 GiB."""
 LOG_SUFFIX: Final = ".log"
 OFFSET_INDEX_SUFFIX: Final = ".index"
 TIME_INDEX_SUFFIX: Final = ".timeindex"
@@ -192,6 +194,8 @@ class SegmentFile:
                 header = unpack(window, cursor)
                 size = header[1] + LOG_OVERHEAD
                 if size < HEADER_SIZE or position + size > end:
+                    return
+                if size > ODD_BATCH_BYTES_MAX and window[cursor + MAGIC_AT] > MAGIC:
                     return
             yield position, header
             position += size

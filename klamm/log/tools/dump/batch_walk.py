@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import records
 from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, MAGIC_AT, Batch, CorruptBatch, Record
+from klamm.log.segment.segment_file import ODD_BATCH_BYTES_MAX
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -94,7 +95,6 @@ def walk(
 
 
 _TORN: Final = "the file ends within a batch"
-_UNCHECKED_BYTES_MAX: Final = 128 * 1024 * 1024
 
 
 def _frame(window: memoryview, left: int) -> int | str:
@@ -109,8 +109,7 @@ def _frame(window: memoryview, left: int) -> int | str:
         return f"the size of the next batch is {size}, below the minimum of {SIZE_MIN}"
     if size + LOG_OVERHEAD > left:
         return f"{_TORN}: it has {size + LOG_OVERHEAD} bytes, {left} are left"
-    # Text in a huge file reads as a size of up to 2 GiB, which must not be loaded just to find that it is no batch.
-    if size > _UNCHECKED_BYTES_MAX and window[MAGIC_AT] > MAGIC:
+    if size > ODD_BATCH_BYTES_MAX and window[MAGIC_AT] > MAGIC:
         return f"the next batch has {size + LOG_OVERHEAD} bytes and the unknown version {window[MAGIC_AT]}"
     return size + LOG_OVERHEAD
 

@@ -297,7 +297,7 @@ def _is_preallocated(file: File, damage: Damage) -> bool:
     position = damage.position
     while position < damage.end:
         data = file.pread(_PIECE_BYTES, position)
-        if any(data):
+        if data != bytes(len(data)):
             return False
         position += len(data) or damage.end
     return True
