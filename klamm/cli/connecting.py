@@ -13,7 +13,7 @@ from klamm.cli.client_access import ClientSecurity, access_from, read_settings
 from klamm.client.blocking import Client, ConnectionFailed, Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.addresses import Address, address_text, parse_address
-from klamm.system.plain_text import plain as plain
+from klamm.system.plain_text import plain
 
 DEFAULT_SERVER: Final = "127.0.0.1:9092"
 SERVER_VARIABLE: Final = "KLAMM_BOOTSTRAP_SERVER"

@@ -25,7 +25,7 @@ from klamm.cli.commands.parts import (
 )
 from klamm.cli.commands.parts import run as run
 from klamm.cli.commands.produce import separator
-from klamm.cli.connecting import plain, report, seconds
+from klamm.cli.connecting import report, seconds
 from klamm.cli.record_streams import RecordPrinter
 from klamm.client.blocking import Client
 from klamm.client.consumer import Consumer
@@ -34,6 +34,7 @@ from klamm.client.reading import Consumed
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.exact_json import json_bytes, write_exact
 from klamm.schemas.record_json import to_json
+from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
     from klamm.cli.commands.registry_client import RegistryClient

@@ -24,9 +24,10 @@ from klamm.cli.commands.parts import (
 from klamm.cli.commands.registry_choice import connect_registry
 from klamm.cli.commands.registry_client import RegistryClient, subject_path
 from klamm.cli.commands.schema_files import SchemaFiles
-from klamm.cli.connecting import plain, report, run_reporting
+from klamm.cli.connecting import report, run_reporting
 from klamm.schemas.lookup import NoSchemaError
 from klamm.schemas.record_json import SCHEMA_TYPES
+from klamm.system.plain_text import plain
 
 _EPILOG: Final = """\
 A topic's schemas are usually in the subjects TOPIC-value and TOPIC-key. Without --registry, the command asks the
