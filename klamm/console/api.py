@@ -141,7 +141,7 @@ class ConsoleApi:
                 write = self._streams[path]
                 return streamed(self._steps, lambda stream: write(stream, request))
             if path == "/api/export":
-                return self._records.export(self._steps, query_of(request))
+                return self._steps.begin(self._export(query_of(request)))
             return self._steps.begin(self._run(self._reads[path], query_of(request)))
         except ConsoleError as error:
             return error_response(error.status, error.message)
@@ -166,6 +166,12 @@ class ConsoleApi:
         except UnicodeEncodeError:  # JSON can contain a lone surrogate
             return error_response(400, "the request contains a string that is not valid Unicode")
         return Response(200, (yield from json_body(value)), JSON_TYPE, [("Cache-Control", "no-store")])
+
+    def _export(self, parameters: Parameters) -> Work[Response]:
+        try:
+            return (yield from self._records.export(self._steps, parameters))
+        except ConsoleError as error:
+            return error_response(error.status, error.message)
 
     def _with_body(self, operation: Operation, parameters: Parameters) -> Work[Any]:
         request = parameters.request
@@ -213,7 +219,8 @@ class ConsoleApi:
 
     def _show_activity(self, stream: EventStream, request: Request) -> Work[None]:
         parameters = query_of(request)
-        return (yield from self.activity.stream(stream, parameters, parameters.filter()))
+        test = yield from parameters.filter(self._schemas)
+        return (yield from self.activity.stream(stream, parameters, test))
 
 
 def _executed(operation: Operation, parameters: Parameters) -> Work[Any]:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.positions import parse_time
 from klamm.console.errors import ConsoleError
@@ -15,6 +16,11 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from klamm.http.message import Request
+    from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Schemas
+
+_SHORT_FILTER_CHARACTERS: Final = 200
+"""A longer filter is parsed on a worker thread. Parsing this much takes a few milliseconds at most."""
 
 
 class Parameters:
@@ -47,16 +53,16 @@ class Parameters:
             raise ConsoleError(400, f"{name} must be a string")
         return value
 
-    def filter(self) -> RecordPredicate | None:
+    def filter(self, schemas: Schemas) -> Work[RecordPredicate | None]:
         """Return the compiled parameter `filter`, or None if it is empty. Its doubts go to `filter_warnings`."""
+        text = self.text("filter", "")
+        parse = partial(parse_filter, text, self.filter_warnings.append)
         try:
-            return parse_filter(self.text("filter", ""), self._warn_of_filter)
+            if len(text) <= _SHORT_FILTER_CHARACTERS:
+                return parse()
+            return (yield from schemas.on_thread(parse, len(text)))
         except FilterError as error:
             raise ConsoleError(400, str(error)) from None
-
-    def _warn_of_filter(self, text: str) -> None:
-        if text not in self.filter_warnings:
-            self.filter_warnings.append(text)
 
     def number(self, name: str, default: int | None = None, low: int = 0, high: int = (1 << 63) - 1) -> int:
         value = self._values.get(name, default)

@@ -7,7 +7,8 @@ a warning: `status=failed` finds a line of a log, but no field. Quotes make any 
 from __future__ import annotations
 
 import re
-from itertools import pairwise
+from collections.abc import Iterator
+from itertools import chain, pairwise
 from typing import Final
 
 from klamm.record_tools.filter_syntax import AND, FIELD, FIELD_NAME, OPERATOR, OR, ORDERS, FilterError, Term, quoted
@@ -24,11 +25,11 @@ _MISTAKES: Final = (
     (rf"^-?[!+]+\(*{FIELD}{OPERATOR}", "only a minus can precede a term, and negates it, as in -value.id=7"),
     # `&key=` alone is no mistake, because it occurs in URLs.
     (rf"(?:&&|\|\|)[-!]?{FIELD_NAME}{OPERATOR}|[,;&|][-!]?{_PATH}(?:{OPERATOR}|$)", _SEPARATORS),
-    # `value=<order>` and `value.path=~/x` compare with a text, so these signs only count before a number or a quote.
-    (rf"""^-?{FIELD}\s*+(?:===|!==|<>|(?:=[<>]|:[<>]=?)(?:-?\d|["'])|=~["'])""", _OPERATORS),
+    # `value=<order>`, `value:<34>1` and `value.path=~/x` have a text, so the signs only count before a number or quote.
+    (rf"""^-?{FIELD}\s*+(?:===|!==|<>|(?:=[<>]|:[<>]=?)(?:-?\d[^>]*+$|["'])|=~["'])""", _OPERATORS),
     (rf"^-?{_PATH}(?:!?~|[*^$]=)", _OPERATORS),
-    (
-        rf"^-?{FIELD}\s*+[<>]=?\s*+-?(?:[$€£]\d|\d+[,_'][\d,_'.]*+$)",
+    (  # `key>2020_01_15` compares with a text
+        rf"^-?{FIELD}\s*+[<>]=?\s*+-?(?:[$€£]\d|\d+[,'][\d,'.]*+$|\d{{1,3}}(?:_\d{{3}})++(?:\.\d++)?$)",
         "write a number with only digits and a decimal point, such as 1000 or 12.5",
     ),
     (
@@ -57,6 +58,7 @@ _APPARENT_VALUE: Final = re.compile(
 
 def refuse_mistakes(terms: list[Term]) -> None:
     """Raise FilterError, with the right form, if the terms would not do what they appear to say."""
+    has_comparison = any(term.field for term in terms)
     for term in terms:
         syntax = _syntax_of(term)
         for pattern, advice in _REFUSED:
@@ -70,25 +72,34 @@ def refuse_mistakes(terms: list[Term]) -> None:
         ends_with_sign = term.field and not term.is_quoted and term.text in (*ORDERS, "~")
         if ends_with_sign and not following.field and not following.is_keyword(*OR, *AND):  # `value.total => 5`
             raise _refusal([term, following], _OPERATORS)
-        if term.is_keyword(*AND) and following.is_keyword("not"):
+        if has_comparison and term.is_keyword(*AND) and following.is_keyword("not"):  # `tried and not found` is text
             raise _refusal([term, following], "negate a text with a minus, as in -timeout")
         if following.field and (term.field or term.text in _SIGNS) and term.source.endswith(_SIGNS):
             raise _refusal([term, following], _SEPARATORS)
-        is_date = term.field and not term.is_quoted and re.fullmatch(r"\d{4}-\d\d-\d\d", term.text)
+        is_compared = term.field and term.op != ":" and not term.is_quoted
+        is_date = is_compared and re.fullmatch(r"\d{4}-\d\d-\d\d", term.text)
         if is_date and following.is_word and re.match(r"\d\d:\d\d", following.text):
             time = quoted(f"{term.text} {following.text}")
             raise _refusal([term, following], f"a time with a space needs quotes, as in {term.field}{term.op}{time}")
-    _refuse_groups(terms)
+    for group in _parenthesized(terms):
+        first, *rest = group
+        if first.is_negated or any(each.field or each.is_keyword(*OR) for each in rest):
+            raise _refusal(group, _GROUPS)
 
 
-def doubts_about(terms: list[Term]) -> list[str]:
-    """Return a warning for each term that is taken as plain text, although it looks like syntax."""
-    doubts = []
-    for term in terms:
+def doubts_about(terms: list[Term], alternatives: list[list[Term]]) -> Iterator[str]:
+    """Yield a warning for each part that is taken as plain text, although it looks like syntax."""
+    for term in chain.from_iterable(alternatives):
         if not term.is_quoted and (advice := _advice_for_text(term)):
-            text = term.text[:_SHOWN_CHARACTERS]
-            doubts.append(f"the filter takes `{text}` as plain text. If you mean that, write {quoted(text)}. {advice}")
-    return doubts
+            yield _doubt(term.text, advice)
+    for first, *rest in _parenthesized(terms):
+        if first.field or any(each.is_keyword(*AND) for each in rest):  # `value:(timed out)`, `(rock and roll)`
+            yield _doubt(" ".join([first.text, *(each.source for each in rest)]), "Parentheses do not group terms")
+
+
+def _doubt(text: str, advice: str) -> str:
+    text = text[:_SHOWN_CHARACTERS]
+    return f"the filter takes `{text}` as plain text. If you mean that, write {quoted(text)}. {advice}"
 
 
 def _advice_for_text(term: Term) -> str:
@@ -111,8 +122,8 @@ def _syntax_of(term: Term) -> str:
     return source[: source.index(quote) + 1]
 
 
-def _refuse_groups(terms: list[Term]) -> None:
-    """Refuse parentheses that are negated, or enclose a keyword or a comparison. `(connection reset)` is two words."""
+def _parenthesized(terms: list[Term]) -> Iterator[list[Term]]:
+    """Yield each run of several terms between parentheses, such as the two words `(connection reset)`."""
     start = None
     for index, term in enumerate(terms):
         if term.is_quoted:
@@ -120,9 +131,7 @@ def _refuse_groups(terms: list[Term]) -> None:
         if start is None and term.text.startswith("(") and term.text.count("(") > term.text.count(")"):
             start = index
         elif start is not None and term.text.count(")") > term.text.count("("):
-            group = terms[start : index + 1]
-            if group[0].is_negated or any(each.field or each.is_keyword(*OR, *AND) for each in group):
-                raise _refusal(group, _GROUPS)
+            yield terms[start : index + 1]
             start = None
 
 

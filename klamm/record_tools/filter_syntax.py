@@ -26,6 +26,7 @@ OPERATOR: Final = "(?:==|!=|>=|<=|[:=><])"
 ORDERS: Final = (">", "<", ">=", "<=")
 OR: Final = ("or", "||")
 AND: Final = ("and", "&&")
+_TERMS_MAX: Final = 100_000
 _COMPARISON: Final = re.compile(rf"(?P<field>{FIELD})(?P<before>\s*+)(?P<op>{OPERATOR})(?P<after>\s*+)")
 _TERM_END: Final = re.compile(rf"\Z|(?i:or|and|\|\||&&)(?!\S)|(?:-|(?i:not)\s++)?{FIELD}\s*+{OPERATOR}")
 """What cannot be the text after an operator and a space. In `headers.trace: or key=1`, the text is empty."""
@@ -69,6 +70,8 @@ def read_terms(text: str) -> list[Term]:
     terms = []
     position = _after_space(text, 0)
     while position < len(text):
+        if len(terms) == _TERMS_MAX:
+            raise FilterError(f"a filter can have up to {_TERMS_MAX:,} terms and keywords")
         term = _read_term(text, position)
         terms.append(term)
         position = _after_space(text, position + len(term.source))

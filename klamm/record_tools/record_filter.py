@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable
 from datetime import UTC, datetime
 from decimal import Decimal
+from itertools import islice
 from typing import Any, Final, TypeVar
 
 from klamm.record_tools.deserializers import ShownRecord, unescaped_json
@@ -23,6 +24,7 @@ _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "<=": operator.le,
 }
 _STEPS_MAX: Final = 100
+_DOUBTS_MAX: Final = 10
 _BACKSLASH: Final = ord("\\")
 _MISSING: Final = object()
 _NUMBER: Final = re.compile(r"-?(\d{1,300}|\d{0,300}\.\d{1,300})([eE][-+]?\d{1,3})?")
@@ -35,7 +37,7 @@ _Source = TypeVar("_Source")
 def parse_filter(text: str, on_doubt: Callable[[str], object] = lambda _: None) -> RecordPredicate | None:
     """Compile a filter into a predicate. Returns None for an empty filter; raises FilterError for an invalid one.
 
-    `on_doubt` gets a warning for each term that may not do what its author means, now or when it meets a record.
+    `on_doubt` gets warnings of terms that may not do what their author means, now or when they meet a record.
     """
     terms = read_terms(text)
     if not terms:
@@ -43,9 +45,8 @@ def parse_filter(text: str, on_doubt: Callable[[str], object] = lambda _: None) 
     refuse_mistakes(terms)
     alternatives = alternatives_of(terms)
     groups = [_all([_compiled(term, on_doubt) for term in alternative]) for alternative in alternatives]
-    for alternative in alternatives:
-        for doubt in doubts_about(alternative):
-            on_doubt(doubt)
+    for doubt in dict.fromkeys(islice(doubts_about(terms, alternatives), _DOUBTS_MAX)):
+        on_doubt(doubt)
     return groups[0] if len(groups) == 1 else lambda record: any(group(record) for group in groups)
 
 

@@ -5,20 +5,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from klamm.record_tools.deserializers import Decoders, ShownRecord
-from klamm.record_tools.record_filter import parse_filter
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from klamm.client.reading import Consumed
+    from klamm.record_tools.record_filter import RecordPredicate
     from klamm.runtime.steps import Work
 
 
 class Selection:
-    """A filter. The constructor raises FilterError if its text is invalid. For `on_doubt`, see `parse_filter`."""
+    """Selects the records that pass `test`, a result of `parse_filter`."""
 
-    def __init__(self, text: str, decoders: Decoders, on_doubt: Callable[[str], object] = lambda _: None) -> None:
-        self._test = parse_filter(text, on_doubt)
+    def __init__(self, test: RecordPredicate | None, decoders: Decoders) -> None:
+        self._test = test
         self.decoders = decoders
         self.warnings: list[str] = []
 

@@ -40,6 +40,27 @@ def test_text_that_looks_like_syntax_is_found_with_a_warning_unless_quoted(text)
 
 
 @pytest.mark.parametrize(
+    ("text", "warns"),
+    [
+        ("value:2020-01-01 10:00", False),
+        ("value:<34>1", False),
+        ("key>2020_01_15", False),
+        ("value:(connection reset)", True),
+        ("(rock and roll)", True),
+        ("tried and not found", True),
+    ],
+)
+def test_an_honest_search_is_not_refused(text, warns):
+    value = "<34>1 2020-01-01 10:00 (connection reset) (rock and roll) tried and not found"
+    is_found, said = search(text, value, b"2020_02_01")
+    assert (is_found, "as plain text" in said) == (True, warns)
+
+
+def test_a_long_filter_has_few_warnings():
+    assert search(" ".join(f"a={number}" for number in range(100)), "")[1].count("\n") == 10
+
+
+@pytest.mark.parametrize(
     ("text", "advice"),
     [
         ("value.a>1,000", "1000"),
@@ -48,7 +69,10 @@ def test_text_that_looks_like_syntax_is_found_with_a_warning_unless_quoted(text)
         ("value.a => 5", ">="),
         ("value.a is not null", "!="),
         ("value.a=1 and", "each side"),
-        ("a and not b", "minus"),
+        ("key=a and not b", "minus"),
+        ("value.a:>5", ">="),
+        ("value.a>1_000", "1000"),
+        ("value.a=(1 or 2)", "A C or B C"),
         ("value.a >", "needs a value"),
         ("value.tags[]=a", "value.items[0]"),
         ("headers=a", "headers.trace=ab"),

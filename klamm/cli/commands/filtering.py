@@ -34,7 +34,9 @@ def open_registry(args: argparse.Namespace) -> RegistryClient | None:
 def selection_of(text: str, registry: RegistryClient | None) -> Selection:
     """Parse a filter. A command without one does not need these imports."""
     from klamm.record_tools.deserializers import Decoders
+    from klamm.record_tools.record_filter import parse_filter
     from klamm.record_tools.selection import Selection
     from klamm.schemas.lookup import Schemas
 
-    return Selection(text, Decoders(Schemas(None) if registry is None else registry.schemas), on_doubt=report)
+    decoders = Decoders(Schemas(None) if registry is None else registry.schemas)
+    return Selection(parse_filter(text, on_doubt=report), decoders)

@@ -39,7 +39,6 @@ _EXPORT_MAX: Final = 10_000_000
 _ROUND_MS: Final = 250.0
 _ROWS_PER_ROUND: Final = 200
 _PROGRESS_MS: Final = 100.0
-_WARNING_HEADERS_MAX: Final = 10
 _OFFSETS_CHARACTERS_MAX: Final = 50_000
 """Parsing longer `source_offsets` would block the event loop."""
 _COPY_FIELDS: Final = (
@@ -49,7 +48,7 @@ _COPY_FIELDS: Final = (
 
 
 def query_from(parameters: Parameters, limit: int) -> ScanQuery:
-    """Build a query from request parameters. Raises ConsoleError if they are invalid.
+    """Build a query without a filter from request parameters. Raises ConsoleError if they are invalid.
 
     The parameter `start` is `newest`, `oldest`, `offset:N` or `time:T`.
     """
@@ -68,7 +67,7 @@ def query_from(parameters: Parameters, limit: int) -> ScanQuery:
         start == "newest",
         offset,
         time_ms,
-        parameters.filter(),
+        None,
         limit,
     )
 
@@ -135,7 +134,7 @@ class Records:
 
     def page(self, parameters: Parameters) -> Work[Json]:
         """Return the matching records as one JSON document."""
-        query = query_from(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
+        query = yield from self._query(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
         rows: list[Json] = []
         scan = RecordScan(self._cluster.for_user(parameters.request), self._decoders(parameters), query, rows.extend)
         yield from scan.run()
@@ -143,7 +142,7 @@ class Records:
 
     def stream(self, stream: EventStream, parameters: Parameters) -> Work[None]:
         """Stream matching records and progress events. With `follow`, continue with records that are appended later."""
-        query = query_from(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
+        query = yield from self._query(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
         cluster, clock = self._cluster.for_user(parameters.request), self._cluster.broker.clock
         sent_ms = 0.0
 
@@ -188,18 +187,19 @@ class Records:
             },
         }
 
-    def export(self, steps: Scope, parameters: Parameters) -> Response:
+    def export(self, steps: Scope, parameters: Parameters) -> Work[Response]:
         """Stream all matching records as a file download."""
-        query = query_from(parameters, parameters.number("limit", _EXPORT_MAX, 1, _EXPORT_MAX))._replace(is_whole=True)
+        query = yield from self._query(parameters, parameters.number("limit", _EXPORT_MAX, 1, _EXPORT_MAX))
         kind = parameters.text("format", "csv")
-        query = query._replace(has_bytes=kind == "jsonl", keeps_offset_order=kind == "jsonl" and not query.newest)
+        is_jsonl = kind == "jsonl"
+        query = query._replace(is_whole=True, has_bytes=is_jsonl, keeps_offset_order=is_jsonl and not query.newest)
         content_type, head, formatted = export.writer(kind)
         cluster, decoders = self._cluster.for_user(parameters.request), self._decoders(parameters)
         registrations = cluster.topic(query.topic).partitions
         headers = [("Content-Disposition", f'attachment; filename="{query.topic}.{kind}"')]
         offline = sorted(index for index, registration in registrations.items() if registration.leader < 0)
         left_out = [str(index) for index in offline if query.partitions is None or index in query.partitions]
-        warnings = parameters.filter_warnings[:_WARNING_HEADERS_MAX]
+        warnings = list(parameters.filter_warnings)
         if left_out:
             warning = f"the export of {query.topic} leaves out partitions that have no leader: {', '.join(left_out)}"
             log.warning("%s", warning)
@@ -237,11 +237,11 @@ class Records:
         cluster = self._cluster.for_user(parameters.request)
         decoders = self._decoders(parameters)
         plan = _copy_plan(parameters)
+        test = yield from parameters.filter(self._schemas)
         cluster.topic(plan.source, *plan.partitions)
         cluster.topic(plan.target)
-        doubts: list[str] = []
         try:
-            copy = Copy(plan, Selection(parameters.text("filter", ""), decoders, doubts.append), cluster.run)
+            copy = Copy(plan, Selection(test, decoders), cluster.run)
             yield from copy.begin(cluster.broker.kafka_clock.time_ms())
         except ValueError as error:
             raise ConsoleError(400, str(error)) from None
@@ -252,7 +252,11 @@ class Records:
             row = yield from ShownRecord(*each.partition, each.record, decoders).row()
             examples.append(row | {"to_partition": target})
         result = copy.result()
-        return {**result, "warnings": [*doubts, *result["warnings"]], "examples": examples}
+        return {**result, "warnings": [*parameters.filter_warnings, *result["warnings"]], "examples": examples}
+
+    def _query(self, parameters: Parameters, limit: int) -> Work[ScanQuery]:
+        query = query_from(parameters, limit)
+        return query._replace(test=(yield from parameters.filter(self._schemas)))
 
     def _decoders(self, parameters: Parameters) -> Decoders:
         key, value = (parameters.text(f"{part}_decoder", "").lower() or "auto" for part in PARTS)
