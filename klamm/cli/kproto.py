@@ -35,7 +35,7 @@ def run(args: argparse.Namespace) -> int:
     convert = _DIRECTIONS[args.direction]
     chunks = iter(lambda: os.read(sys.stdin.fileno(), MIB), b"")
     try:
-        for lines in split_lines(chunks, b"\n"):
+        for lines in split_lines(chunks):
             results = [json.dumps(_convert(convert, line), separators=(",", ":")) for line in lines if line.strip()]
             if results:
                 sys.stdout.write("\n".join(results) + "\n")

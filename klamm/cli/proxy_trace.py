@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
+from klamm.cli.connecting import report
 from klamm.faults.rules import RuleError
 from klamm.system.plain_text import plain
 from klamm.system.text_files import MIB, as_utf8, read_chunks
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 _HEADER_BYTES_MAX: Final = 64 * 1024
 """Checked first, so that a wrong file is refused before the much higher limit for other lines is reached."""
-_REPLAY_BYTES_MAX: Final = 1024 * MIB
+_REPLAY_BYTES_MAX: Final = 2048 * MIB
 """A replay keeps the whole trace in memory."""
 
 
@@ -42,8 +43,12 @@ def run_trace(args: argparse.Namespace, to: Address | None, access: ClientSecuri
         trace = read_trace(_lines(args.trace, _REPLAY_BYTES_MAX))
     except TraceError as error:
         raise TraceError(f"{args.trace}: {error}") from None
+    except MemoryError:
+        raise TraceError(f"{args.trace}: the trace does not fit into memory") from None
     if to is None:
         raise RuleError("klamm proxy replay requires --to, the server that gets the requests")
+    if trace.to == args.to and any(event.fields.get("api") == "Produce" for event in trace.events):
+        report(f"the trace was recorded from {args.to}: if that server has kept its data, it gets the records twice")
     return _replay(args, trace, to, access)
 
 
@@ -58,7 +63,7 @@ def _lines(path: str, bytes_max: int | None) -> Iterator[str]:
         first = next(chunks, b"")
         if len(first.partition(b"\n")[0]) > _HEADER_BYTES_MAX:
             raise ValueError("line 1 is longer than the limit of 64 KiB for a header; use a file written with --record")
-        for line in chain.from_iterable(split_lines(chain([first], chunks), b"\n")):
+        for line in chain.from_iterable(split_lines(chain([first], chunks))):
             yield line.decode()
             number += 1
     except UnicodeDecodeError as error:

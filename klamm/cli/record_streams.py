@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from klamm.client.reading import Consumed
 
 _READ_BYTES: Final = 256 * 1024
-_LINE_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Over twice a broker's default limit for a request, because JSON and compression make a line exceed its record."""
+_LINE_BYTES_MAX: Final = 512 * 1024 * 1024
+"""Five times a broker's default limit for a request, because JSON and compression make a line exceed its record."""
 _WAIT_MS: Final = 500
 
 
@@ -79,7 +79,7 @@ class LineProducer:
         self.offsets: dict[int, range] = {}
         self.in_doubt: list[int] = []
         self.has_sent = False
-        self.signals = StopSignals()
+        self.signals = StopSignals(keeps_ignored=True)
         self._next_line = 1
         self._stored_later: list[int] = []
         """The lines after `_next_line` that are stored, because their partitions had no failure."""
@@ -141,16 +141,20 @@ class StopSignals:
     """Makes Ctrl-C and the stop signals raise KeyboardInterrupt inside a `with` block.
 
     While `is_deferred` is set, the first signal only sets the exit `status`, so that a write can finish.
+    With `keeps_ignored`, a signal that the process ignores stays ignored, such as SIGINT in a background job.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, keeps_ignored: bool = False) -> None:
+        self._keeps_ignored = keeps_ignored
         self.status = 0
         self._number: int | None = None
         self.is_deferred = False
 
     def __enter__(self) -> StopSignals:
         is_main = threading.current_thread() is threading.main_thread()
-        numbers = (signal.SIGINT, *SYSTEM.STOP_SIGNALS) if is_main else ()
+        numbers = [signal.SIGINT, *SYSTEM.STOP_SIGNALS] if is_main else []
+        if self._keeps_ignored:
+            numbers = [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
         self._handlers = {number: signal.signal(number, self._interrupt) for number in numbers}
         return self
 

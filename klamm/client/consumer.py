@@ -49,7 +49,8 @@ class Consumer:
     - `start` is the initial position in partitions that have no committed offset.
     - `indexes` selects the partitions to read. It cannot be combined with a group.
     - If `has_end` is set, reading stops at the end offsets that the partitions had when they were assigned.
-    - `on_warning` is called if `start` is ignored or looks like a mistake, or if an open transaction hides records.
+    - `on_warning` is called if `start` is ignored or looks like a mistake, if an open transaction hides records, or if
+      a position is reset because it is outside the log.
     - `wall_time_ms` is the current time. It is needed only to warn of a `start` in the future.
     """
 
@@ -130,7 +131,9 @@ class Consumer:
             ends = yield from self._find_ends(partitions)
         self._processed = {partition: offsets[partition] for partition in partitions}
         reset = LATEST if self._start.kind == "latest" else EARLIEST
-        self._reader = Reader(self._processed, ends, is_committed=self._is_committed, reset=reset)
+        self._reader = Reader(
+            self._processed, ends, is_committed=self._is_committed, reset=reset, on_warning=self._on_warning
+        )
 
     def _find_start(self, partitions: list[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
         located = yield from locate(partitions, self._start, self._wall_time_ms, is_committed=self._is_committed)

@@ -78,6 +78,10 @@ class KeyPlacement:
             return counts_unused and source_may_be_smaller
         return source_may_be_smaller or self.key_count >= _TELLING_KEYS
 
+    def contradicts(self, other: KeyPlacement) -> bool:
+        """Return whether both sets of keys fit a partitioner, but not the same one."""
+        return bool(self.fitting and other.fitting) and set(self.fitting).isdisjoint(other.fitting)
+
     def check(self, key: bytes | None, index: int) -> str:
         """Count the key of a new record whose partition is given, and return a warning or ""."""
         self.add(key, index)

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -179,6 +179,7 @@ class Reader:
     - `positions` is updated to the offset after the last record that `read` has returned.
     - With `is_committed`, the reader skips aborted records and waits for open transactions.
     - `reset` (EARLIEST or LATEST) applies when a position is out of range. With None, that is an error.
+    - `on_warning` is called after such a reset.
     """
 
     def __init__(
@@ -188,7 +189,9 @@ class Reader:
         *,
         is_committed: bool = False,
         reset: int | None = EARLIEST,
+        on_warning: Callable[[str], object] = lambda text: None,
     ) -> None:
+        self._on_warning = on_warning
         self.positions = dict(positions)
         self._ends = ends
         self._is_committed, self._reset = is_committed, reset
@@ -279,6 +282,8 @@ class Reader:
         self._had_records = bool(self._batches)
         if outside and self._reset is not None:
             for partition, reset in (yield from list_offsets(outside, self._reset)).items():
+                (name, index), missing = partition, self.positions[partition]
+                self._on_warning(f"{name}-{index} has no offset {missing}, so reading goes on at {reset.offset}")
                 self.positions[partition] = 0
                 self._advance(partition, reset.offset)
         if moved is None:

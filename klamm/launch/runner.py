@@ -43,12 +43,12 @@ START_ERRORS: Final = (
 
 
 def error_text(error: BaseException) -> str:
-    """Format an error for the terminal."""
-    from klamm.system.plain_text import plain_lines
+    """Format an error for the terminal. Further lines are indented, so that a name cannot forge a message."""
+    from klamm.system.plain_text import plain_message
 
     if isinstance(error, OSError):
-        return plain_lines(f"{error.strerror or error}{f': {error.filename}' if error.filename else ''}")
-    return plain_lines(str(error.message or error) if isinstance(error, KafkaError) else str(error))
+        return plain_message(f"{error.strerror or error}{f': {error.filename}' if error.filename else ''}")
+    return plain_message(str(error.message or error) if isinstance(error, KafkaError) else str(error))
 
 
 class Runner:

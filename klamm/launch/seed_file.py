@@ -6,6 +6,7 @@ import json
 import os
 import re
 from collections.abc import Mapping
+from contextlib import closing
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.seed import DECODED_LINE_ADVICE, NewTopic, Seed
@@ -14,7 +15,7 @@ from klamm.schemas.exact_json import Number
 from klamm.schemas.exported_records import CSV_HEADER
 from klamm.schemas.record_json import LENIENT, PARTS, SCHEMA_TYPES, from_object, from_python
 from klamm.system.nesting import parse_toml
-from klamm.system.text_files import MIB, decode_text, read_limited
+from klamm.system.text_files import MIB, decode_leniently, decode_text, read_chunks, read_limited
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 _SEED_BYTES_MAX: Final = 1024 * MIB
 _JSON_ARRAY: Final = r"""\s*\[\s*(?:[{\]]|(?:"[^"\n]*"|[\w.-]+)\s*,)"""
 """The start of an array, such as `[{` or `["a",`. A TOML table's header also starts with a bracket."""
+_SEED_START: Final = r"""(?:\s++|#.*+)*+(?:\Z|\{|\[*+\s*+["']?(?:topics|schemas))"""
+"""The start of any seed: after comments, a JSON object or one of the two TOML keys."""
 _List: Final = list | tuple
 _TOPIC_KEYS: Final = {
     "name": str,
@@ -44,7 +47,7 @@ _EXPECTED: Final = {str: "a string", int: "a number from 1", Mapping: "a table",
 def read_seed(path: str) -> Seed:
     """Read and validate a seed file. Raises ValueError or OSError."""
     try:
-        text = decode_text(read_limited(path, _SEED_BYTES_MAX))
+        text = _read_text(path)
         if _is_json_lines(text):
             from klamm.launch.seed_lines import parse_lines
 
@@ -58,14 +61,25 @@ def read_seed(path: str) -> Seed:
         raise ValueError(f"--seed {path}: the file does not fit into memory; load it with 'klamm produce'") from None
 
 
+def _read_text(path: str) -> str:
+    """Read a seed file, but refuse one in another format after its first chunk. Raises ValueError or OSError."""
+    with closing(read_chunks(path, _SEED_BYTES_MAX)) as chunks:
+        first = next(chunks, b"")
+        start = decode_leniently(first)
+        if re.match(_JSON_ARRAY, start):
+            raise ValueError("the file is a JSON array, but records must be JSON Lines: convert it with jq -c '.[]'")
+        if start.startswith(CSV_HEADER):
+            raise ValueError("the file is a CSV export, which lacks the exact bytes: export JSON Lines instead")
+        is_large = len(first) == MIB  # the parser has a better message for a small file
+        if is_large and not re.match(_SEED_START, start):
+            raise ValueError("the file is not JSON, JSON Lines, or TOML with topics or schemas")
+        return decode_text(b"".join([first, *chunks]))
+
+
 def _parse_document(text: str) -> Any:
     """Parse a seed in JSON or TOML. Raises ValueError."""
     if re.match(r"\s*\{", text):
         return LENIENT.decode(text)
-    if re.match(_JSON_ARRAY, text):
-        raise ValueError("the file is a JSON array, but records must be JSON Lines: convert it with jq -c '.[]'")
-    if text.startswith(CSV_HEADER):
-        raise ValueError("the file is a CSV export, which lacks the exact bytes: export JSON Lines instead")
     return parse_toml(text, _number)
 
 

@@ -10,7 +10,7 @@ import codecs
 import errno
 import itertools
 import os
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from typing import IO, Final
 
 MIB: Final = 1024 * 1024
@@ -39,7 +39,7 @@ def check_size(path: str | os.PathLike[str], bytes_max: int = FILE_BYTES_MAX) ->
         raise _too_large(path, bytes_max)
 
 
-def read_chunks(path: str | os.PathLike[str], bytes_max: int | None) -> Iterator[bytes]:
+def read_chunks(path: str | os.PathLike[str], bytes_max: int | None) -> Generator[bytes]:
     """Yield a file or a pipe in chunks. Raises OSError, also if it has more than `bytes_max` bytes."""
     read_bytes = 0
     with open(path, "rb") as file:

@@ -2,11 +2,14 @@
 
 import json
 import random
+import signal
+import threading
 
 import pytest
 
 from compat.features.commands.in_process import klamm
 from compat.harness.waiting import wait_until
+from klamm.client.blocking import Client, Unreachable
 from klamm.launch.seed_file import read_seed
 from klamm.record_tools.number_sets import NumberSet
 from klamm.testing import Cluster
@@ -106,6 +109,75 @@ def test_a_faithful_round_trip_has_no_warning(cluster, tmp_path, caplog):
         assert (printed.err, restored.err, "partitions" in caplog.text) == ("", "", False)
 
 
+def test_an_import_warns_if_the_target_has_another_partitioner(cluster):
+    keyed = "".join(f"key-{number}:x\n" for number in range(30))
+    for topic, partitioner in {"by-java": "java", "also-java": "java", "by-rd": "librdkafka"}.items():
+        cluster.create_topic(topic, 3)
+        klamm("produce", topic, "-K", ":", "--partitioner", partitioner, stdin=keyed)
+    lines = klamm("consume", "by-java", "--exit", "--json").out
+    assert klamm("produce", "also-java", "--json", stdin=lines).err == ""
+    cluster.fault("error", api="Fetch", topic="by-rd", error="TOPIC_AUTHORIZATION_FAILED")
+    assert "a key may be in two partitions" in klamm("produce", "by-rd", "--json", stdin=lines).err
+    assert klamm("consume", "by-rd", "--exit").status == 1  # the lookup has not used up the rule
+
+
+def test_offsets_without_partitions_are_not_a_reversal(cluster):
+    lines = lines_of({"offset": offset, "value": "x"} for offset in (0, 1, 0, 1))
+    assert klamm("produce", "merged", "--json", stdin=lines).err == ""
+
+
+def test_consume_names_the_offsets_that_were_deleted_before_it_read_them(cluster):
+    klamm("produce", "overtaken", stdin="a\nb\nc\n")
+    klamm("consume", "overtaken", "--group", "slow", "--from-beginning", "--max-messages", "1")
+    klamm("topics", "delete-records", "overtaken", "--before", "2")
+    done = klamm("consume", "overtaken", "--group", "slow", "--exit")
+    assert done == (0, "c\n", "klamm: overtaken-0 has no offset 1, so reading goes on at 2\n")
+
+
+def test_consume_works_without_the_connection_for_its_warning(cluster, monkeypatch):
+    def refuse(*_):
+        raise Unreachable("too many connections")
+
+    klamm("produce", "crowded", stdin="a\n")
+    monkeypatch.setattr(Client, "for_lookups", refuse)
+    assert klamm("consume", "crowded", "--exit") == (0, "a\n", "")
+
+
+def test_produce_leaves_an_ignored_signal_ignored(cluster, monkeypatch):
+    def interrupted_input():
+        yield b"a\n"
+        signal.raise_signal(signal.SIGINT)
+        yield b"b\n"
+
+    monkeypatch.setattr("klamm.cli.commands.produce.input_chunks", interrupted_input)
+    handler = signal.signal(signal.SIGINT, signal.SIG_IGN)  # as for a script's background job
+    try:
+        assert klamm("produce", "background") == (0, "background: 2 records produced\n", "")
+    finally:
+        signal.signal(signal.SIGINT, handler)
+
+
+def test_a_replay_onto_the_recorded_server_warns(cluster, tmp_path):
+    def warns(recorded_from, api):
+        request = {"at_ms": 0, "connection": 1, "event": "request", "api": api, "version": 9, "correlation_id": 1}
+        rows = [{"klamm_trace": 1, "began_ms": 0, "to": recorded_from}, request | {"hidden": True, "size_bytes": 9}]
+        (tmp_path / "trace").write_text(lines_of(rows))
+        return "twice" in klamm("proxy", "replay", str(tmp_path / "trace"), "--to", cluster.bootstrap_servers).err
+
+    assert warns(cluster.bootstrap_servers, "Produce")
+    assert not warns(cluster.bootstrap_servers, "Fetch") and not warns("127.0.0.1:1", "Produce")
+
+
+def test_the_console_parses_a_long_filter_on_another_thread(cluster, monkeypatch):
+    threads = set()
+    monkeypatch.setattr("klamm.console.parameters.parse_filter", lambda *_: threads.add(threading.get_ident()))
+    cluster.create_topic("searched")
+    console = Console({"console": cluster.console_url})
+    for text in ("a", "a+" * 3000):
+        console.ask(f"/api/export?topic=searched&filter={text}")
+    assert len(threads) == 2
+
+
 def test_the_console_sends_the_rest_of_a_copy(cluster):
     console = Console({"console": cluster.console_url})
     cluster.create_topic("letters")
@@ -134,6 +206,16 @@ def test_an_export_names_the_partitions_that_have_no_leader():
         assert "Warning" not in console.ask(path).headers
         cluster.nodes[2].stop()
         wait_until(lambda: "no leader" in console.ask(path).headers.get("Warning", ""))
+
+
+@pytest.mark.parametrize("start", ["# a comment\n\n[[topics]]\nname = 't'\n", "topics.t = 1\n", '{"topics": {"t": 1}}'])
+def test_a_large_seed_is_judged_by_its_start(tmp_path, start):
+    path = tmp_path / "seed"
+    path.write_text(start + " " * 2**20)
+    assert read_seed(str(path)).topics[0].name == "t"
+    path.write_bytes(b"[2020-01-01] a log\n" + b" " * 2**20 + b"\xff")
+    with pytest.raises(ValueError, match="not JSON, JSON Lines, or TOML"):
+        read_seed(str(path))
 
 
 @pytest.mark.parametrize("text", ["a = " + "[" * 5000, "a." * 5000 + "a = 1", '{"topics": ' + "[" * 100_000], ids=len)

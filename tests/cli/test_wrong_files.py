@@ -12,6 +12,7 @@ import pytest
 from compat.features.commands.in_process import klamm
 from klamm.cli import record_streams
 from klamm.cli.main import main
+from klamm.cli.testcontainers import user_properties
 from klamm.explore.settings_file import read_settings
 from klamm.launch.init_scripts import run_init_scripts
 from klamm.system.nesting import DEPTH_MAX, NestingError, parse_json, parse_toml
@@ -86,7 +87,7 @@ HUGE = {
     "ready file": Kind("start --port 0 --memory --ready-file wrong", says="has other data"),
     "fault rules": Kind(f"{PROXY} --rules wrong"),
     "trace to show": Kind("proxy show wrong", says="line 1 is longer than the limit"),
-    "trace to replay": Kind("proxy replay wrong --to SERVER", says=LARGE),
+    "trace to replay": Kind("proxy replay wrong --to SERVER", says="limit of 2048 MiB"),
     "trace to overwrite": Kind(f"{PROXY} --record wrong", says="has other data"),
     "explore.toml": Kind("explore --config wrong"),
     "accepted findings": Kind("explore --accept wrong --input true -- true"),
@@ -216,6 +217,22 @@ def test_a_huge_init_script(tmp_path):
     write_huge(tmp_path / "a.sh")
     with pytest.raises(OSError, match=r"limit of 64 MiB.*a\.sh"):
         run_init_scripts(str(tmp_path), None)
+
+
+def test_a_huge_index_of_a_hand_over(tmp_path, server):
+    write_huge(tmp_path / "hand-over.json")
+    done = klamm("cluster", "hand-over", "-b", server, "--to", "kafka", "--dir", str(tmp_path))
+    assert done.status in (1, 2) and "limit of 64 MiB" in done.err
+
+
+def test_huge_testcontainers_properties_are_not_read(tmp_path):
+    write_huge(tmp_path / ".testcontainers.properties")
+    assert user_properties({"HOME": str(tmp_path)}) == {}
+
+
+def test_a_file_name_cannot_forge_a_line_of_a_startup_error():
+    done = klamm("start", "--config", "missing\nklamm: ready")
+    assert done.status == 1 and "klamm: ready" in done.err and "\nklamm: ready" not in done.err
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

@@ -6,20 +6,22 @@ import argparse
 import re
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import cached_property
 from typing import Any, Final
 
 from klamm.cli.commands.registry_hints import hint_for_produce
 from klamm.cli.connecting import report
 from klamm.client.blocking import Client
-from klamm.client.key_placement import KeyPlacement
+from klamm.client.key_placement import KeyPlacement, find_placement
 from klamm.client.offsets import LATEST, list_offsets
-from klamm.client.operation import unobserved
+from klamm.client.permissions import MAY_READ, with_permissions
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.schemas.exported_records import CSV_HEADER
 
 _REFUSED_LINES: Final = 1000
 """A reversed export is refused within this many lines. Later, stopping would leave half an import, so it only warns."""
 _CHECKED_KEYS: Final = 1000
+_LOOKUP_TIMEOUT_S: Final = 2.0
 _JSON_RECORD: Final = re.compile(rb'\{"topic": ?"[^"]+", ?"partition": ?\d+, ?"offset": ?\d+, ?"timestamp"')
 
 
@@ -41,7 +43,6 @@ class InputWarnings:
         self._checks_target = True
         self._placement = KeyPlacement(args.topic, partition_count)
         self._last_offsets: dict[str, int] = {}
-        self._target_ends: dict[int, int] | None = None
 
     def check_line(self, line: bytes, row: Mapping[str, Any], key: bytes | None, partition: int | None) -> None:
         """Check a valid line, whose record goes to `partition`. With --json, `row` has the line's fields."""
@@ -79,14 +80,12 @@ class InputWarnings:
         finding = f"offset {offset} of {source} follows {previous}"
         if "value_kind" in row and self._line_count <= _REFUSED_LINES:
             raise ReversedExport(f'{finding}: remove the field "offset", or export with "oldest first"')
-        if self._checks_order:
+        if self._checks_order and "partition" in row:  # otherwise the lines may come from several partitions
             self._checks_order = False
             report(f"{finding}, so a key's old value may arrive after its new one: sort the lines by offset")
 
     def _check_target(self, index: int, offset: int) -> None:
         """Warn if a line seems to come from the target. The name does not tell: a restore elsewhere keeps it too."""
-        if self._target_ends is None:
-            self._target_ends = self._find_target_ends()
         if offset < self._target_ends.get(index, 0):
             self._checks_target = False
             report(
@@ -94,16 +93,30 @@ class InputWarnings:
                 "so it may get these records twice, and a deleted key may come back"
             )
 
-    def _find_target_ends(self) -> dict[int, int]:
+    @cached_property
+    def _target_ends(self) -> dict[int, int]:
         partitions = [(self._topic, index) for index in range(self._placement.partition_count)]
-        with suppress(KafkaError, ProtocolError):
-            ends = self._client.run(unobserved(list_offsets(partitions, LATEST, is_partial=True)))
+        with suppress(KafkaError, ProtocolError), self._client.for_lookups(_LOOKUP_TIMEOUT_S, retry_s=0) as own:
+            ends = own.run(list_offsets(partitions, LATEST, is_partial=True))
             return {index: end.offset for (_, index), end in ends.items()}
         return {}
 
+    @cached_property
+    def _target_placement(self) -> KeyPlacement:
+        """The target's keys before the first line with a key is sent, or none if they cannot be read."""
+        if self._placement.partition_count > 1:
+            with suppress(KafkaError, ProtocolError), self._client.for_lookups(_LOOKUP_TIMEOUT_S, retry_s=0) as own:
+                permitted = own.run(with_permissions(self._topic)).topic_authorized_operations
+                if permitted > 0 and permitted & MAY_READ:
+                    return own.run(find_placement(self._topic))
+        return KeyPlacement(self._topic, self._placement.partition_count)
+
     def check_keys(self, *, is_complete: bool = False) -> None:
         """Check the partitions of the keys so far. Call it before they are sent, and at the end of the input."""
-        if self._checks_keys and self._placement.may_split_keys(counts_unused=is_complete):
+        placement = self._placement
+        if not self._checks_keys or not placement.key_count:
+            return
+        if placement.may_split_keys(counts_unused=is_complete) or placement.contradicts(self._target_placement):
             self._checks_keys = False
             report(
                 f"the records keep their partition numbers, so a key may be in two partitions of {self._topic}. "
