@@ -5,6 +5,7 @@ import os
 import shutil
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
@@ -13,7 +14,9 @@ from compat.features.commands.in_process import klamm
 from klamm.cli import record_streams
 from klamm.cli.main import main
 from klamm.cli.testcontainers import user_properties
+from klamm.explore.options import ExploreError
 from klamm.explore.settings_file import read_settings
+from klamm.explore.workspace import Workspace
 from klamm.launch.init_scripts import run_init_scripts
 from klamm.system.nesting import DEPTH_MAX, NestingError, parse_json, parse_toml
 from klamm.system.text_files import MIB
@@ -228,6 +231,17 @@ def test_a_huge_index_of_a_hand_over(tmp_path, server):
 def test_huge_testcontainers_properties_are_not_read(tmp_path):
     write_huge(tmp_path / ".testcontainers.properties")
     assert user_properties({"HOME": str(tmp_path)}) == {}
+
+
+def test_huge_rows_of_explore(tmp_path):
+    def run_shell(*_, to_file):
+        write_huge(to_file)
+        return SimpleNamespace(error="")
+
+    options = SimpleNamespace(services={"app": []}, dependencies={}, output="dump")
+    workspace = Workspace(options, SimpleNamespace(run_shell=run_shell), tmp_path, "127.0.0.1:1", {})
+    with pytest.raises(ExploreError, match=f"--output: .*{LARGE}"):
+        workspace.read_rows()
 
 
 def test_a_file_name_cannot_forge_a_line_of_a_startup_error():
