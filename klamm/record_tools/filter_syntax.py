@@ -67,7 +67,7 @@ class Term(NamedTuple):
 
 def read_terms(text: str) -> list[Term]:
     """Split a filter into terms and keywords. Raises FilterError."""
-    terms = []
+    terms: list[Term] = []
     position = _after_space(text, 0)
     while position < len(text):
         if len(terms) == _TERMS_MAX:

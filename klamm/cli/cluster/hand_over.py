@@ -19,13 +19,13 @@ from klamm.cli.connecting import (
     add_server_argument,
     open_client,
     parse_bootstrap,
-    plain,
     report,
     seconds,
 )
 from klamm.client.blocking import Client, Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.addresses import address_text
+from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
     from klamm.handover.options import HandOverOptions
