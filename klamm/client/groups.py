@@ -16,7 +16,7 @@ from klamm.client.operation import (
     check,
     error_of,
 )
-from klamm.client.positions import doubts
+from klamm.client.positions import check_offsets
 from klamm.client.routing import COORDINATOR_MOVED, by_topic, send_to_coordinator
 from klamm.kproto import errors
 from klamm.kproto.catalog import message_class
@@ -346,7 +346,8 @@ def plan_seek(
         else:
             raise ValueError(f"{reason}: give an offset or a time")
     after = yield from find_positions(dict.fromkeys(moved, position), before)
-    return Seek(group_type, before, after, warnings + doubts(position, after, now_ms))
+    located = yield from check_offsets(position, after, now_ms)
+    return Seek(group_type, before, located.offsets, warnings + located.warnings)
 
 
 def _type_and_offsets(group_id: str) -> Operation[tuple[str, dict[TopicPartition, int]]]:

@@ -14,6 +14,7 @@ from typing import Final
 from klamm.client.offsets import LATEST, Position, find_positions, list_offsets, log_ranges
 from klamm.client.operation import Backoff, Operation, ReadClock, unobserved
 from klamm.client.reading import ABORTED, RecordPace, fetch_once, open_batch
+from klamm.client.time_search import find_overlooked
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.records import MAGIC, Batch
@@ -95,7 +96,18 @@ def locate(
     if _counts_records(position):
         return (yield from _last_records(partitions, -position.value, is_committed=is_committed))
     offsets = yield from find_positions(dict.fromkeys(partitions, position), is_committed=is_committed)
-    return Located(offsets, doubts(position, offsets, now_ms))
+    return (yield from check_offsets(position, offsets, now_ms, is_committed=is_committed))
+
+
+def check_offsets(
+    position: Position, offsets: dict[TopicPartition, int], now_ms: int | None, *, is_committed: bool = False
+) -> Operation[Located]:
+    """Add the warnings to what `find_positions` has made of a position, and correct the broker's search by time."""
+    warnings = doubts(position, offsets, now_ms)
+    if position.kind != "time" or position.value <= 0:
+        return Located(offsets, warnings)
+    overlooked = yield from unobserved(find_overlooked(offsets, position.value, is_committed=is_committed))
+    return Located(offsets | overlooked.offsets, warnings + overlooked.warnings)
 
 
 def locate_in_log(partitions: Collection[TopicPartition], position: Position, now_ms: int) -> Operation[Located]:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import re
 import struct
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID
 
 from klamm.kproto.record_decoders import decoder_of_topic, record_decoder
-from klamm.schemas.exact_json import is_json, json_bytes, read_exact, write_exact
+from klamm.schemas.exact_json import Number, is_json, json_bytes, parse_integer, read_exact, write_exact
 from klamm.schemas.exported_records import SCHEMA_KINDS
 from klamm.schemas.lookup import naming_header
 from klamm.schemas.record_json import PARTS, apparent_schema_id, as_base64
@@ -44,6 +45,8 @@ They are the magic byte of a value with a schema, and the high byte of a small p
 """
 _LARGE_BYTES: Final = 50_000
 """The size above which JSON is parsed on a worker thread. Parsing this much takes a few milliseconds."""
+_WITH_CONSTANTS: Final = json.JSONDecoder(parse_float=Number, parse_int=parse_integer, parse_constant=str)
+_BOM: Final = "\ufeff"
 _LENIENT: Final = json.JSONDecoder(strict=False)
 """A decoder that allows line breaks in a string."""
 _UNKNOWN: Final = object()
@@ -233,10 +236,13 @@ def _read(form: Form, data: bytes) -> tuple[Any, str]:
 
 
 def _parsed(text: str) -> Any:
-    try:
+    """Parse JSON as programs write it: .NET may add a BOM, and Python writes NaN and Infinity, which become strings."""
+    with suppress(ValueError):
         return read_exact(text)
-    except ValueError:
-        return text
+    if _OPENING.match(text.removeprefix(_BOM)):
+        with suppress(ValueError, RecursionError):
+            return _WITH_CONSTANTS.decode(text.removeprefix(_BOM))
+    return text
 
 
 def _without_schema(data: bytes, decoder: str) -> Shown:

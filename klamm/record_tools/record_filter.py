@@ -26,6 +26,8 @@ _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 _STEPS_MAX: Final = 100
 _DOUBTS_MAX: Final = 10
 _BACKSLASH: Final = ord("\\")
+_MISSES_CHECKED: Final = 100
+"""How many records without a filter's field are searched for a similar name."""
 _MISSING: Final = object()
 _NUMBER: Final = re.compile(r"-?(\d{1,300}|\d{0,300}\.\d{1,300})([eE][-+]?\d{1,3})?")
 _DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
@@ -129,6 +131,8 @@ def _field(term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
         if steps or not _is_integer(term.text):
             unit = " of milliseconds since 1970" if name == "timestamp" else ""
             raise FilterError(f"{name} needs a number{unit}: {term.source}")
+        if name == "timestamp" and re.fullmatch("1[0-9]{9}", term.text):
+            on_doubt(f"`{term.source}` compares milliseconds since 1970. Seconds need three more zeros")
         return _compared(
             lambda candidate: candidate.partition if name == "partition" else getattr(candidate.record, name),
             term._replace(op="=" if term.op == ":" else term.op, is_quoted=False),
@@ -148,14 +152,27 @@ def _field(term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
 def _inner_field(part: int, route: list[str], term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
     if len(route) > _STEPS_MAX:
         raise FilterError(f"a field in a filter can have up to {_STEPS_MAX} levels")
+    misses_left = _MISSES_CHECKED
+
+    def field_of(candidate: ShownRecord) -> Any:
+        nonlocal misses_left
+        tree = candidate.tree(part)
+        value = _at(tree, route)
+        if value is _MISSING and misses_left:
+            misses_left -= 1
+            if similar := _similar_name(tree, route):
+                misses_left = 0
+                on_doubt(f"a record has no field {term.field[:100]}, but it has the similar name {similar[:100]}")
+        return value
+
     if term.op not in _ORDERS or _number(term.text) is not None:
-        return _compared(lambda candidate: _at(candidate.tree(part), route), term)
+        return _compared(field_of, term)
     has_warned = False
 
     def unless_number(candidate: ShownRecord) -> Any:
         """Hide a number, which is neither above nor below a text such as `10k` or a date."""
         nonlocal has_warned
-        value = _at(candidate.tree(part), route)
+        value = field_of(candidate)
         if isinstance(value, bool) or not isinstance(value, int | float):
             return value
         if not has_warned:
@@ -200,6 +217,20 @@ def _at(value: Any, route: list[str]) -> Any:
             if name in value and (found := _at(value[name], route[count:])) is not _MISSING:
                 return found
     return _MISSING
+
+
+def _similar_name(value: Any, route: list[str]) -> str:
+    """Return a field that differs from the route's first missing name only in case or underscores, or "".
+
+    For example, Protobuf's `order_ref` is often known by its JSON name, `orderRef`.
+    """
+    for step in route:
+        inner = _at(value, [step])
+        if inner is _MISSING and isinstance(value, dict):
+            wanted = step.replace("_", "").lower()
+            return next((name for name in islice(value, 1000) if name.replace("_", "").lower() == wanted), "")
+        value = inner
+    return ""
 
 
 def _compared(find: Callable[[_Source], Any], term: Term) -> Callable[[_Source], bool]:

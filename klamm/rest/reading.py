@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import logging
+import re
 from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final
+from urllib.parse import parse_qsl
 
 from klamm.client.offsets import Position
 from klamm.client.open_transactions import find_stable_ends
@@ -106,7 +108,8 @@ def _line(schemas: Schemas, form: str, consumed: Consumed) -> Work[str]:
         text = yield from schemas.aside(partial(_shown, data, form), len(data or b""))
         headers.append(f'{{"name":{write_exact(name)},"value":{text}}}')
     place = f'"topic":"{topic}","partition":{index},"offset":{record.offset},"timestamp":{record.timestamp}'
-    return f'{{{place},"key":{key},"value":{value},"headers":[{",".join(headers)}]}}\n'
+    encoding = ',"encoding":"base64"' if form == "binary" else ""  # so that `klamm produce` can tell it from text
+    return f'{{{place},"key":{key},"value":{value},"headers":[{",".join(headers)}]{encoding}}}\n'
 
 
 def _with_schema(schemas: Schemas, form: str, consumed: Consumed, part: str) -> Work[str]:
@@ -148,7 +151,9 @@ def _query(call: RestCall, topic: TopicImage) -> ReadQuery:
         raise RestError(400, f"format={form!r} is not valid; expected {', '.join(_FORMATS)}")
     partitions = sorted(topic.partitions)
     if "partition" in parameters:
-        partitions = sorted({_number(text, "partition") for text in parameters["partition"].split(",")})
+        pairs = parse_qsl(call.request.query, keep_blank_values=True)
+        listed = ",".join(value for name, value in pairs if name.strip().lower() == "partition")
+        partitions = sorted({_number(text, "partition") for text in listed.split(",")})
         for index in partitions:
             if index not in topic.partitions:
                 raise RestError(40402, f"topic {topic.name} has no partition {index}")
@@ -167,6 +172,8 @@ def _start(text: str) -> Position:
         return Position("earliest" if text.lower() == "earliest" else "latest")
     if text.removeprefix("-").isdecimal() and len(text) < 20:
         return Position("shift" if text.startswith("-") else "offset", int(text))
+    if re.fullmatch("@[0-9]{1,18}", text):
+        return Position("time", int(text[1:]))
     try:
         return Position("time", parse_time(text))
     except ValueError:

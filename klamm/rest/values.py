@@ -25,8 +25,11 @@ def from_base64(value: Any) -> bytes:
     """Decode standard or URL-safe base64, with or without padding. Raises RestError if it is invalid."""
     if not isinstance(value, str):
         raise RestError(400, f"data={from_json(value).decode()[:200]} is not a base64 string.")
-    text = "".join(value.split()).replace("-", "+").replace("_", "/")
+    parts = value.split()
+    text = "".join(parts).replace("-", "+").replace("_", "/")
     try:
+        if " " in value.strip() and any(len(part) % 4 for part in parts[:-1]):
+            raise ValueError("this is plain text, such as 'hello world', and not wrapped base64")
         return base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
     except (binascii.Error, ValueError):
         raise RestError(400, f"data={from_json(value).decode()[:200]} is not a valid base64 string.") from None

@@ -1,4 +1,4 @@
-"""Converts a line of the console's export to the record format of `record_json.py`.
+"""Converts a line of the console's export, or of REST's binary format, to the record format of `record_json.py`.
 
 An export shows keys, values and headers decoded. Wherever that may not give the bytes back, the field `raw` has them in
 base64. They are used unless the decoded form has been edited.
@@ -36,6 +36,8 @@ def from_export(row: Any, parts_to_encode: Collection[str] = ()) -> Any:
 
     The key or value stays decoded if it is among `parts_to_encode`, or if the line selects a schema for it.
     """
+    if isinstance(row, dict) and row.get("encoding") == "base64":
+        return _from_rest_binary(row)
     if not isinstance(row, dict) or "value_kind" not in row:
         return row
     if "transaction" in row:
@@ -63,6 +65,23 @@ def from_export(row: Any, parts_to_encode: Collection[str] = ()) -> Any:
         value = _exact(f"header {pair[0]}", pair[1], kinds.get(index, "text"), _field(raw, f"header {index}", dict))
         converted["headers"].append({"name": pair[0], "value": value})
     return converted
+
+
+def _from_rest_binary(row: dict[str, Any]) -> dict[str, Any]:
+    """Convert a line of the REST API's `format=binary`, whose key, value and header values are base64 strings."""
+    converted = {name: value for name, value in row.items() if name != "encoding"}
+    for part in row.keys() & PARTS:
+        converted[part] = _as_binary(row[part])
+    converted["headers"] = []
+    for header in _field(row, "headers", list):
+        if not isinstance(header, dict):
+            raise ValueError('with "encoding", each header must be an object with "name" and "value"')
+        converted["headers"].append(header | {"value": _as_binary(header.get("value"))})
+    return converted
+
+
+def _as_binary(text: object) -> object:
+    return None if text is None else {"base64": text}
 
 
 def _field(row: dict[str, Any], name: str, kind: type) -> Any:

@@ -141,9 +141,12 @@ def encode(
     if not isinstance(row, dict):
         return from_object(row)
     chosen = {part: choice for part in PARTS if (choice := choice_in(row, part)) is not None}
+    now_plain = [part for part in chosen if part in forms and forms[part] is None]
     chosen |= {part: {} for part in forms if f"{part}_schema" not in row and row.get(part) is not None}
     chosen = {part: choice for part, choice in chosen.items() if forms.get(part, True) is not None and part in row}
     record = from_object({name: None if name in chosen or name in fields else value for name, value in row.items()})
+    for part in now_plain:
+        record = _without_naming_header(record, part)
     for part, choice in chosen.items():
         try:
             form = forms.get(part) or (yield from find_form(schemas, topic, part, choice))
@@ -169,8 +172,12 @@ def _beside_header(
         named = yield from schemas.of_record(topic, part, b"", record.headers)
         if named is not None and (named.schema[:3], named.codec.name) == (form.schema[:3], form.codec.name):
             return record, named
-    headers = tuple(header for header in record.headers if header[0] != f"__{part}_schema_id")
-    return record._replace(headers=headers), form
+    return _without_naming_header(record, part), form
+
+
+def _without_naming_header(record: NewRecord, part: str) -> NewRecord:
+    headers = tuple((name, value) for name, value in record.headers if name != f"__{part}_schema_id")
+    return record._replace(headers=headers)
 
 
 def _written(

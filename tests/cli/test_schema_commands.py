@@ -253,3 +253,27 @@ def test_nothing_for_schemas_is_imported_without_a_registry():
     code = "import sys, klamm.cli.commands.consume, klamm.cli.commands.produce; print(*sys.modules)"
     imported = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert {"klamm.schemas.lookup", "http.client", "fastavro", "jsonschema", "google.protobuf"}.isdisjoint(imported)
+
+
+def test_a_copy_with_another_schema_keeps_each_protobuf_message_type(running, tmp_path):
+    schema = tmp_path / "events.proto"
+    schema.write_text('syntax = "proto3"; message Made { string id = 1; int32 n = 2; } message Gone { string id = 1; }')
+    common = "-b", running.bootstrap_servers, "-r", running.registry_url
+    for topic in "events", "events-copy":
+        running.create_topic(topic)
+    for message in "Made", "Gone":
+        klamm(
+            "produce", "events", *common, "--value-schema", str(schema), "--value-message", message, stdin='{"id":"a"}'
+        )
+    lines = klamm("consume", "events", *common, "-e", "--from-beginning", "--json").out
+    assert klamm("produce", "events-copy", *common, "--json", "--value-schema", str(schema), stdin=lines).status == 0
+    message_indexes = [record.value[5:-3] for record in running.records("events-copy")]
+    assert message_indexes == [b"\0", b"\2\2"]
+
+
+def test_plain_json_loses_the_header_that_names_its_former_schema(running):
+    running.create_topic("plain")
+    line = {"value": {"a": 1}, "value_schema": {"id": 1}, "headers": [{"name": "__value_schema_id", "value": "x"}]}
+    common = "-b", running.bootstrap_servers, "-r", running.registry_url
+    klamm("produce", "plain", *common, "--json", "--value-schema", "none", stdin=json.dumps(line))
+    assert [(record.value, list(record.headers)) for record in running.records("plain")] == [(b'{"a":1}', [])]

@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.cli.commands.registry_choice import connect_registry
 from klamm.cli.commands.registry_client import subject_path
 from klamm.cli.commands.schema_files import SchemaFiles
+from klamm.cli.connecting import report
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.exported_records import from_export
 from klamm.schemas.lookup import Form, NoSchemaError, Schema
 from klamm.schemas.record_json import PARTS, SCHEMA_TYPES, as_shown, read_json_line
-from klamm.schemas.record_values import encode, find_form, parse_choice
+from klamm.schemas.record_values import choice_in, encode, find_form, parse_choice
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
@@ -45,6 +46,7 @@ class SchemaInput:
             except ValueError as error:
                 raise ValueError(f"--{part}-schema {text or 'latest'}: {error}") from None
         self._forms = self._latest | self._chosen
+        self._missing_messages: set[str] = set()
         self._fixed: dict[str, Any] = {}
         if args.key is not None:
             self._fixed = self._fields("key", args.key, "--key")
@@ -61,9 +63,25 @@ class SchemaInput:
         # A line with an offset but no schema comes from `klamm consume` without a registry, and is already encoded.
         unnamed = [part for part in self._latest if f"{part}_schema" not in row and "offset" not in row]
         forms = {part: self._latest[part] for part in unnamed} | self._chosen
+        for part in self._chosen:
+            forms[part] = self._for_message_of(row, part)
         if "value_schema" not in row and "offset" not in row and row.get("value") is not None:
             self._check_has_schema()
         return self._encode(row, forms)
+
+    def _for_message_of(self, row: dict[str, Any], part: str) -> Form | None:
+        """Return the schema from the options, with the line's Protobuf message type unless an option names one."""
+        form = self._chosen[part]
+        message = (choice_in(row, part) or {}).get("message")
+        if form is None or form.schema.kind != "PROTOBUF" or not message or getattr(self._args, f"{part}_message"):
+            return form
+        try:
+            return form.schema.form(message)
+        except ValueError as error:
+            if message not in self._missing_messages:
+                self._missing_messages.add(message)
+                report(f"{error}. Such {part}s are written as {form.codec.name}")
+            return form
 
     def from_text(self, key: bytes | None, value: bytes) -> NewRecord | None:
         """Encode a plain line as a record. A key or value that has a schema must be JSON. Raises ValueError."""

@@ -1,0 +1,88 @@
+"""Commands and REST on input that is ordinary elsewhere: other programs' JSON, REST's output, and Kafka's answers."""
+
+import json
+import time
+import urllib.error
+import urllib.request
+
+import pytest
+from confluent_kafka import Producer
+
+from compat.features.commands.in_process import klamm
+from klamm.testing import Cluster
+from tests.untidy_topics import read_topic
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def running():
+    with Cluster(rest=True) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(running, monkeypatch):
+    monkeypatch.setenv("KLAMM_BOOTSTRAP_SERVER", running.bootstrap_servers)
+    return running
+
+
+def fill(cluster, topic, records, partitions=1):
+    cluster.create_topic(topic, partitions)
+    producer = Producer(cluster.client_config)
+    for arguments in records:
+        producer.produce(topic, **arguments)
+    assert producer.flush(60) == 0
+
+
+def rest(cluster, path, body=None):
+    headers = {"Content-Type": "application/vnd.kafka.binary.v2+json"}
+    request = urllib.request.Request(cluster.rest_url + path, body and json.dumps(body).encode(), headers)
+    with urllib.request.urlopen(request) as response:
+        return response.read().decode()
+
+
+def test_a_deleted_record_does_not_hide_later_ones_from_a_search_by_time():
+    with Cluster(config={"klamm.lenient": "false"}) as cluster:  # it searches as Kafka does
+        cluster.create_topic("t", config={"segment.bytes": 1 << 20})
+        producer, now_ms = Producer(cluster.client_config), int(time.time() * 1000)
+        for size, age_ms in (1, 60_000), (600_000, 5 * 3_600_000), (600_000, 0), (1, 0):
+            producer.produce("t", bytes(size), timestamp=now_ms - age_ms)
+            assert producer.flush(60) == 0
+        server = "-b", cluster.bootstrap_servers
+        klamm("topics", "delete-records", "t", "--before", "1", *server)
+        assert klamm("consume", "t", "-e", "-o", "1h", "-f", "%o ", *server).out.split() == ["2", "3"]
+        (moved,) = json.loads(klamm("groups", "seek", "g", "-t", "t", "--to", "1h", "--json", *server).out)
+        assert moved["after"] == 2
+        klamm("topics", "delete-records", "t", "--before", "1h", *server)
+        assert [record.offset for record in cluster.records("t")] == [2, 3]
+
+
+def test_rests_binary_lines_come_back_as_the_same_bytes(cluster):
+    records = [{"key": b"\xff", "value": None, "headers": [("h", b"2"), ("n", None)]}, {"value": b"tea"}]
+    fill(cluster, "binary", records)
+    cluster.create_topic("binary-copy")
+    klamm("produce", "binary-copy", "--json", stdin=rest(cluster, "/topics/binary/records?format=binary"))
+    source, copy = (read_topic(cluster.client_config, name)[0] for name in ("binary", "binary-copy"))
+    assert [each.content for each in copy] == [each.content for each in source]
+
+
+def test_rest_reads_each_repeated_partition_and_refuses_text_as_base64(cluster):
+    fill(cluster, "three", [{"value": "x", "partition": index} for index in range(3)], partitions=3)
+    lines = rest(cluster, "/topics/three/records?partition=1&partition=2&from=@1").splitlines()
+    assert sorted(json.loads(line)["partition"] for line in lines) == [1, 2]
+    with pytest.raises(urllib.error.HTTPError, match="422"):
+        rest(cluster, "/topics/three", {"records": [{"value": "hello world"}]})
+
+
+def test_filters_read_json_with_nan_or_a_bom_and_warn_of_near_misses(cluster):
+    values = ['{"order_ref": 1, "n": NaN}', '{"order_ref": 1, "n": -Infinity}', '\ufeff{"order_ref": 1}', "{broken"]
+    fill(cluster, "json", [{"value": value} for value in values])
+
+    def filtered(text):
+        return klamm("consume", "json", "-e", "--from-beginning", "--filter", text)
+
+    assert filtered("value.order_ref=1").out.splitlines() == values[:3]
+    assert filtered("value.n>5").out == ""
+    assert filtered("value.orderRef=1").err.count("similar name order_ref") == 1
+    assert "three more zeros" in filtered("timestamp>1798900000").err
