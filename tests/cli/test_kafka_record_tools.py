@@ -208,6 +208,12 @@ def test_offsets_are_exported_reset_and_deleted(cluster: Cluster, tool, tmp_path
     assert reset("--from-file", str(tmp_path / "plan.csv"), "--execute").split()[-4:] == ["planned", "plan", "1", "2"]
     assert reset("--all-topics", "--shift-by", "-1", "--execute", "--export") == "plan,0,0\nplan,1,1\n\n"
     assert reset("--topic", "plan:1", "--by-duration", "PT1H", "--export") == "plan,1,0\n\n"
+    assert reset("--topic", "plan:1", "--by-duration", "P1DT-23H", "--export") == "plan,1,0\n\n"
+    (tmp_path / "plan.csv").write_text("plan,1,-1")
+    negative = "--reset-offsets", "--group", "planned", "--from-file", str(tmp_path / "plan.csv"), "--execute"
+    assert tool("kafka-consumer-groups", *negative)[0] == 1
+    since = "--command-property", "auto.offset.reset=by_duration:PT1H"
+    assert tool("kafka-console-consumer", "--topic", "plan", "--max-messages", "3", *since)[1] == "a\nb\nc\n"
     out = tool("kafka-consumer-groups", "--delete-offsets", "--group", "planned", "--topic", "plan:0")[1]
     assert out.split()[-3:] == ["plan", "0", "Successful"]
     assert reset("--all-topics", "--to-current", "--export") == "plan,1,1\n\n"

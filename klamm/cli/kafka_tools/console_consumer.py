@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import re
 import sys
+import time
 from collections.abc import Sequence
 from typing import Final
 
@@ -17,6 +18,7 @@ from klamm.client.offsets import EARLIEST, Position, list_offsets
 from klamm.client.routing import partitions_of
 from klamm.client.topics import list_topics
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.system.durations import parse_java_duration_ms
 
 OPTIONS: Final = {
     **CONNECTION_OPTIONS,
@@ -100,8 +102,9 @@ def _consumer(client: Client, args: argparse.Namespace) -> Consumer:
     topics = [args.topic] if args.topic else _matching(client, args.include)
     indexes = [] if args.partition is None else [int(args.partition)]
     partitions = client.run(partitions_of(topics, indexes, is_creating=True))
-    is_earliest = args.from_beginning or settings.get("auto.offset.reset") == "earliest"
-    start = Position("earliest" if is_earliest else "latest")
+    start = (
+        Position("earliest") if args.from_beginning else _reset_position(settings.get("auto.offset.reset", "latest"))
+    )
     if args.offset in ("earliest", "latest"):
         start = Position(args.offset)
     elif args.offset is not None:
@@ -109,6 +112,19 @@ def _consumer(client: Client, args: argparse.Namespace) -> Consumer:
         (first,) = client.run(list_offsets(partitions, EARLIEST)).values()
         start = Position("offset", int(args.offset)) if int(args.offset) >= first.offset else start
     return Consumer(topics, start, group_id=None if indexes else group_id, indexes=indexes, is_committed=is_committed)
+
+
+def _reset_position(reset: str) -> Position:
+    """Return where a consumer without committed offsets starts, by its `auto.offset.reset`. Raises ToolError."""
+    kind, _, duration = reset.strip().partition(":")
+    if kind == "by_duration":
+        age_ms = parse_java_duration_ms(duration)
+        if age_ms is None or age_ms < 0:
+            raise ToolError(f"auto.offset.reset={reset} needs a duration in ISO 8601, such as by_duration:PT30M")
+        return Position("time", max(int(time.time() * 1000) - age_ms, 0))
+    if kind not in ("earliest", "latest"):
+        print(f"auto.offset.reset={reset} is not supported, so latest is used", file=sys.stderr)
+    return Position("earliest" if kind == "earliest" else "latest")
 
 
 def _matching(client: Client, pattern: str) -> list[str]:

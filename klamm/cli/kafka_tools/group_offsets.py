@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import csv
-import re
 import time
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -18,6 +17,7 @@ from klamm.client.routing import NoSuchPartition, partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
+from klamm.system.durations import parse_java_duration_ms
 from klamm.system.text_files import decode_leniently, read_limited
 
 SCENARIOS: Final = {
@@ -30,7 +30,6 @@ SCENARIOS: Final = {
     "by-duration": ("DURATION", "to some time ago, such as PT1H30M or P7D"),
     "from-file": ("FILE", "to the offsets in a file of --export"),
 }
-_DURATION: Final = r"P(?!$)(?:(\d+)D)?(?:T(?!$)(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d*)?)S)?)?"
 
 
 def reset_offsets(client: Client, args: argparse.Namespace, group_ids: Sequence[str]) -> None:
@@ -96,11 +95,10 @@ def _position(args: argparse.Namespace) -> Position:
     if args.shift_by or args.to_current:
         return Position("shift", integer(args.shift_by or "0", "shift-by"))
     if args.by_duration:
-        parts = re.fullmatch(_DURATION, args.by_duration.upper())
-        if parts is None:
+        age_ms = parse_java_duration_ms(args.by_duration)
+        if age_ms is None:
             raise KafkaError(errors.INVALID_REQUEST, "Text cannot be parsed to a Duration")
-        age_s = sum(float(part or 0) * unit for part, unit in zip(parts.groups(), (86400, 3600, 60, 1), strict=True))
-        return Position("time", int(max(time.time() - age_s, 0) * 1000))
+        return Position("time", max(int(time.time() * 1000) - age_ms, 0))
     if args.to_datetime:
         reason = (
             "java.text.ParseException: Error parsing timestamp. It does not contain a 'T' according to ISO8601 format"
@@ -122,6 +120,8 @@ def _from_file(args: argparse.Namespace, group_id: str) -> dict[TopicPartition, 
             raise ValueError("a line must have topic, partition and offset")
         own = [row[-3:] for row in rows if len(row) == 3 or row[0] == group_id]
         positions = {(name, int(index)): Position("offset", int(offset)) for name, index, offset in own}
+        if any(position.value < 0 for position in positions.values()):
+            raise ValueError("Invalid negative offset")
     except (OSError, ValueError, csv.Error) as error:
         raise ToolError(f"--from-file {args.from_file}: {getattr(error, 'strerror', error)}") from None
     if not positions:

@@ -47,10 +47,6 @@ _SPACES: Final = " \t\n\x0b\f\r"
 _INTEGER: Final = r"[+-]?[0-9]+"
 _FLOAT: Final = r"([+-]?(?:NaN|Infinity|(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?))[fFdD]?"
 _CLASS: Final = r"[A-Za-z_$][\w$]*(\.[A-Za-z_$][\w$]*)*"
-_DURATION: Final = (
-    r"([-+]?)P(?=.)(?:([-+]?[0-9]+)D)?"
-    r"(?:T(?=.)(?:([-+]?[0-9]+)H)?(?:([-+]?[0-9]+)M)?(?:([-+]?[0-9]+)(?:[.,][0-9]{0,9})?S)?)?"
-)
 
 
 class ConfigError(ValueError):
@@ -268,12 +264,10 @@ def _is_share_offset_reset(value: Value) -> bool:
 
 def _is_duration(text: str) -> bool:
     """Return whether `text` is a non-negative java.time.Duration."""
-    match = re.fullmatch(_DURATION, text, re.IGNORECASE)
-    if match is None:
-        return False
-    sign, *parts = match.groups()
-    seconds = sum(int(part) * unit for part, unit in zip(parts, (86400, 3600, 60, 1), strict=True) if part)
-    return (-seconds if sign == "-" else seconds) >= 0
+    from klamm.system.durations import parse_java_duration_ms
+
+    duration_ms = parse_java_duration_ms(text)
+    return duration_ms is not None and duration_ms >= 0
 
 
 _RULES: Final[dict[str, tuple[Callable[[Value], bool], str]]] = {

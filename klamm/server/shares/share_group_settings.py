@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.metadata.image.image import EMPTY, GROUP_RESOURCE
+from klamm.system.durations import parse_java_duration_ms
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
 
 _READ_COMMITTED: Final = "read_committed"
-_SECONDS: Final = {"D": 86400.0, "H": 3600.0, "M": 60.0, "S": 1.0}
 
 
 class ShareGroupSettings(NamedTuple):
@@ -67,8 +66,4 @@ class SettingsByGroup:
 def reset_duration_ms(auto_offset_reset: str) -> int | None:
     """Return the duration in a `by_duration:` offset reset setting, or None for `earliest` and `latest`."""
     kind, _, text = auto_offset_reset.partition(":")
-    if kind != "by_duration":
-        return None
-    sign = -1 if text.startswith("-") else 1
-    parts = re.findall(r"([-+]?[0-9]+(?:[.,][0-9]+)?)([DHMS])", text.upper())
-    return int(sign * sum(float(number.replace(",", ".")) * _SECONDS[unit] for number, unit in parts) * 1000)
+    return parse_java_duration_ms(text) if kind == "by_duration" else None
