@@ -234,8 +234,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         return run_tool(tool, _tool_arguments(tool, arguments[1:]))
     if argv is None and arguments[0] == "start":
         gc.set_threshold(50_000)  # avoid collections during imports; the node sets its own later
-    args = parser(arguments[0]).parse_args(arguments)
     try:
+        args = parser(arguments[0]).parse_args(arguments)  # this imports the command, which takes a while
         return _run(args)
     except KeyboardInterrupt:
         return 130

@@ -159,7 +159,7 @@ class ConsoleApi:
 
     def _run(self, operation: Operation, parameters: Parameters) -> Work[Response]:
         try:
-            value = yield from _executed(operation, parameters)
+            value = _with_ignored((yield from _executed(operation, parameters)), parameters)
         except (ConsoleError, KafkaError) as error:
             shown = for_page(without_frames(error))
             return error_response(shown.status, shown.message)
@@ -176,7 +176,7 @@ class ConsoleApi:
     def _with_body(self, operation: Operation, parameters: Parameters) -> Work[Any]:
         request = parameters.request
         body = yield from self._schemas.aside(partial(body_of, request), len(request.body))
-        return (yield from _executed(operation, body))
+        return _with_ignored((yield from _executed(operation, body)), body)
 
     def _change(self, operation: Operation, parameters: Parameters) -> Work[Any]:
         try:
@@ -221,6 +221,13 @@ class ConsoleApi:
         parameters = query_of(request)
         test = yield from parameters.filter(self._schemas)
         return (yield from self.activity.stream(stream, parameters, test))
+
+
+def _with_ignored(result: Any, parameters: Parameters) -> Any:
+    """Add the names of the parameters that have had no effect to an operation's result."""
+    if isinstance(result, dict) and (names := parameters.unused()):
+        return result | {"ignored": names}
+    return result
 
 
 def _executed(operation: Operation, parameters: Parameters) -> Work[Any]:

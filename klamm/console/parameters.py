@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.positions import parse_time
@@ -28,6 +29,7 @@ class Parameters:
 
     def __init__(self, values: Mapping[str, Any], request: Request | None = None) -> None:
         self._values, self._request = values, request
+        self._used: set[str] = set()
         self.filter_warnings: list[str] = []
 
     @property
@@ -36,8 +38,21 @@ class Parameters:
         assert self._request is not None
         return self._request
 
-    def get(self, name: str) -> Any:
-        return self._values.get(name)
+    def get(self, name: str, default: object = None) -> Any:
+        self._used.add(name)
+        return self._values.get(name, default)
+
+    def accept(self, *names: str) -> None:
+        """Do not count these parameters as unused."""
+        self._used.update(names)
+
+    def has(self, name: str) -> bool:
+        """Return whether the request has this parameter, even if it is null."""
+        return name in self._values
+
+    def unused(self) -> list[str]:
+        """Return the first few parameters that no getter has read. They have had no effect, and may be misspelt."""
+        return [name[:100] for name in islice((name for name in self._values if name not in self._used), 10)]
 
     def refuse_unknown(self, known: Collection[str]) -> None:
         for name in self._values:
@@ -46,7 +61,7 @@ class Parameters:
 
     def text(self, name: str, default: str | None = None) -> str:
         """Return a string parameter, which is required unless `default` is given."""
-        value = self._values.get(name, default)
+        value = self.get(name, default)
         if value is None or (value == "" and default is None):
             raise ConsoleError(400, f"{name} is missing")
         if not isinstance(value, str):
@@ -65,7 +80,7 @@ class Parameters:
             raise ConsoleError(400, str(error)) from None
 
     def number(self, name: str, default: int | None = None, low: int = 0, high: int = (1 << 63) - 1) -> int:
-        value = self._values.get(name, default)
+        value = self.get(name, default)
         if value is None or value == "":
             if default is None:
                 raise ConsoleError(400, f"{name} is missing")
@@ -77,14 +92,16 @@ class Parameters:
         return value
 
     def flag(self, name: str) -> bool:
-        return self._values.get(name) in (True, "true", "1", "yes", "")
+        return self.get(name) in (True, "true", "1", "yes", "")
 
     def numbers(self, name: str) -> list[int] | None:
         """Parse a list such as `0,2,5` into sorted, distinct numbers. Returns None if the list is missing or empty."""
-        value = self._values.get(name)
+        value = self.get(name)
         if value is None or value == "" or value == []:
             return None
-        items = value.split(",") if isinstance(value, str) else value if isinstance(value, list) else [value]
+        if isinstance(value, str):
+            value = value.split(",")
+        items = value if isinstance(value, list) else [value]
         return sorted({Parameters({name: item}).number(name, high=(1 << 31) - 1) for item in items})
 
 

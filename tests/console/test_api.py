@@ -100,6 +100,16 @@ def test_a_filter_searches_the_whole_topic(console: Console) -> None:
     assert json.loads(events["done"]) == {"complete": True}
 
 
+def test_misspelt_parameters_are_named(console):
+    assert console.post("topics", name="misspelt", configs={"cleanup.policy": "compact"})["ignored"] == ["configs"]
+    assert console.post("records", topic="misspelt", value="x", partiton=2)["ignored"] == ["partiton"]
+    assert console.refusal("records", topic="misspelt", key="a", vaule="x")[0] == 400
+    assert "ignored" not in console.post("records", topic="misspelt", key="a")
+    assert console.get("records", topic="misspelt", filtre="y")["ignored"] == ["filtre"]
+    assert "partition is ignored" in console.ask("/api/export?topic=misspelt&partition=0").headers["Warning"]
+    assert console.ask("/api/export?topic=misspelt&partitions=9").status == 404
+
+
 def test_each_route_with_a_filter_returns_its_warnings(console):
     console.post("topics", name="doubted")
     console.post("topics", name="doubted-copy")

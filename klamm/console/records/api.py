@@ -195,11 +195,11 @@ class Records:
         query = query._replace(is_whole=True, has_bytes=is_jsonl, keeps_offset_order=is_jsonl and not query.newest)
         content_type, head, formatted = export.writer(kind)
         cluster, decoders = self._cluster.for_user(parameters.request), self._decoders(parameters)
-        registrations = cluster.topic(query.topic).partitions
+        registrations = cluster.topic(query.topic, *query.partitions or ()).partitions
         headers = [("Content-Disposition", f'attachment; filename="{query.topic}.{kind}"')]
         offline = sorted(index for index, registration in registrations.items() if registration.leader < 0)
         left_out = [str(index) for index in offline if query.partitions is None or index in query.partitions]
-        warnings = list(parameters.filter_warnings)
+        warnings = [*parameters.filter_warnings, *(f"the parameter {name} is ignored" for name in parameters.unused())]
         if left_out:
             warning = f"the export of {query.topic} leaves out partitions that have no leader: {', '.join(left_out)}"
             log.warning("%s", warning)

@@ -57,6 +57,7 @@ class Producing:
         entered = _InputSerializer(self._schemas.fresh(), parameters, copies)
         headers = yield from entered.headers()
         timestamp = parameters.number("timestamp", cluster.broker.kafka_clock.time_ms())
+        _refuse_accidental_tombstone(parameters)
         producer, records, size = Producer(topic.name, 0), list[NewRecord](), 0
         for number in range(copies):
             copy = number if copies > 1 else None  # a single record may be a resent one that contains a literal {{n}}
@@ -80,6 +81,7 @@ class Producing:
 
     def encode(self, parameters: Parameters) -> Work[Json]:
         """Return the key, value and headers that `produce` would send, in base64."""
+        parameters.accept("topic", "partition", "copies", "timestamp")
         entered = _InputSerializer(self._schemas.fresh(), parameters, 1)
         headers = yield from entered.headers()
         parts: Json = {"headers": [[name, base64_or_null(data)] for name, data in headers]}
@@ -110,6 +112,13 @@ class Producing:
                         offer = {**about, "message": message, "example": (yield from _example(schemas, codec))}
                         offers["key" if endings[subject] == "key" else "value"].append(offer)
         return offers
+
+
+def _refuse_accidental_tombstone(parameters: Parameters) -> None:
+    """Refuse a record that has an unknown field in place of its value. Call it after reading all other fields."""
+    unknown = [name for name in parameters.unused() if name != "key"]
+    if unknown and not parameters.has("value"):
+        raise ConsoleError(400, f'unknown field {unknown[0]!r}, and no "value": for a tombstone, send "value": null')
 
 
 def _example(schemas: Schemas, codec: Codec) -> Work[str]:
