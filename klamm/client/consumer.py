@@ -49,6 +49,7 @@ class Consumer:
     - `start` is the initial position in partitions that have no committed offset.
     - `indexes` selects the partitions to read. It cannot be combined with a group.
     - If `has_end` is set, reading stops at the end offsets that the partitions had when they were assigned.
+    - Without `commits`, the consumer joins its group but leaves the group's offsets as they are.
     - `on_warning` is called if `start` is ignored or looks like a mistake, if an open transaction hides records, or if
       a position is reset because it is outside the log.
     - `wall_time_ms` is the current time. It is needed only to warn of a `start` in the future.
@@ -63,11 +64,13 @@ class Consumer:
         indexes: Collection[int] = (),
         is_committed: bool = False,
         has_end: bool = False,
+        commits: bool = True,
         on_warning: Callable[[str], object] = lambda text: None,
         wall_time_ms: int | None = None,
     ) -> None:
         self._topics, self._start, self._group_id, self._indexes = sorted(set(topics)), start, group_id, indexes
         self._is_committed, self._has_end = is_committed, has_end
+        self._commits = commits
         self._partitions: list[TopicPartition] = []
         """All partitions of the topics, including those assigned to other members."""
         self._reader: Reader | None = None
@@ -162,7 +165,8 @@ class Consumer:
 
     def _commit(self) -> Operation[None]:
         assert self._group_id is not None
-        return commit_offsets(self._group_id, self._processed, self._member_id, self._generation)
+        if self._commits:
+            yield from commit_offsets(self._group_id, self._processed, self._member_id, self._generation)
 
     def _as_member(self, operation: Operation[Any]) -> Operation[bool]:
         """Run a group operation. Returns False if it fails because the member must rejoin."""

@@ -62,6 +62,26 @@ def test_lines_become_records_and_back(cluster: Cluster, tool) -> None:
     assert tool("kafka-console-consumer", "--topic", "lines", "--timeout-ms", "200")[:2] == (0, "")
 
 
+def test_reader_properties_give_the_records_of_kafkas_tool(cluster, tool, tmp_path):
+    (tmp_path / "reader").write_text("parse.key=true\nkey.separator=\\t\nparse.headers=true\nheaders.delimiter=;")
+    reader = ["--reader-config", str(tmp_path / "reader"), "--reader-property", "ignore.error=true"]
+    reader += ["--reader-property", r"headers.separator=\|", "--command-property", "partitioner.class=Mine"]
+    _, _, err = tool("kafka-console-producer", "--topic", "read", *reader, stdin="no key\nh;k\tv\na:1|b:2|;v\n")
+    assert "ignores the client setting partitioner.class" in err
+    assert [(list(each.headers), each.key, each.value) for each in cluster.records("read")] == [
+        ([], None, b"no key"),
+        ([("h", None)], b"k", b"v"),
+        ([("a", b"1"), ("b", b"2")], None, b"v"),
+    ]
+
+
+def test_without_auto_commit_a_group_keeps_its_offsets(cluster, tool):
+    cluster.produce("peeked", b"first")
+    peek = "--topic", "peeked", "--group", "peeking", "--from-beginning", "--max-messages", "1"
+    assert tool("kafka-console-consumer", *peek, "--command-property", "enable.auto.commit=false")[1] == "first\n"
+    assert tool("kafka-console-consumer", *peek, "--timeout-ms", "10000")[1] == "first\n"
+
+
 def test_a_line_without_key_is_refused(cluster: Cluster, tool) -> None:
     status, _, err = tool(
         "kafka-console-producer", "--topic", "keys", "--property", "parse.key=true", stdin="k\tv\nnone\n"

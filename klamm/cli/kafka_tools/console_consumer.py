@@ -9,7 +9,15 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, properties, topic_pattern
+from klamm.cli.kafka_tools.options import (
+    CONNECTION_OPTIONS,
+    ToolError,
+    ToolParser,
+    client_properties,
+    connect,
+    properties,
+    topic_pattern,
+)
 from klamm.cli.kafka_tools.record_text import RecordText
 from klamm.cli.record_streams import RecordPrinter
 from klamm.client.blocking import Client, failure_text
@@ -34,7 +42,10 @@ OPTIONS: Final = {
     "formatter-property": ("KEY=VALUE...", "what to print: print.key, print.offset, key.separator, ..."),
     "property": ("KEY=VALUE...", "the same as --formatter-property"),
     "formatter-config": ("FILE", "a properties file with formatter properties"),
-    "command-property": ("KEY=VALUE...", "a client setting: group.id, auto.offset.reset, isolation.level"),
+    "command-property": (
+        "KEY=VALUE...",
+        "a client setting: group.id, auto.offset.reset, enable.auto.commit, isolation.level",
+    ),
     "consumer-property": ("KEY=VALUE...", "the same as --command-property"),
     "consumer.config": ("FILE", "the same as --command-config"),
     "formatter": ("CLASS", "only Kafka's DefaultMessageFormatter"),
@@ -93,7 +104,7 @@ def _printer(args: argparse.Namespace) -> RecordPrinter:
 
 
 def _consumer(client: Client, args: argparse.Namespace) -> Consumer:
-    settings = properties(args.command_property + args.consumer_property, args.command_config)
+    settings = client_properties(args.command_property + args.consumer_property, args.command_config)
     level = args.isolation_level or settings.get("isolation.level", "read_uncommitted")
     is_committed = level.lower() == "read_committed"
     group_id = args.group or settings.get("group.id")
@@ -111,7 +122,14 @@ def _consumer(client: Client, args: argparse.Namespace) -> Consumer:
         # If the offset has been deleted, Kafka's consumer falls back to auto.offset.reset.
         (first,) = client.run(list_offsets(partitions, EARLIEST)).values()
         start = Position("offset", int(args.offset)) if int(args.offset) >= first.offset else start
-    return Consumer(topics, start, group_id=None if indexes else group_id, indexes=indexes, is_committed=is_committed)
+    return Consumer(
+        topics,
+        start,
+        group_id=None if indexes else group_id,
+        indexes=indexes,
+        is_committed=is_committed,
+        commits=settings.get("enable.auto.commit", "true").lower() != "false",
+    )
 
 
 def _reset_position(reset: str) -> Position:

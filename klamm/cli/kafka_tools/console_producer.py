@@ -4,19 +4,28 @@ from __future__ import annotations
 
 import argparse
 import random
+import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
-from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, properties
+from klamm.cli.kafka_tools.options import (
+    CONNECTION_OPTIONS,
+    ToolError,
+    ToolParser,
+    client_properties,
+    connect,
+    properties,
+)
 from klamm.cli.record_streams import LineProducer, input_chunks, split_lines
 from klamm.client.blocking import failure_text
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import find_topic
 from klamm.kproto.compression import UnknownCompression, codec_id
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.records import Headers
 
 _WITHOUT_EFFECT: Final = (
     "batch-size", "timeout", "max-memory-bytes", "max-partition-memory-bytes", "message-send-max-retries",
@@ -54,7 +63,7 @@ class LineFormat:
     key_separator: bytes
     has_headers: bool
     headers_delimiter: bytes
-    headers_separator: bytes
+    headers_separator: re.Pattern[bytes]
     headers_key_separator: bytes
     null_marker: bytes | None
     is_lenient: bool
@@ -69,7 +78,7 @@ class LineFormat:
             text("key.separator", "\t"),
             settings.get("parse.headers", "").lower() == "true",
             text("headers.delimiter", "\t"),
-            text("headers.separator", ","),
+            _separator_pattern(text("headers.separator", ",")),
             text("headers.key.separator", ":"),
             text("null.marker", "") if "null.marker" in settings else None,
             settings.get("ignore.error", "").lower() == "true",
@@ -77,28 +86,45 @@ class LineFormat:
 
     def record(self, line: bytes, number: int) -> NewRecord:
         """Parse a line into a record. Raises ToolError."""
-        headers = []
-        key = None
+        headers, key = None, None
         if self.has_headers:
-            text, line = self._split(line, self.headers_delimiter, "headers delimiter", number)
-            for entry in text.split(self.headers_separator) if text and text != self.null_marker else ():
-                name, value = self._split(entry, self.headers_key_separator, "header key separator", number)
-                headers.append((name.decode(errors="replace"), self._or_null(value)))
+            headers, line = self._split(line, self.headers_delimiter, "headers delimiter", number)
         if self.has_key:
-            before, line = self._split(line, self.key_separator, "key separator", number)
-            key = self._or_null(before)
-        return NewRecord(None, key, self._or_null(line), tuple(headers))
+            key, line = self._split(line, self.key_separator, "key separator", number)
+        return NewRecord(None, self._or_null(key), self._or_null(line), self._headers(self._or_null(headers), number))
 
-    def _split(self, text: bytes, separator: bytes, what: str, number: int) -> tuple[bytes, bytes]:
+    def _headers(self, text: bytes | None, number: int) -> Headers:
+        entries = self.headers_separator.split(text or b"")
+        while entries and not entries[-1]:  # as Java's `split` does
+            entries.pop()
+        headers: list[tuple[str, bytes | None]] = []
+        for entry in entries:
+            name, value = self._split(entry, self.headers_key_separator, "header key separator", number)
+            if name is None:
+                headers.append((entry.decode(errors="replace"), None))
+            else:
+                headers.append((name.decode(errors="replace"), self._or_null(value)))
+        return tuple(headers)
+
+    def _split(self, text: bytes, separator: bytes, what: str, number: int) -> tuple[bytes | None, bytes]:
+        """Split `text` at the first separator. If there is none, and errors are ignored, return None and `text`."""
         before, separator, after = text.partition(separator)
         if separator:
             return before, after
         if self.is_lenient:
-            return self.null_marker or b"", text
+            return None, text
         raise ToolError(f"No {what} found on line number {number}: '{text.decode(errors='replace')}'")
 
-    def _or_null(self, text: bytes) -> bytes | None:
+    def _or_null(self, text: bytes | None) -> bytes | None:
         return None if text == self.null_marker else text
+
+
+def _separator_pattern(text: bytes) -> re.Pattern[bytes]:
+    """Compile `headers.separator`, which Kafka takes as a regex. A lone sign such as `|` is taken literally."""
+    try:
+        return re.compile(text if b"\\" in text or text.startswith(b"[") else re.escape(text))
+    except re.error:
+        return re.compile(re.escape(text))
 
 
 def run(name: str, arguments: Sequence[str]) -> int:
@@ -130,7 +156,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
 def _settings(args: argparse.Namespace) -> tuple[int, int]:
     """Return the `acks` value and the compression codec id."""
-    settings = properties(args.command_property + args.producer_property, args.command_config)
+    settings = client_properties(args.command_property + args.producer_property, args.command_config)
     acks = args.request_required_acks or settings.get("acks", "all")
     if acks not in ("all", "-1", "0", "1"):
         raise ToolError(f"Invalid value {acks} for configuration acks: String must be one of: all, -1, 0, 1")

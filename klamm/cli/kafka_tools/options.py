@@ -120,6 +120,12 @@ def topic_pattern(text: str) -> re.Pattern[str]:
         raise ToolError(f"{text} is an invalid regex.") from None
 
 
+_IGNORED_SETTINGS: Final = frozenset(
+    {
+        "allow.auto.create.topics", "exclude.internal.topics", "group.instance.id", "interceptor.classes",
+        "partition.assignment.strategy", "partitioner.class", "partitioner.ignore.keys", "transactional.id",
+    }
+)  # fmt: skip
 CONNECTION_OPTIONS: Final[Mapping[str, tuple[str | None, str]]] = {
     "bootstrap-server": ("HOST:PORT", "one or more brokers, separated by commas"),
     "command-config": ("FILE", "a properties file with client settings"),
@@ -168,9 +174,31 @@ def _access(settings: Mapping[str, str], config_file: str | None) -> ClientSecur
         raise InvalidArgument(f"{config_file}: {error}") from None
 
 
+def client_properties(entries: Sequence[str], file: str | None) -> dict[str, str]:
+    """Return a console tool's client settings, and warn of ignored ones that would change the result."""
+    settings = {name: value.strip() for name, value in properties(entries, file).items()}
+    for name in sorted(settings.keys() & _IGNORED_SETTINGS):
+        print(f"klamm ignores the client setting {name}", file=sys.stderr)
+    for entry in entries:
+        name = entry.partition("=")[0].strip()
+        if name.startswith(("security.", "sasl.", "ssl.")):
+            print(f"klamm reads {name} only from the file of --command-config", file=sys.stderr)
+    return settings
+
+
 def properties(entries: Sequence[str], file: str | None = None) -> dict[str, str]:
-    """Read the properties in `file`, and override them with the `key=value` entries. Raises ToolError."""
-    settings = _read(file)
+    """Read the properties in `file`, and override them with the `key=value` entries. Raises ToolError.
+
+    Values keep their whitespace, because a separator can be a tab.
+    """
+    settings = {}
+    if file is not None:
+        from klamm.launch.settings_sources import read_properties
+
+        try:
+            settings = {each.name: each.value for each in read_properties(file)}
+        except (OSError, ValueError) as error:
+            raise InvalidArgument(str(error)) from None
     for entry in entries:
         key, equals, value = entry.partition("=")
         if not equals or not key.strip():
