@@ -89,6 +89,11 @@ class LineProducer:
         """The lines that are not known to be stored."""
         return self._wanted.within(self._next_line).without(self._stored_later)
 
+    @property
+    def is_input_too_short(self) -> bool:
+        """Whether the lines so far leave a gap before the last wanted range, as 3 lines do for `7-`."""
+        return self._wanted.ranges[-1].start > self._next_line
+
     def send(self, lines: list[bytes], before_sending: Callable[[], object] = lambda: None) -> None:
         """Produce the next lines of the input. Do not call it again after an error.
 

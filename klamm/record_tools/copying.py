@@ -162,6 +162,10 @@ class Copy:
                 ranges = plan.source_offsets[each[1]].ranges
                 if ranges[0].start < starts[each]:
                     self._warn(f"{each[0]}-{each[1]} is read from offset {starts[each]}, so earlier ones are left out")
+                if ranges[0].start > wanted_ends[each]:
+                    self._warn(
+                        f"{each[0]}-{each[1]} is read up to offset {wanted_ends[each]}, so nothing of it is sent"
+                    )
                 starts[each] = max(starts[each], ranges[0].start)
                 wanted_ends[each] = min(wanted_ends[each], ranges[-1].stop)
         ends = {each: max(starts[each], min(wanted_ends[each], stable_ends[each])) for each in partitions}

@@ -86,3 +86,23 @@ def test_filters_read_json_with_nan_or_a_bom_and_warn_of_near_misses(cluster):
     assert filtered("value.n>5").out == ""
     assert filtered("value.orderRef=1").err.count("similar name order_ref") == 1
     assert "three more zeros" in filtered("timestamp>1798900000").err
+
+
+def test_options_that_have_no_effect_get_a_warning(cluster):
+    fill(cluster, "short", [{"value": "x"}])
+    cluster.create_topic("short-copy")
+    assert "`key=7` is ignored" in klamm("consume", "short", "-e", "--filter", "key=7", "--filter", "x").err
+    assert "nothing of it is sent" in klamm("copy", "short", "short-copy", "--source-offsets", "0:99").err
+    assert "the input ends before" in klamm("produce", "short", "--lines", "7-", stdin="a\nb\n").err
+    assert klamm("produce", "short", "--lines", "3-", stdin="a\nb\n").err == ""
+
+
+def test_habits_from_kafkas_tools_work(cluster, tmp_path):
+    cluster.create_topic("habits", config={"retention.ms": 10**9, "segment.ms": 10**9})
+    klamm("topics", "alter-config", "habits", "--delete", "retention.ms,segment.ms")
+    assert "1000000000" not in klamm("topics", "describe", "habits").out
+    cluster.produce("habits", b"1", key=b"a")
+    (tmp_path / "format").write_text("print.key=true\nkey.separator=\\t")
+    options = ["--bootstrap-server", cluster.bootstrap_servers, "--formatter-config", str(tmp_path / "format")]
+    options += ["--partition", "0", "--offset", "99", "--command-property", "auto.offset.reset=earliest"]
+    assert klamm("kafka-console-consumer", "--topic", "habits", "--timeout-ms", "300", *options).out == "a\t1\n"

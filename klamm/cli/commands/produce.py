@@ -192,6 +192,8 @@ def _send_input(sender: LineProducer, warnings: InputWarnings) -> int:
     except MemoryError:
         raise ValueError("a line of the input does not fit into memory") from None
     warnings.check_keys(is_complete=True)
+    if sender.is_input_too_short:
+        report("the input ends before the last range of --lines: is it the same input as before?")
     return 0
 
 

@@ -145,10 +145,11 @@ def _create(client: Client, args: argparse.Namespace) -> int:
 
 
 def _alter_config(client: Client, args: argparse.Namespace) -> int:
-    changes = [*dict(args.set).items(), *dict.fromkeys(args.delete).items()]
+    deleted = [name.strip() for names in args.delete for name in names.split(",")]  # as in kafka-configs
+    changes = [*dict(args.set).items(), *dict.fromkeys(deleted).items()]
     if not changes:
         raise ValueError("alter-config requires --set KEY=VALUE or --delete KEY")
-    _warn_of_misspelled_settings(args.delete)
+    _warn_of_misspelled_settings(deleted)
 
     def alter(name: str) -> Row:
         client.run(alter_configs(TOPIC, name, changes))

@@ -22,7 +22,7 @@ from klamm.cli.kafka_tools.record_text import RecordText
 from klamm.cli.record_streams import RecordPrinter
 from klamm.client.blocking import Client, failure_text
 from klamm.client.consumer import Consumer
-from klamm.client.offsets import EARLIEST, Position, list_offsets
+from klamm.client.offsets import Position, log_ranges
 from klamm.client.routing import partitions_of
 from klamm.client.topics import list_topics
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -119,9 +119,10 @@ def _consumer(client: Client, args: argparse.Namespace) -> Consumer:
     if args.offset in ("earliest", "latest"):
         start = Position(args.offset)
     elif args.offset is not None:
-        # If the offset has been deleted, Kafka's consumer falls back to auto.offset.reset.
-        (first,) = client.run(list_offsets(partitions, EARLIEST)).values()
-        start = Position("offset", int(args.offset)) if int(args.offset) >= first.offset else start
+        # If the offset is outside the log, Kafka's consumer falls back to auto.offset.reset.
+        ((first_offset, end_offset),) = client.run(log_ranges(partitions)).values()
+        if first_offset <= int(args.offset) <= end_offset:
+            start = Position("offset", int(args.offset))
     return Consumer(
         topics,
         start,
