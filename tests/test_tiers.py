@@ -184,4 +184,7 @@ def test_ci_runs_the_named_steps_and_fails_if_any_command_fails(tmp_path):
 
     assert results("docs") == (0, [("install", "passed"), ("docs", "passed")])
     assert results("lint", "docs") == (1, [("install", "passed"), ("lint", "FAILED"), ("docs", "passed")])
+    status, whole_run = results()
+    assert status == 1
+    assert {("lint", "FAILED"), ("types", "passed"), ("docs", "passed")} <= set(whole_run)
     assert results("misspelt") == (2, [])
