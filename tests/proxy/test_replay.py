@@ -7,6 +7,7 @@ import json
 from collections.abc import Iterator
 
 import pytest
+from confluent_kafka import Producer
 from kafka import KafkaConsumer, KafkaProducer
 
 from klamm.faults.rules import Rule, parse_rule
@@ -88,6 +89,22 @@ def test_ids_and_offsets_of_another_history(lines: list[str], fresh: Cluster) ->
     assert {path.rpartition(".")[2] for path in where} == {
         "logStartOffset", "offset", "committedOffset", "committedLeaderEpoch",
     }, where  # fmt: skip
+
+
+def test_a_transaction_of_librdkafka_with_another_producer_id(fresh):
+    with Cluster(topics=["orders"]) as cluster:
+        running = Running(cluster.bootstrap_servers)
+        for address in cluster.bootstrap_servers, running.address:  # the first one uses up a producer id
+            producer = Producer({"bootstrap.servers": address, "transactional.id": address, "log_level": 0})
+            producer.list_topics("orders", 60)
+            producer.init_transactions(60)
+        producer.begin_transaction()
+        producer.produce("orders", b"tea")
+        producer.commit_transaction(60)
+        running.stop()
+    fresh.create_topic("orders")
+    replay(read_trace(running.recorded), fresh.bootstrap_servers)
+    assert [record.value for record in fresh.records("orders")] == [b"tea"]
 
 
 def test_a_wrong_error_code_is_found(lines: list[str], fresh: Cluster) -> None:
