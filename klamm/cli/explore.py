@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from klamm.cli import StoreLast
 from klamm.cli.connecting import report
 from klamm.explore.options import APPLICATION, VARIABLES, ExploreError, Options
 from klamm.system.command_lines import join_command
@@ -65,7 +66,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--html", type=Path, metavar="FILE", help="write the findings with their diagrams as an HTML page")
     add("--jobs", type=int, metavar="N", help="the number of runs at a time (default: several, if that works)")
     add = parser.add_argument_group("the application").add_argument
-    add("--seed", metavar="FILE", help="the topics and input records: TOML, JSON, or lines of 'klamm consume --json'")
+    add(
+        "--seed",
+        action=StoreLast,
+        metavar="FILE",
+        help="the topics and input records: TOML, JSON, or lines of 'klamm consume --json'",
+    )
     add(
         "--input",
         metavar="COMMAND",

@@ -182,12 +182,13 @@ class StopSignals:
 class RecordPrinter:
     """Prints a consumer's records, and commits the offsets of only those records that were written to the output.
 
-    `count` is the number of records printed so far.
+    `count` is the number of records printed so far. `has_timed_out` is set if the printer stopped for lack of records.
     """
 
     def __init__(self, text: Callable[[Consumed], bytes], limit: int | None, idle_s: float | None) -> None:
         """Create a printer that stops after `limit` records, or after `idle_s` seconds without a record."""
         self.count = 0
+        self.has_timed_out = False
         self._text, self._limit, self._idle_s = text, limit, idle_s
         self._signals = StopSignals()
 
@@ -222,6 +223,7 @@ class RecordPrinter:
             if records or last_s is None:  # joining the group does not count as idle time
                 last_s = time.monotonic()
             elif self._idle_s is not None and time.monotonic() - last_s >= self._idle_s:
+                self.has_timed_out = True
                 return
 
     def _write(self, records: list[Consumed]) -> None:

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.cli import StoreLast
 from klamm.launch.logs import configure
 from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import plan_cluster
@@ -159,6 +160,7 @@ def _add_test_arguments(parser: argparse.ArgumentParser) -> None:
     )
     group.add_argument(
         "--seed",
+        action=StoreLast,
         metavar="FILE",
         help="load topics, schemas and records at startup: TOML, JSON, or the output of 'klamm consume --json'",
     )

@@ -50,8 +50,8 @@ class Consumer:
     - `indexes` selects the partitions to read. It cannot be combined with a group.
     - If `has_end` is set, reading stops at the end offsets that the partitions had when they were assigned.
     - Without `commits`, the consumer joins its group but leaves the group's offsets as they are.
-    - `on_warning` is called if `start` is ignored or looks like a mistake, if an open transaction hides records, or if
-      a position is reset because it is outside the log.
+    - `on_warning` is called if `start` is ignored or looks like a mistake, if an open transaction hides records, if a
+      position is reset because it is outside the log, or if a commit is refused.
     - `wall_time_ms` is the current time. It is needed only to warn of a `start` in the future.
     """
 
@@ -75,6 +75,8 @@ class Consumer:
         """All partitions of the topics, including those assigned to other members."""
         self._reader: Reader | None = None
         self._processed: dict[TopicPartition, int] = {}
+        self._committed: dict[TopicPartition, int] = {}
+        """The positions of the last commit, or of the last assignment if that was later."""
         self._member_id, self._generation = "", -1
         self._heartbeat_ms = 0.0
         self._idle = Backoff()
@@ -133,6 +135,7 @@ class Consumer:
         if self._has_end:
             ends = yield from self._find_ends(partitions)
         self._processed = {partition: offsets[partition] for partition in partitions}
+        self._committed = dict(self._processed)
         reset = LATEST if self._start.kind == "latest" else EARLIEST
         self._reader = Reader(
             self._processed, ends, is_committed=self._is_committed, reset=reset, on_warning=self._on_warning
@@ -165,8 +168,15 @@ class Consumer:
 
     def _commit(self) -> Operation[None]:
         assert self._group_id is not None
-        if self._commits:
+        if not self._commits:
+            return
+        try:
             yield from commit_offsets(self._group_id, self._processed, self._member_id, self._generation)
+        except KafkaError as error:
+            if error.code in _REJOIN and self._processed != self._committed:
+                self._on_warning(f"group {self._group_id} has refused a commit, so it will get records again ({error})")
+            raise
+        self._committed = dict(self._processed)
 
     def _as_member(self, operation: Operation[Any]) -> Operation[bool]:
         """Run a group operation. Returns False if it fails because the member must rejoin."""

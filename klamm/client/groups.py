@@ -36,6 +36,7 @@ from klamm.tuples import NamedTuple
 
 CLASSIC, CONSUMER, SHARE, STREAMS = "classic", "consumer", "share", "streams"
 """The group types. CONSUMER is also the protocol type of classic consumer groups."""
+_OFFSETS_TOPIC: Final = "__consumer_offsets"
 TYPES: Final = (CONSUMER, CLASSIC, SHARE, STREAMS)
 HAS_MEMBERS: Final = frozenset(
     {errors.UNKNOWN_MEMBER_ID, errors.NON_EMPTY_GROUP, errors.GROUP_SUBSCRIBED_TO_TOPIC, errors.STALE_MEMBER_EPOCH}
@@ -180,6 +181,17 @@ def list_groups() -> Operation[list[ListedGroup]]:
         except KafkaError as error:
             if error.code not in COORDINATOR_MOVED or not (yield backoff):
                 raise
+
+
+def missing_groups_warning() -> Operation[str]:
+    """Return a warning if `list_groups` may miss groups because their coordinator is down, and otherwise ""."""
+    topic = (yield FindLeaders([_OFFSETS_TOPIC]))[_OFFSETS_TOPIC]
+    if isinstance(topic, KafkaError):  # there are no groups yet, or the user may not know
+        return ""
+    offline_count = sum(leader < 0 for leader in topic.leaders.values())
+    if not offline_count:
+        return ""
+    return f"groups may be missing, because {offline_count} of the partitions of {_OFFSETS_TOPIC} have no leader"
 
 
 def describe_group(group_id: str, types: Sequence[str] = TYPES) -> Operation[Group]:

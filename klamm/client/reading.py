@@ -79,8 +79,9 @@ class Fetched(NamedTuple):
 def open_batch(batch: Batch) -> Operation[Iterator[Record]]:
     """Decompress a batch and return a lazy iterator of its records.
 
-    Raises CompressionError. The iterator raises CorruptBatch.
+    Raises CompressionError, or CorruptBatch for a wrong CRC. The iterator raises CorruptBatch too.
     """
+    records.check_crc(batch)
     if batch.magic != records.MAGIC:
         rows: list[Record] = yield Offload(lambda: list(records.iter_records(batch, _BATCH_BYTES_MAX)))
         return iter(rows)

@@ -15,6 +15,7 @@ from klamm.client.groups import (
     describe_group,
     lag_in_topics,
     list_groups,
+    missing_groups_warning,
 )
 from klamm.client.reading import ABORTED, RecordPace, fetch_marked, open_batch
 from klamm.console.errors import ConsoleError
@@ -49,7 +50,10 @@ def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     rows = []
     for group in groups[offset : offset + limit]:
         rows += [(yield from cluster.run(_row(group, topic)))]
-    return {"total": len(groups), "offset": offset, "groups": rows}
+    result: Json = {"total": len(groups), "offset": offset, "groups": rows}
+    if warning := (yield from cluster.run(missing_groups_warning())):
+        result["warnings"] = [warning]
+    return result
 
 
 def _reading(groups: list[ListedGroup], topic: str) -> Operation[list[ListedGroup]]:

@@ -148,6 +148,16 @@ def validate_batch(view: RecordBytes) -> Batch:
     return _new(Batch, (*header, view))
 
 
+def check_crc(batch: Batch) -> None:
+    """Raise CorruptBatch if the batch does not match the CRC in its header."""
+    if batch.magic != MAGIC:
+        validate_batch(batch.view)
+        return
+    crc = crc32c(batch.view[ATTRIBUTES_AT:])
+    if crc != batch.crc:
+        raise CorruptBatch(f"the batch at offset {batch.base_offset} has the CRC {crc} instead of {batch.crc}")
+
+
 def validate_produced(batch: Batch) -> None:
     """Check Kafka's rules for produced batches. Raises InvalidRecord.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,8 @@ from klamm.server.config.sources.environment import CREATE_TOPICS
 
 if TYPE_CHECKING:
     from klamm.launch.spec import ClusterSpec
+
+log = logging.getLogger(__name__)
 
 
 def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
@@ -28,6 +31,7 @@ def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
         own = parse_seed({"topics": tables})
         if not has_registry:
             refuse_decoded_lines(seed, str(spec.seed))
+        _warn_of_overrides(seed, own, [parse_topic(each) for each in spec.topics if isinstance(each, str)])
         if seed.line_numbers:
             implied = seed.topics
             kept = {name: numbers for name, numbers in seed.line_numbers.items() if name not in own.records}
@@ -53,3 +57,22 @@ def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
         count = declared.partitions if declared.partitions > 0 else topic.partitions
         topics[topic.name] = declared._replace(partitions=count, config={**topic.config, **declared.config})
     return seed._replace(topics=list(topics.values()), guessed_counts=guessed_counts)
+
+
+def _warn_of_overrides(seed: Seed, tables: Seed, named: Sequence[NewTopic]) -> None:
+    """Warn of what the seed loses, because the cluster's own topics, given as `tables` or `named`, replace it."""
+    for name in tables.records:
+        if seed.records.get(name):
+            log.warning("topic %s is declared with records, so the seed's records for it are not loaded", name)
+    if seed.line_numbers:
+        return  # the topics of JSON Lines are merged with the declarations
+    replacements = {topic.name: topic for topic in (*tables.topics, *named)}
+    for topic in seed.topics:
+        replacement = replacements.get(topic.name, topic)
+        lost = [name for name in topic.config if name not in replacement.config]
+        if topic.partitions > 0 and replacement.partitions < 0:
+            lost.insert(0, "partitions")
+        if lost:
+            log.warning(
+                "topic %s is also declared outside the seed, so it lacks the seed's %s", topic.name, ", ".join(lost)
+            )

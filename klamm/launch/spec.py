@@ -250,8 +250,14 @@ def topic_list(topics: Mapping[str, Any]) -> list[Any]:
 
 
 def setting_texts(settings: Mapping[str, object]) -> dict[str, str]:
-    """Convert setting values to strings, because programs often pass numbers and booleans."""
-    return {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in settings.items()}
+    """Convert setting values to strings, because programs often pass numbers, booleans and lists."""
+    return {name: _setting_text(value) for name, value in settings.items()}
+
+
+def _setting_text(value: object) -> str:
+    if isinstance(value, list | tuple):
+        return ",".join(map(str, value))
+    return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 _TYPES: Final[Mapping[str, tuple[str, tuple[type, ...]]]] = {

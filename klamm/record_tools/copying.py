@@ -6,9 +6,11 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypedDict
 
+from klamm.client.configs import TOPIC, describe_configs
 from klamm.client.key_placement import AUTO, SAME, find_placement
 from klamm.client.offsets import Position, find_positions
 from klamm.client.open_transactions import hidden_records_warning
+from klamm.client.operation import unobserved
 from klamm.client.partitioners import JAVA
 from klamm.client.permissions import MAY_WRITE, with_permissions
 from klamm.client.positions import Located, locate_in_log
@@ -114,6 +116,8 @@ class Copy:
         permitted = (yield from self._run(with_permissions(plan.target))).topic_authorized_operations
         if permitted > 0 and not permitted & MAY_WRITE:
             raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED, f"the user lacks WRITE on {plan.target}")
+        if plan.keeps_timestamps:
+            yield from self._warn_of_append_time()
         of_source = []
         if plan.partitioner == AUTO and len(self._placement.fitting) != 1:
             of_source = (yield from self._run(find_placement(plan.source))).fitting
@@ -133,6 +137,18 @@ class Copy:
         )
         if not plan.is_dry_run:
             yield from self._run(self._producer.make_idempotent())
+
+    def _warn_of_append_time(self) -> Work[None]:
+        target = self._plan.target
+        try:
+            described = yield from self._run(unobserved(describe_configs(TOPIC, [target])))
+        except KafkaError as error:
+            if error.code != errors.TOPIC_AUTHORIZATION_FAILED:  # a copy does not need DESCRIBE_CONFIGS
+                raise
+            return
+        settings = {row.name: row.value for row in described.get(target, ())}
+        if settings.get("message.timestamp.type") == "LogAppendTime":
+            self._warn(f"{target} has message.timestamp.type=LogAppendTime, so the broker replaces the timestamps")
 
     def _chosen_partitions(self) -> Sequence[int]:
         """Return the partitions to read, or none for all. Raises ValueError."""

@@ -101,19 +101,17 @@ class RestCall:
         return self.schemas.aside(work, len(self.request.body))
 
     def warn_of_ignored(self, tree: Json, used: Collection[str], place: str = "the body") -> None:
-        """Log a warning if `tree` has a non-null field besides the `used` ones. A request logs at most one."""
+        """Log a warning if `tree` has a non-null field besides the `used` ones."""
         ignored = next((name for name, value in tree.items() if name not in used and value is not None), None)
-        if ignored is None or self._has_warned:
-            return
-        self._has_warned = True
-        log.warning(
-            "%s %r: the field %r of %s is ignored; the fields with an effect are %s",
-            self.request.method,
-            self.request.path[:_LOGGED_CHARACTERS],
-            ignored[:_LOGGED_CHARACTERS],
-            place,
-            ", ".join(sorted(used)),
-        )
+        if ignored is not None:
+            name, effective = ignored[:_LOGGED_CHARACTERS], ", ".join(sorted(used))
+            self.warn(f"the field {name!r} of {place} is ignored; the fields with an effect are {effective}")
+
+    def warn(self, text: str) -> None:
+        """Log a warning about the request, unless it has one already."""
+        if not self._has_warned:
+            self._has_warned = True
+            log.warning("%s %r: %s", self.request.method, self.request.path[:_LOGGED_CHARACTERS], text)
 
     def number(self, name: str) -> int:
         """Parse a numeric path segment. Raises RestError if it is not a number."""

@@ -61,7 +61,7 @@ def respond(steps: Scope, call: RestCall) -> Work[Response]:
         ends, hidden = yield from call.cluster.run(find_stable_ends(partitions))
         if hidden:
             warnings.append(hidden)
-    reader = Reader(positions, ends, is_committed=True)
+    reader = Reader(positions, ends, is_committed=True, on_warning=call.warn)
 
     def begin(body: StreamedBody) -> None:
         steps.begin(_stream(call, query, reader, body))

@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from klamm.client.groups import CLASSIC, CONSUMER, Group, Member, describe_group, group_lag, list_groups
+from klamm.client.groups import (
+    CLASSIC,
+    CONSUMER,
+    Group,
+    Member,
+    describe_group,
+    group_lag,
+    list_groups,
+    missing_groups_warning,
+)
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.rest.call import RestCall
@@ -48,15 +57,22 @@ def _group(call: RestCall) -> Work[Group]:
 
 def _lags(call: RestCall, group: Group) -> Work[list[Lag]]:
     """Return the lag of each partition that has a committed offset and a known end offset."""
-    return [
-        Lag(*row.partition, row.committed.offset, row.end, row.member)
-        for row in (yield from call.cluster.run(group_lag(group)))
-        if row.committed is not None and row.end is not None
-    ]
+    lags = []
+    for row in (yield from call.cluster.run(group_lag(group))):
+        if row.committed is None:
+            continue
+        topic, index = row.partition
+        if row.end is None:
+            call.warn(f"the lag leaves out partition {topic}-{index}, whose end offset is unknown")
+        else:
+            lags.append(Lag(topic, index, row.committed.offset, row.end, row.member))
+    return lags
 
 
 def groups(call: RestCall) -> Work[Json]:
     links, rows = Links(call), []
+    if warning := (yield from call.cluster.run(missing_groups_warning())):
+        call.warn(warning)
     for listed in (yield from call.cluster.run(list_groups())):
         if listed.type not in _TYPES:
             continue

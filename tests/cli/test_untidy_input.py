@@ -10,6 +10,7 @@ from confluent_kafka import Producer
 
 from compat.features.commands.in_process import klamm
 from klamm.testing import Cluster
+from tests.console.running import Console
 from tests.untidy_topics import read_topic
 
 pytestmark = pytest.mark.slow
@@ -91,8 +92,10 @@ def test_filters_read_json_with_nan_or_a_bom_and_warn_of_near_misses(cluster):
 def test_options_that_have_no_effect_get_a_warning(cluster):
     fill(cluster, "short", [{"value": "x"}])
     cluster.create_topic("short-copy")
-    assert "`key=7` is ignored" in klamm("consume", "short", "-e", "--filter", "key=7", "--filter", "x").err
+    assert "'key=7' is ignored" in klamm("consume", "short", "-e", "--filter", "key=7", "--filter", "x").err
     assert "nothing of it is sent" in klamm("copy", "short", "short-copy", "--source-offsets", "0:99").err
+    cluster.create_topic("appended", config={"message.timestamp.type": "LogAppendTime"})
+    assert "replaces the timestamps" in klamm("copy", "short", "appended", "--keep-timestamps").err
     assert "the input ends before" in klamm("produce", "short", "--lines", "7-", stdin="a\nb\n").err
     assert klamm("produce", "short", "--lines", "3-", stdin="a\nb\n").err == ""
 
@@ -106,3 +109,61 @@ def test_habits_from_kafkas_tools_work(cluster, tmp_path):
     options = ["--bootstrap-server", cluster.bootstrap_servers, "--formatter-config", str(tmp_path / "format")]
     options += ["--partition", "0", "--offset", "99", "--command-property", "auto.offset.reset=earliest"]
     assert klamm("kafka-console-consumer", "--topic", "habits", "--timeout-ms", "300", *options).out == "a\t1\n"
+
+
+def test_what_a_stopped_broker_hides_is_named(caplog):
+    caplog.set_level("WARNING", "klamm")
+    settings = {"offsets.topic.replication.factor": 1, "offsets.topic.num.partitions": 3}
+    with Cluster(brokers=3, http=True, config=settings, process=False) as cluster:
+        cluster.create_topic("t", 3, replication_factor=1)
+        for group in "abc":  # one for each coordinator
+            cluster.seek(group, "t", to="earliest")
+        cluster.node(3, "stop")
+        done = klamm("groups", "list", "--lag", "-b", cluster.bootstrap_servers, "--timeout", "5")
+        assert "groups may be missing" in done.err
+        assert "unknown in 1 partition" in done.err
+        console = Console({"console": cluster.console_url})
+        assert "groups may be missing" in console.get("groups")["warnings"][0]
+        assert "no leader" in console.get("records", topic="t")["warnings"][0]
+        group = done.out.split()[4]
+        cluster_id = json.loads(rest(cluster, "/v3/clusters"))["data"][0]["cluster_id"]
+        rest(cluster, f"/v3/clusters/{cluster_id}/consumer-groups/{group}/lag-summary")
+        assert "the lag leaves out partition t-" in caplog.text
+
+
+def test_a_declaration_that_replaces_the_seeds_gets_a_warning(caplog):
+    topic = {"partitions": 2, "config": {"cleanup.policy": ["compact", "delete"]}}
+    with Cluster(seed={"topics": {"a": topic, "b": topic}}, topics=["a"]) as cluster:
+        assert "compact,delete" in klamm("topics", "describe", "b", "-b", cluster.bootstrap_servers).out
+    assert "topic a is also declared outside the seed, so it lacks the seed's partitions, cleanup.policy" in caplog.text
+
+
+def test_a_batch_with_a_wrong_crc_is_neither_printed_nor_copied(tmp_path):
+    with Cluster(data_dir=tmp_path, topics=["t", "copy"]) as cluster:
+        cluster.produce("t", [{"value": "pay100"}])
+        (segment,) = tmp_path.rglob("t-0/*.log")
+        with segment.open("r+b") as file:
+            file.seek(file.read().index(b"pay100"))
+            file.write(b"pay900")
+        for command in ["consume", "t", "-e"], ["copy", "t", "copy"]:
+            done = klamm(*command, "-b", cluster.bootstrap_servers)
+            assert (done.status, "pay900" in done.out, "has the CRC" in done.err) == (1, False, True)
+        assert cluster.records("copy") == []
+
+
+def test_consume_warns_of_a_refused_commit_and_of_an_unreached_end(cluster):
+    fill(cluster, "refused", [{"value": "x"}])
+    with cluster.fault("error", api="OffsetCommit", error="REBALANCE_IN_PROGRESS"):
+        assert "will get records again" in klamm("consume", "refused", "-e", "-g", "refused").err
+    assert klamm("consume", "refused", "-e", "-g", "refused").err == ""
+    with cluster.fault("error", times=0, api="Fetch", error="NOT_LEADER_OR_FOLLOWER"):
+        assert "stopped before the end" in klamm("consume", "refused", "-e", "--idle", "0.2").err
+
+
+def test_a_change_that_fails_in_one_partition_says_that_others_may_have_changed(cluster):
+    fill(cluster, "partly", [{"value": "x", "partition": index} for index in (0, 1)], partitions=2)
+    with cluster.fault("error", api="DeleteRecords", partition=1, error="POLICY_VIOLATION"):
+        assert "may have been made in the others" in klamm("topics", "delete-records", "partly", "--before", "end").err
+    with cluster.fault("error", api="OffsetCommit", partition=1, error="OFFSET_METADATA_TOO_LARGE"):
+        done = klamm("groups", "seek", "partly", "--topic", "partly", "--to", "end")
+        assert "may have been made in the others" in done.err

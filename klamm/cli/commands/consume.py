@@ -139,10 +139,13 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
     printer = RecordPrinter(_text(args, registry), args.max_messages, args.idle)
     try:
         with closing(Notices(client, args)) as notices:
-            return printer.run(client, consumer, _chooser(args, registry, notices))
+            status = printer.run(client, consumer, _chooser(args, registry, notices))
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes stdout again at exit
         return 0
+    if args.exit and printer.has_timed_out and not consumer.is_done:
+        report(f"stopped before the end, because no record has arrived for {args.idle:g} s")
+    return status
 
 
 def _chooser(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING, Final
 
+from klamm.cli import StoreLast
 from klamm.cli.commands.parts import registry_url
 from klamm.cli.connecting import report
 
@@ -18,19 +19,8 @@ headers.trace:ab offset<500 value=null. A colon means "contains", a minus negate
 optional, and `or` separates alternatives. Parentheses do not group. With = and !=, a quoted value is text."""
 
 
-class _LastFilter(argparse.Action):
-    """Stores the filter, and warns if that replaces an earlier one."""
-
-    def __call__(self, parser: object, args: argparse.Namespace, values: object, option: str | None = None) -> None:
-        if args.filter:
-            report(f"only the last --filter counts, so `{args.filter}` is ignored: put all terms into one filter")
-        args.filter = values
-
-
 def add_filter_argument(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--filter", action=_LastFilter, default="", help="only the records that match, as in the console"
-    )
+    parser.add_argument("--filter", action=StoreLast, default="", help="only the records that match, as in the console")
 
 
 def open_registry(args: argparse.Namespace) -> RegistryClient | None:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from klamm.cli.commands.parts import (
     DRY_RUN,
     POSITIONS,
     Row,
     amount,
+    changing_partitions,
     for_each,
     not_empty,
     now_ms,
@@ -24,6 +25,7 @@ from klamm.cli.commands.parts import run as run
 from klamm.cli.connecting import report
 from klamm.client import groups
 from klamm.client.blocking import Client
+from klamm.client.operation import unobserved
 from klamm.client.routing import partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -61,15 +63,24 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     delete.add_argument("groups", metavar="GROUP", nargs="+", help="id of a group")
 
 
-def _list(client: Client, args: argparse.Namespace) -> int:
+def _all_groups(client: Client) -> list[groups.ListedGroup]:
     listed = client.run(groups.list_groups())
+    with suppress(KafkaError):
+        if warning := client.run(unobserved(groups.missing_groups_warning())):
+            report(warning)
+    return listed
+
+
+def _list(client: Client, args: argparse.Namespace) -> int:
+    listed = _all_groups(client)
     rows: list[Row] = [{"group": one.group_id, "type": one.type, "state": one.state} for one in listed]
     status = 0
     if args.lag:
         described, status = for_each([one.group_id for one in listed], lambda name: _description(client, name))
         lags = {one["group"]: _listed_lag(one) for one in described}
         for one in described:
-            if lags[one["group"]] is not None and one["unknown_lags"]:
+            has_offsets = any(row["offset"] is not None for row in one["partitions"])
+            if has_offsets and one["unknown_lags"]:
                 report(f"{one['group']}: {_lag_text(one)}")
         rows = [row | {"lag": lags.get(row["group"])} for row in rows]
     show(args, rows)
@@ -84,7 +95,7 @@ def _listed_lag(description: Row) -> int | None:
 
 
 def _describe(client: Client, args: argparse.Namespace) -> int:
-    names = args.groups or [group.group_id for group in client.run(groups.list_groups())]
+    names = args.groups or [group.group_id for group in _all_groups(client)]
     rows, status = for_each(names, lambda name: _description(client, name))
     if args.json:
         show(args, rows)
@@ -147,7 +158,7 @@ def _seek(client: Client, args: argparse.Namespace) -> None:
     if args.dry_run:
         report(DRY_RUN)
     else:
-        with _naming_members():
+        with changing_partitions(len(seek.after)), _naming_members():
             client.run(groups.set_offsets(args.group, seek.group_type, seek.after))
     rows = [
         {"topic": name, "partition": index, "before": seek.before.get((name, index)), "after": offset}

@@ -7,7 +7,8 @@ import json
 import os
 import re
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.connecting import add_server_argument, report, run_connected, seconds
@@ -15,6 +16,7 @@ from klamm.client.blocking import Client, ConnectionFailed
 from klamm.client.offsets import Position
 from klamm.client.operation import Denied
 from klamm.client.positions import parse_time
+from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.system.plain_text import plain
 
@@ -97,6 +99,17 @@ def for_each(names: Iterable[str], action: Callable[[str], Row]) -> tuple[list[R
             is_named = isinstance(error, Denied) and error.name == name
             status = report(f"{name}: {KafkaError(error.code, error.message) if is_named else error}")
     return rows, status
+
+
+@contextmanager
+def changing_partitions(count: int) -> Iterator[None]:
+    """Warn if a change of `count` partitions fails, because a broker applies it to each partition separately."""
+    try:
+        yield
+    except KafkaError as error:
+        if count > 1 and error.code != errors.NON_EMPTY_GROUP:  # that error refuses the whole request
+            report("the change has failed in at least one partition, and may have been made in the others")
+        raise
 
 
 # -- arguments

@@ -9,6 +9,7 @@ from klamm.cli.commands.parts import (
     POSITIONS,
     Row,
     amount,
+    changing_partitions,
     count,
     for_each,
     now_ms,
@@ -202,7 +203,10 @@ def _delete_records(client: Client, args: argparse.Namespace) -> None:
         report(warning)
     if args.dry_run:
         report(DRY_RUN)
-    starts = offsets if args.dry_run else client.run(topics.delete_records(offsets))
+        starts = offsets
+    else:
+        with changing_partitions(len(offsets)):
+            starts = client.run(topics.delete_records(offsets))
     show(args, [{"topic": name, "partition": index, "start_offset": starts[name, index]} for name, index in partitions])
 
 

@@ -23,7 +23,7 @@ export function GroupsPage({ parameters, cluster }) {
       <${Search} value=${search} placeholder="Find a group"
         onChange=${(text) => change("groups", parameters, { search: text, offset: null })} />
     </div>
-    <${Problem} text=${problem} />
+    <${Problem} text=${problem || page?.warnings?.join(". ")} />
     ${page && page.groups && (page.groups.length
       ? html`<${GroupTable} groups=${page.groups} />
         <${Pager} offset=${page.offset} shown=${page.groups.length} total=${page.total} step=${STEP}

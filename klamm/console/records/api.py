@@ -121,10 +121,13 @@ def _end_offsets(given: object) -> dict[int, int] | None:
 
 
 def _ending(scan: RecordScan, parameters: Parameters) -> Json:
-    """Return whether a scan has found all matching records, and the warnings about its filter if there are any."""
+    """Return whether a scan has stopped at its limit, and the warnings about the result if there are any."""
     ending: Json = {"complete": scan.is_complete}
-    if parameters.filter_warnings:
-        ending["warnings"] = parameters.filter_warnings
+    warnings = list(parameters.filter_warnings)
+    if scan.leaderless:
+        warnings.append(f"partitions that have no leader are left out: {', '.join(map(str, scan.leaderless))}")
+    if warnings:
+        ending["warnings"] = warnings
     return ending
 
 

@@ -100,6 +100,8 @@ class RecordScan:
         self._done = self._total = 0
         self.ends: dict[int, int] = {}
         """The end offsets of the partitions when the scan began."""
+        self.leaderless: list[int] = []
+        """The partitions that the scan cannot read."""
 
     @property
     def is_complete(self) -> bool:
@@ -134,7 +136,8 @@ class RecordScan:
         lanes = []
         for key in partitions:
             if key not in starts or key not in ends:
-                continue  # the partition has no leader
+                self.leaderless.append(key[1])
+                continue
             low, high = starts[key].offset, ends[key].offset
             self.ends[key[1]] = high
             if query.time_ms is not None:
