@@ -1,4 +1,4 @@
-"""The record batch header: field positions, attribute flags, and the `Batch` tuple."""
+"""The record batch header: field positions, attribute flags, and the tuples `BatchHeader` and `Batch`."""
 
 from __future__ import annotations
 
@@ -9,11 +9,7 @@ from klamm.kproto.record_encoding import NO_SEQUENCE
 from klamm.tuples import NamedTuple
 
 HEADER: Final = struct.Struct(">qiibIhiqqqhii")
-"""The layout of the 61-byte batch header.
-
-The fields are base_offset, batch_length, partition_leader_epoch, magic, crc, attributes, last_offset_delta,
-base_timestamp, max_timestamp, producer_id, producer_epoch, base_sequence and count.
-"""
+"""The layout of the 61-byte batch header. `BatchHeader` names its fields."""
 HEADER_SIZE: Final = 61
 LOG_OVERHEAD: Final = 12
 """The number of header bytes that `batch_length` does not count: those of the base offset and of the length itself."""
@@ -40,6 +36,8 @@ TRANSACTIONAL: Final = 0x10
 CONTROL: Final = 0x20
 DELETE_HORIZON: Final = 0x40
 
+SEQUENCE_MAX: Final = 0x7FFFFFFF
+"""The sequence number after which a producer continues with 0."""
 NO_PRODUCER_ID: Final = -1
 NO_PRODUCER_EPOCH: Final = -1
 NO_PARTITION_LEADER_EPOCH: Final = -1
@@ -63,6 +61,67 @@ CONTROL_KRAFT_VERSION: Final = 5
 CONTROL_KRAFT_VOTERS: Final = 6
 
 
+class BatchHeader(NamedTuple):
+    """The header of a batch, for code that does not hold the batch's bytes. `Batch` explains the properties."""
+
+    base_offset: int
+    batch_length: int
+    partition_leader_epoch: int
+    magic: int
+    crc: int
+    attributes: int
+    last_offset_delta: int
+    base_timestamp: int
+    max_timestamp: int
+    producer_id: int
+    producer_epoch: int
+    base_sequence: int
+    record_count: int
+
+    @property
+    def size_bytes(self) -> int:
+        return self.batch_length + LOG_OVERHEAD
+
+    @property
+    def last_offset(self) -> int:
+        return self.base_offset + self.last_offset_delta
+
+    @property
+    def next_offset(self) -> int:
+        return self.base_offset + self.last_offset_delta + 1
+
+    @property
+    def last_sequence(self) -> int:
+        if self.base_sequence < 0:
+            return NO_SEQUENCE
+        return (self.base_sequence + self.last_offset_delta) & SEQUENCE_MAX
+
+    @property
+    def compression(self) -> int:
+        return self.attributes & COMPRESSION_MASK
+
+    @property
+    def is_log_append_time(self) -> bool:
+        return self.attributes & LOG_APPEND_TIME != 0
+
+    @property
+    def is_transactional(self) -> bool:
+        return self.attributes & TRANSACTIONAL != 0
+
+    @property
+    def is_control(self) -> bool:
+        return self.attributes & CONTROL != 0
+
+    @property
+    def delete_horizon_ms(self) -> int | None:
+        return self.base_timestamp if self.attributes & DELETE_HORIZON else None
+
+
+def read_header(data: bytes | bytearray | memoryview, position: int = 0) -> BatchHeader:
+    """Read the header of a version 2 batch, without checking it. Raises struct.error if the header is incomplete."""
+    return tuple.__new__(BatchHeader, HEADER.unpack_from(data, position))  # faster than calling the class
+
+
 class Batch(NamedTuple):
     """A batch's header fields and a view of all its bytes. Only its size and magic have been checked.
 
@@ -84,6 +143,11 @@ class Batch(NamedTuple):
     base_sequence: int
     count: int  # type: ignore[assignment]  # hides tuple.count
     view: memoryview
+
+    @property
+    def header(self) -> BatchHeader:
+        """All fields but `view`."""
+        return tuple.__new__(BatchHeader, self[:-1])
 
     @property
     def size_bytes(self) -> int:

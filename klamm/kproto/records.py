@@ -1,8 +1,8 @@
 """Splits, validates, reads and builds record batches of version 2.
 
-Splitting a buffer into batches and validating a batch do not parse individual records, and copy no bytes. Hot paths can
-unpack `HEADER` themselves and change fields in place. Importing this module loads no compression or CRC library. The
-same functions also read versions 0 and 1, through `legacy_records.py`.
+Splitting a buffer into batches and validating a batch do not parse individual records, and copy no bytes. The same
+functions also read versions 0 and 1, through `legacy_records.py`. Importing this module loads no compression or CRC
+library.
 """
 
 from __future__ import annotations
@@ -47,7 +47,9 @@ from klamm.kproto.batch_header import PRODUCER_EPOCH_AT as PRODUCER_EPOCH_AT
 from klamm.kproto.batch_header import PRODUCER_ID_AT as PRODUCER_ID_AT
 from klamm.kproto.batch_header import TRANSACTIONAL as TRANSACTIONAL
 from klamm.kproto.batch_header import Batch as Batch
+from klamm.kproto.batch_header import BatchHeader as BatchHeader
 from klamm.kproto.batch_header import add_sequence as add_sequence
+from klamm.kproto.batch_header import read_header as read_header
 from klamm.kproto.record_encoding import NO_SEQUENCE as NO_SEQUENCE
 from klamm.kproto.record_encoding import NO_TIMESTAMP as NO_TIMESTAMP
 from klamm.kproto.record_encoding import CorruptBatch as CorruptBatch
@@ -139,12 +141,12 @@ def validate_batch(view: RecordBytes) -> Batch:
 
             return legacy_records.validate_batch(view)
         raise CorruptBatch(f"{len(view)} bytes are not a batch of a known version")
-    header = HEADER.unpack_from(view)
-    if header[1] + LOG_OVERHEAD != len(view):
-        raise CorruptBatch(f"batch size {header[1]} does not match its {len(view)} bytes")
+    header = read_header(view)
+    if header.size_bytes != len(view):
+        raise CorruptBatch(f"batch size {header.batch_length} does not match its {len(view)} bytes")
     crc = crc32c(view[ATTRIBUTES_AT:])
-    if crc != header[4]:
-        raise CorruptBatch(f"CRC mismatch: stored {header[4]}, computed {crc}")
+    if crc != header.crc:
+        raise CorruptBatch(f"CRC mismatch: stored {header.crc}, computed {crc}")
     return _new(Batch, (*header, view))
 
 

@@ -192,7 +192,7 @@ def test_a_failed_write_takes_the_directory_offline(harness: Any, monkeypatch: p
     def fail(self: Any, data: bytes, position: int) -> None:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(type(log.active_segment.file), "pwrite", fail)
+    monkeypatch.setattr(type(log.active_segment.open_or_create()), "pwrite", fail)
     writer.fail_next(OSError(28, "No space left on device"))  # its job has the method from before
     writer.run_all()
     for completion in (written, behind):
@@ -211,7 +211,7 @@ def test_a_failed_small_write(harness: Any, monkeypatch: pytest.MonkeyPatch) -> 
     def fail(self: Any, data: bytes, position: int) -> None:
         raise OSError(5, "Input/output error")
 
-    monkeypatch.setattr(type(log.active_segment.file), "pwrite", fail)
+    monkeypatch.setattr(type(log.active_segment.open_or_create()), "pwrite", fail)
     with pytest.raises(KafkaError) as caught:
         harness.append(log)
     assert caught.value.code == errors.KAFKA_STORAGE_ERROR

@@ -317,10 +317,10 @@ def test_segments_that_lost_their_records_end_the_log(harness: Any, is_cleaned: 
     while len(log.segments) < 3:
         harness.append(log, harness.batch(2, size=300, key=b"k"))
     first, second, third = log.segments
-    *_, last = records.batches(bytes(first.file.pread(first.size, 0)))
-    first.file.truncate(first.size - last.size_bytes)
-    second.file.truncate(0)
-    third.file.truncate(0)
+    *_, last = records.batches(bytes(first.open_or_create().pread(first.size, 0)))
+    first.open_or_create().truncate(first.size - last.size_bytes)
+    second.open_or_create().truncate(0)
+    third.open_or_create().truncate(0)
     again = harness.open(config, cleaned_offset=third.base_offset if is_cleaned else last.base_offset)
     if is_cleaned:  # compaction may have left the gap
         assert (len(again.segments), again.log_end_offset) == (3, third.base_offset)

@@ -78,7 +78,7 @@ def check_against_the_batches(harness: LogHarness, log: PartitionLog) -> None:
     assert log.epochs.entries() == whole.epochs.entries()
     assert segment.txn_index.entries == whole.active_segment.txn_index.entries
     assert segment.max_timestamp == whole.active_segment.max_timestamp
-    last_offsets = {position: header[0] + header[6] for position, header in segment.headers(0, segment.size)}
+    last_offsets = {position: header.last_offset for position, header in segment.headers(0, segment.size)}
     assert all(last_offsets[position] == offset for offset, position in segment.offset_index.entries())
 
 

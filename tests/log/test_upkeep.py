@@ -268,7 +268,7 @@ class TestFlush:
             calls.append(1)
             raise OSError(5, "Input/output error")
 
-        monkeypatch.setattr(type(log.active_segment.file), "fsync", fail)
+        monkeypatch.setattr(type(log.active_segment.open_or_create()), "fsync", fail)
         written = log.append_as_leader(harness.batch(), 0, now_ms=harness.clock.time_ms()).written
         assert written.error.code == errors.KAFKA_STORAGE_ERROR
         assert log.is_offline and log.recovery_point == 0

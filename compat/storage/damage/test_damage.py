@@ -113,7 +113,7 @@ def test_a_kept_torn_batch_is_found(place: Place, monkeypatch: pytest.MonkeyPatc
     take = LogSegment.take
 
     def keep_all(segment: LogSegment, part: segment_recovery.ValidPart) -> None:
-        take(segment, part._replace(size=segment.file.size()))
+        take(segment, part._replace(size=segment.open_or_create().size()))
 
     monkeypatch.setattr(LogSegment, "take", keep_all)
     assert any("log:" in line for line in _torn(place))

@@ -23,7 +23,6 @@ from klamm.kproto.records import (
     CONTROL_ABORT,
     CONTROL_COMMIT,
     DELETE_HORIZON,
-    HEADER,
     HEADER_SIZE,
     LOG_APPEND_TIME,
     LOG_OVERHEAD,
@@ -32,17 +31,18 @@ from klamm.kproto.records import (
     NO_TIMESTAMP,
     TRANSACTIONAL,
     CorruptBatch,
+    read_header,
 )
 from klamm.log.cleaner.offset_map import map_key
 from klamm.log.cleaner.plan import LastRecord
 from klamm.log.cleaner.record_filter import KeptRecords, kept_records, rewritten
 
 if TYPE_CHECKING:
+    from klamm.kproto.records import BatchHeader
     from klamm.log.cleaner.cleaned_segment import CleanedSegment
     from klamm.log.cleaner.metrics import CleaningStats
     from klamm.log.cleaner.offset_map import OffsetMap
     from klamm.log.cleaner.txns import CleanedTransactions
-    from klamm.log.segment.segment_file import BatchHeader
     from klamm.runtime.advances import Advances
 
 _PREFIX: Final = struct.Struct(">qiibI")
@@ -63,15 +63,15 @@ def batch_size(data: bytes, position: int) -> int:
 
 def check_crc(data: bytes, position: int, header: BatchHeader) -> None:
     """Raise CorruptBatch if the batch at `position` does not match the CRC in its header."""
-    crc = records.crc32c(memoryview(data)[position + ATTRIBUTES_AT : position + header[1] + LOG_OVERHEAD])
-    if crc != header[4]:
-        raise CorruptBatch(f"the batch at offset {header[0]} has the CRC {crc} instead of {header[4]}")
+    crc = records.crc32c(memoryview(data)[position + ATTRIBUTES_AT : position + header.size_bytes])
+    if crc != header.crc:
+        raise CorruptBatch(f"the batch at offset {header.base_offset} has the CRC {crc} instead of {header.crc}")
 
 
 def record_bytes(data: bytes, position: int, header: BatchHeader) -> tuple[bytes, int, int]:
     """Decompress the records of the batch at `position`, and return (buffer, start, end). Raises CompressionError."""
-    end = position + header[1] + LOG_OVERHEAD
-    codec = header[5] & COMPRESSION_MASK
+    end = position + header.size_bytes
+    codec = header.compression
     if codec == 0:
         return data, position + HEADER_SIZE, end
     with memoryview(data) as view:
@@ -81,9 +81,9 @@ def record_bytes(data: bytes, position: int, header: BatchHeader) -> tuple[bytes
 
 def end_marker(data: bytes, position: int, header: BatchHeader) -> int | None:
     """Return the type of the control record in the batch at `position`, or None if the batch is empty."""
-    if header[12] == 0:
+    if header.record_count == 0:
         return None
-    end = position + header[1] + LOG_OVERHEAD
+    end = position + header.size_bytes
     with memoryview(data) as view:
         batch = next(records.batches(view[position:end]))
         return records.control_type(next(records.iter_records(batch)).key)
@@ -130,7 +130,6 @@ class BatchCleaner:
         """
         position = copied_to = copy_from = 0
         end = len(data)
-        unpack, clean = HEADER.unpack_from, self._clean
         copied_bytes = 0
         while True:
             if end - position < HEADER_SIZE or data[position + MAGIC_AT] != MAGIC:
@@ -141,17 +140,17 @@ class BatchCleaner:
                 if new is None:
                     segment.note(size, *_legacy_bounds(data, position, size))
             else:
-                header = unpack(data, position)
-                size = header[1] + LOG_OVERHEAD
+                header = read_header(data, position)
+                size = header.size_bytes
                 if size < HEADER_SIZE:
                     batch_size(data, position)  # raises CorruptBatch
                 if position + size > end:
                     break
-                new = clean(data, position, header)
+                new = self._clean(data, position, header)
                 if new is None:
-                    segment.note(size, header[0] + header[6], header[8])
+                    segment.note(size, header.last_offset, header.max_timestamp)
                 elif new:
-                    segment.note(len(new), header[0] + header[6], HEADER.unpack_from(new)[8])
+                    segment.note(len(new), header.last_offset, read_header(new).max_timestamp)
             if new is None:
                 if copied_to != position:
                     if copied_to > copy_from:
@@ -174,19 +173,19 @@ class BatchCleaner:
 
     def _clean(self, data: bytes, position: int, header: BatchHeader) -> bytes | None:
         """Clean one batch. Return None to keep it unchanged, b"" to remove it, or the rewritten batch."""
-        base_offset, attributes, count = header[0], header[5], header[12]
-        last_offset = base_offset + header[6]
+        base_offset, attributes, count = header.base_offset, header.attributes, header.record_count
+        last_offset = base_offset + header.last_offset_delta
         is_control = attributes & CONTROL != 0
         is_discardable = False
         if is_control:
             is_discardable = self._end_transaction(data, position, header)
         elif attributes & TRANSACTIONAL:
-            is_discardable = self.transactions.is_aborted(header[9], last_offset)
-        horizon_ms = header[7] if attributes & DELETE_HORIZON else None
+            is_discardable = self.transactions.is_aborted(header.producer_id, last_offset)
+        horizon_ms = header.base_timestamp if attributes & DELETE_HORIZON else None
         is_past_horizon = horizon_ms is not None and not self._keeps_tombstones and self._has_passed(horizon_ms)
         drops_all = is_discardable and (not is_control or is_past_horizon)
         stays_empty = last_offset == self._last_offset or (
-            header[9] in self._producers and self._is_last_of_producer(header)
+            header.producer_id in self._producers and self._is_last_of_producer(header)
         )
         stats = self._stats
         if drops_all and not stays_empty:
@@ -228,7 +227,7 @@ class BatchCleaner:
             return _emptied(header) if stays_empty else b""
         if horizon_ms is None and (kept.has_tombstone or is_spent_marker):
             horizon_ms = self._new_horizon_ms
-        elif len(starts) == header[12]:
+        elif len(starts) == header.record_count:
             return None
         return rebuilt(header, body, starts, horizon_ms)
 
@@ -237,11 +236,11 @@ class BatchCleaner:
         kind = end_marker(data, position, header)
         if kind is None:
             return True
-        last_offset = header[0] + header[6]
+        last_offset = header.last_offset
         if kind == CONTROL_ABORT:
-            return self.transactions.end_abort(header[9], last_offset)
+            return self.transactions.end_abort(header.producer_id, last_offset)
         if kind == CONTROL_COMMIT:
-            return self.transactions.end_commit(header[9], last_offset)
+            return self.transactions.end_commit(header.producer_id, last_offset)
         return False
 
     def _is_last_of_producer(self, header: BatchHeader) -> bool:
@@ -251,10 +250,10 @@ class BatchCleaner:
         producer has no data batch left, the transaction marker that holds the producer's last epoch must be kept
         instead.
         """
-        last = self._producers[header[9]]
+        last = self._producers[header.producer_id]
         if last.last_data_offset is not None:
-            return header[0] + header[6] == last.last_data_offset
-        return header[5] & CONTROL != 0 and header[10] == last.producer_epoch
+            return header.last_offset == last.last_data_offset
+        return header.is_control and header.producer_epoch == last.producer_epoch
 
     def _clean_legacy(self, data: bytes, position: int, size: int) -> bytes | None:
         """Clean a message in format 0 or 1. Return None to keep it, or b"" to remove it.
@@ -289,7 +288,7 @@ def _legacy_bounds(data: bytes, position: int, size: int) -> tuple[int, int]:
 
 def _emptied(header: BatchHeader) -> bytes:
     """Return a batch with no records that keeps the header's offsets, producer and sequence numbers."""
-    return _assembled(header, header[5] & _KEPT_ATTRIBUTES, NO_TIMESTAMP, header[8], 0, b"")
+    return _assembled(header, header.attributes & _KEPT_ATTRIBUTES, NO_TIMESTAMP, header.max_timestamp, 0, b"")
 
 
 def rebuilt(header: BatchHeader, body: bytes, starts: list[int], horizon_ms: int | None) -> bytes:
@@ -297,10 +296,12 @@ def rebuilt(header: BatchHeader, body: bytes, starts: list[int], horizon_ms: int
 
     It is compressed with the same codec as the original batch.
     """
-    fixed = header[8] if header[5] & LOG_APPEND_TIME else None
-    rows, base_timestamp, max_timestamp = rewritten(body, starts, header[7], fixed, horizon_ms)
-    codec = header[5] & COMPRESSION_MASK
-    attributes = header[5] & (_KEPT_ATTRIBUTES | COMPRESSION_MASK) | (0 if horizon_ms is None else DELETE_HORIZON)
+    fixed = header.max_timestamp if header.is_log_append_time else None
+    rows, base_timestamp, max_timestamp = rewritten(body, starts, header.base_timestamp, fixed, horizon_ms)
+    codec = header.compression
+    attributes = header.attributes & (_KEPT_ATTRIBUTES | COMPRESSION_MASK) | (
+        0 if horizon_ms is None else DELETE_HORIZON
+    )
     rows = compression.compress(codec, rows) if codec else rows
     return _assembled(header, attributes, base_timestamp, max_timestamp, len(starts), rows)
 
@@ -309,8 +310,17 @@ def _assembled(
     header: BatchHeader, attributes: int, base_timestamp: int, max_timestamp: int, count: int, rows: bytes
 ) -> bytes:
     checked = _CHECKED.pack(
-        attributes, header[6], base_timestamp, max_timestamp, header[9], header[10], header[11], count
+        attributes,
+        header.last_offset_delta,
+        base_timestamp,
+        max_timestamp,
+        header.producer_id,
+        header.producer_epoch,
+        header.base_sequence,
+        count,
     )
     crc = records.crc32c(rows, records.crc32c(checked))
     length = HEADER_SIZE - LOG_OVERHEAD + len(rows)
-    return b"".join((_PREFIX.pack(header[0], length, header[2], MAGIC, crc), checked, rows))
+    return b"".join(
+        (_PREFIX.pack(header.base_offset, length, header.partition_leader_epoch, MAGIC, crc), checked, rows)
+    )

@@ -16,13 +16,12 @@ from klamm.kproto.records import (
     CONTROL,
     CONTROL_ABORT,
     CONTROL_COMMIT,
-    HEADER,
     HEADER_SIZE,
-    LOG_OVERHEAD,
     MAGIC,
     MAGIC_AT,
     TRANSACTIONAL,
     CorruptBatch,
+    read_header,
 )
 from klamm.log.cleaner.batch_cleaner import BatchCleaner, batch_size, check_crc, end_marker, record_bytes
 from klamm.log.cleaner.cleaned_segment import CleanedSegment
@@ -35,8 +34,8 @@ from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from klamm.kproto.records import BatchHeader
     from klamm.log.disk.disk import Disk
-    from klamm.log.segment.segment_file import BatchHeader
 
 
 class CleanedGroup(NamedTuple):
@@ -236,7 +235,7 @@ class _Mapper:
         Raises _Full if the map fills up. The map is then complete up to its `latest_offset`.
         """
         position, end = 0, len(data)
-        unpack, stats, offset_map, start_offset = HEADER.unpack_from, self._stats, self._map, self._start_offset
+        stats, offset_map, start_offset = self._stats, self._map, self._start_offset
         room = offset_map.room
         while True:
             if end - position < HEADER_SIZE or data[position + MAGIC_AT] != MAGIC:
@@ -246,29 +245,29 @@ class _Mapper:
                 self._put_legacy(data, position, size)
                 room = offset_map.room
             else:
-                header = unpack(data, position)
-                size = header[1] + LOG_OVERHEAD
+                header = read_header(data, position)
+                size = header.size_bytes
                 if size < HEADER_SIZE:
                     batch_size(data, position)  # raises CorruptBatch
                 if position + size > end:
                     return position
-                last_offset, count = header[0] + header[6], header[12]
-                is_skipped = header[5] & _IN_TRANSACTION and self._follow(data, position, header, last_offset)
+                last_offset, count = header.last_offset, header.record_count
+                is_skipped = header.attributes & _IN_TRANSACTION and self._follow(data, position, header, last_offset)
                 if last_offset >= start_offset:
                     if count and not is_skipped:
                         check_crc(data, position, header)
                         body, first, after = record_bytes(data, position, header)
-                        if header[0] >= start_offset and room >= count:
-                            put_keys(body, first, after, count, header[0], offset_map.offsets)
+                        if header.base_offset >= start_offset and room >= count:
+                            put_keys(body, first, after, count, header.base_offset, offset_map.offsets)
                             room -= count
-                        elif header[0] >= start_offset and len(offset_map) + count <= offset_map.capacity:
+                        elif header.base_offset >= start_offset and len(offset_map) + count <= offset_map.capacity:
                             batch_offsets: dict[bytes, int] = {}
-                            put_keys(body, first, after, count, header[0], batch_offsets)
+                            put_keys(body, first, after, count, header.base_offset, batch_offsets)
                             offset_map.put_all(batch_offsets)
                             room = offset_map.room
                         else:
                             for delta, key in iter_keys(body, first, after, count):
-                                self._put_one(key, header[0] + delta)
+                                self._put_one(key, header.base_offset + delta)
                             room = offset_map.room
                     offset_map.latest_offset = last_offset
                 stats.map_messages_read += count
@@ -277,14 +276,14 @@ class _Mapper:
 
     def _follow(self, data: bytes, position: int, header: BatchHeader, last_offset: int) -> bool:
         """Update the state of the batch's transaction, and return whether to skip the batch's records."""
-        if header[5] & CONTROL:
+        if header.is_control:
             kind = end_marker(data, position, header)
             if kind == CONTROL_ABORT:
-                self._transactions.end_abort(header[9], last_offset)
+                self._transactions.end_abort(header.producer_id, last_offset)
             elif kind == CONTROL_COMMIT:
-                self._transactions.end_commit(header[9], last_offset)
+                self._transactions.end_commit(header.producer_id, last_offset)
             return True
-        return self._transactions.is_aborted(header[9], last_offset)
+        return self._transactions.is_aborted(header.producer_id, last_offset)
 
     def _put_one(self, key: bytes | None, offset: int) -> None:
         if key is not None and offset >= self._start_offset:

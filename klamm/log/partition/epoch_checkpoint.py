@@ -36,10 +36,10 @@ class LeaderEpochs:
         for words in checkpoint_lines(data, path):
             if len(words) != 2:
                 raise MalformedCheckpoint(path, f"has the invalid entry {' '.join(words)[:80]!r}")
-            entry = number(words[0], INT32, path), number(words[1], INT64, path)
-            if min(entry) < 0:
-                raise MalformedCheckpoint(path, f"has the invalid epoch {entry[0]} at offset {entry[1]}")
-            entries.append(entry)
+            epoch, start = number(words[0], INT32, path), number(words[1], INT64, path)
+            if epoch < 0 or start < 0:
+                raise MalformedCheckpoint(path, f"has the invalid epoch {epoch} at offset {start}")
+            entries.append((epoch, start))
         epochs = cls([])
         for epoch, start in entries:
             epochs.assign(epoch, start)
@@ -79,7 +79,7 @@ class LeaderEpochs:
 
     def doubt_from(self, offset: int) -> None:
         """Set aside the epochs that begin at `offset` or later, until `confirm` finds their batches."""
-        self._doubted = [entry for entry in self.entries() if entry[1] >= offset]
+        self._doubted = [(epoch, start) for epoch, start in self.entries() if start >= offset]
         self.truncate_from_end(offset)
 
     def confirm(self, epoch: int, offset: int, end_offset: int) -> None:
@@ -91,9 +91,9 @@ class LeaderEpochs:
         these epochs are then known only from the entries that `doubt_from` set aside. If those entries include `epoch`,
         they are restored. Otherwise they are discarded as outdated.
         """
-        between = [entry for entry in self._doubted if entry[0] <= epoch and end_offset <= entry[1] <= offset]
-        if between and between[-1][0] == epoch:
-            for known, start in between:
+        between = {known: start for known, start in self._doubted if known <= epoch and end_offset <= start <= offset}
+        if epoch in between:
+            for known, start in between.items():
                 self.assign(known, start)
         else:
             self._doubted.clear()

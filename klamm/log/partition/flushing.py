@@ -10,12 +10,20 @@ from typing import TYPE_CHECKING
 
 from klamm.log.partition import epoch_checkpoint
 from klamm.runtime.reply import Reply
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from klamm.log.disk.disk import Disk
     from klamm.log.segment.segments import Segments
+
+
+class FlushWaiter(NamedTuple):
+    """A requested flush. Its `reply` resolves when all records below `end_offset` are synced."""
+
+    end_offset: int
+    reply: Reply[None]
 
 
 class FlushState:
@@ -57,8 +65,7 @@ class FlushState:
         """Base offsets of the rolled segments whose file names may not survive a power cut yet, the oldest first."""
         self._sealing: list[int] = []
         """Base offsets of the sealed segments whose indexes are not written yet."""
-        self.waiters: list[tuple[int, Reply[None]]] = []
-        """(end offset, reply) of each requested flush, resolved when all records below the offset are synced."""
+        self.waiters: list[FlushWaiter] = []
 
     @property
     def is_required(self) -> bool:
@@ -80,7 +87,7 @@ class FlushState:
         if required_offset > self.required_offset:
             self.required_offset = required_offset
         reply: Reply[None] = Reply()
-        self.waiters.append((end_offset, reply))
+        self.waiters.append(FlushWaiter(end_offset, reply))
         return reply
 
     def job(self, all_segments: Segments, target: int, epochs: bytes | None) -> Callable[[], None]:
@@ -116,8 +123,8 @@ class FlushState:
     def resolve_waiters(self, failure: Exception | None, target: int = -1) -> None:
         """Resolve the flush requests up to `target`, or fail all of them if there is a `failure`."""
         waiters = self.waiters
-        while waiters and (failure is not None or waiters[0][0] <= target):
-            waiters.pop(0)[1].resolve(failure)
+        while waiters and (failure is not None or waiters[0].end_offset <= target):
+            waiters.pop(0).reply.resolve(failure)
 
     # -- log changes --
 
@@ -145,7 +152,7 @@ class FlushState:
         """Lower all offsets after the log was truncated to `end_offset`."""
         self.synced_offset = min(self.synced_offset, end_offset)
         self.required_offset = min(self.required_offset, end_offset)
-        self.waiters = [(min(offset, end_offset), reply) for offset, reply in self.waiters]
+        self.waiters = [FlushWaiter(min(offset, end_offset), reply) for offset, reply in self.waiters]
         self.unsynced_names = [offset for offset in self.unsynced_names if offset < end_offset]
         self.has_new_files = True  # removed snapshots must not reappear once the log has other records
 

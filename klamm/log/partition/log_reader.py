@@ -60,9 +60,9 @@ class LogReader:
         segment, position = start
         end = segment.written_size
         if end_offset < log_end_offset:
-            bound = self.position_of(end_offset)
-            if bound is not None and bound[0] is segment:
-                end = bound[1]
+            end_segment, end_position = self.position_of(end_offset) or (None, 0)
+            if end_segment is segment:
+                end = end_position
         limit, rest = position + max_bytes, 0
         if end > limit:
             end = segment.boundary(position, limit)
@@ -90,17 +90,19 @@ class LogReader:
         Raises KafkaError (CORRUPT_MESSAGE).
         """
         known = self._positions.get(offset)
-        if known is not None and known[1] < known[0].size:
-            return known
+        if known is not None:
+            known_segment, position = known
+            if position < known_segment.size:
+                return known
         segment: LogSegment | None = self._segments.floor(offset)
         while segment is not None:
             batch = segment.find(offset, segment.written_size, is_read=True)
             following = self._segments.after(segment)
             # A batch in the next segment's offset range means that a file is misnamed. A reader that got this batch
             # would skip the batches before it.
-            if batch is not None and (following is None or batch[2] < following.base_offset):
-                self._remember(offset, segment, batch[0])
-                return segment, batch[0]
+            if batch is not None and (following is None or batch.base_offset < following.base_offset):
+                self._remember(offset, segment, batch.position)
+                return segment, batch.position
             segment = following
         return None
 

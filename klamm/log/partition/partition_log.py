@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.records import HEADER
+from klamm.kproto.records import read_header
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import is_busy
 from klamm.log.partition import partition_metadata, validation
@@ -41,13 +41,13 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from klamm.kproto.records import BatchHeader
     from klamm.log.disk.disk import Buffer
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.log_config import LogConfig
     from klamm.log.partition.epoch_checkpoint import LeaderEpochs
     from klamm.log.producers.producer_entry import BatchMetadata, ProducerStateEntry
     from klamm.log.producers.producer_state import ProducerState
-    from klamm.log.segment.segment_file import BatchHeader
     from klamm.log.segment.segments import Segments
 
 _logger = logging.getLogger(__name__)
@@ -70,10 +70,6 @@ GAP_OFFSETS_MAX: Final = 1 << 30
 A larger gap stays between two segments. Recovery accepts it there, because no power cut loses that many records.
 """
 _INT32_MAX: Final = (1 << 31) - 1
-_PACK_OFFSET: Final = struct.Struct(">q").pack_into
-_PACK_EPOCH: Final = struct.Struct(">i").pack_into
-_UNPACK: Final = HEADER.unpack_from
-_new: Final = tuple.__new__
 
 
 class Appended(NamedTuple):
@@ -92,6 +88,15 @@ class Appended(NamedTuple):
     log_start_offset: int
     written: Reply[None] | None
     is_duplicate: bool = False
+
+
+class _PendingWrite(NamedTuple):
+    """A write on the writer thread. It extends the log to `end_offset`, and the file to `end_position`."""
+
+    end_offset: int
+    segment: LogSegment
+    end_position: int
+    reply: Reply[None]
 
 
 class PartitionLog:
@@ -166,7 +171,7 @@ class PartitionLog:
         """The first offset that recovery found missing between two unsynced segments. See `take_gap`."""
         self.active_segment = segments.last
         self.active_segment.configure(config)
-        self.pending_writes: list[tuple[int, LogSegment, int, Reply[None]]] = []
+        self.pending_writes: list[_PendingWrite] = []
         """(end offset, segment, end position, reply) of each write on the writer thread, the oldest first."""
         self.reader = LogReader(segments)
         self.jobs = LogJobs(log_dir, directory)
@@ -229,18 +234,18 @@ class PartitionLog:
         config = self.config
         size = len(batches)
         try:
-            header = _UNPACK(batches)
+            header = read_header(batches)
         except struct.error:
             raise validation.NotOneBatch(f"the append has {size} bytes and no record batch") from None
         if origin == validation.CLIENT:
             is_valid = is_ordinary(batches, header, config, now_ms)
         else:  # a coordinator has built the batch itself
-            is_whole = header[1] + 12 == size <= config.max_message_bytes
+            is_whole = header.size_bytes == size <= config.max_message_bytes
             is_valid = origin == validation.COORDINATOR and is_whole and not config.is_log_append_time
         if not is_valid:
             batches = validation.prepare(batches, origin, config, now_ms, at_once=at_once)
             size = len(batches)
-            header = _UNPACK(batches)
+            header = read_header(batches)
         try:
             return self._append(batches, size, header, leader_epoch, now_ms, origin)
         except OSError as error:
@@ -249,7 +254,7 @@ class PartitionLog:
     def append_prepared(self, batch: memoryview, leader_epoch: int, now_ms: int) -> Appended:
         """Append a client's batch that `validation.prepare` has returned. Raises KafkaError."""
         try:
-            return self._append(batch, len(batch), _UNPACK(batch), leader_epoch, now_ms, validation.CLIENT)
+            return self._append(batch, len(batch), read_header(batch), leader_epoch, now_ms, validation.CLIENT)
         except OSError as error:
             raise self.log_dir.fail(error) from error
 
@@ -259,7 +264,6 @@ class PartitionLog:
     ) -> Appended:
         """Append a valid batch, after checking its producer."""
         config = self.config
-        attributes, delta, _, max_timestamp, producer_id, epoch, sequence = header[5:12]
         if self.log_dir.failure is not None:
             raise self.log_dir.storage_error()
         if self.truncation.cuts:
@@ -270,27 +274,32 @@ class PartitionLog:
                 f"the record batch has {size} bytes, segment.bytes allows {config.segment_bytes}",
             )
         first_offset = self.next_offset
-        last_offset = first_offset + delta
-        if producer_id >= 0:
-            if origin != validation.CLIENT:
-                self._check_own(batch, attributes, producer_id, epoch)
-            elif duplicate := self.producers.check(
-                producer_id, epoch, sequence, (sequence + delta) & 0x7FFFFFFF, attributes & records.TRANSACTIONAL != 0
-            ):
+        last_offset = first_offset + header.last_offset_delta
+        has_producer = header.producer_id >= 0
+        if has_producer and origin != validation.CLIENT:
+            self._check_own(batch, header)
+        elif has_producer:
+            duplicate = self.producers.check(
+                header.producer_id,
+                header.producer_epoch,
+                header.base_sequence,
+                header.last_sequence,
+                header.is_transactional,
+            )
+            if duplicate is not None:
                 return self._duplicate(duplicate)
-        segment = self.roll() if self._must_roll(size, last_offset, max_timestamp, now_ms) else self.active_segment
+        segment = self.active_segment
+        if self._must_roll(size, last_offset, header.max_timestamp, now_ms):
+            segment = self.roll()
         position = segment.size
-        _ = segment.file  # fails before anything changes if no file descriptor is free
-        _PACK_OFFSET(batch, 0, first_offset)
-        _PACK_EPOCH(batch, 12, leader_epoch)
+        segment.open_or_create()  # fails before anything changes if no file descriptor is free
+        records.set_offset_and_epoch(batch, first_offset, leader_epoch)
         try:
             if leader_epoch != self.epochs.latest_epoch:
                 self.epochs.assign(leader_epoch, first_offset)
-            if producer_id >= 0:  # first, as it may need a file descriptor, and nothing is counted yet
-                self._note_batch(
-                    batch, attributes, producer_id, epoch, sequence, first_offset, last_offset, max_timestamp
-                )
-            segment.append(size, last_offset, max_timestamp)
+            if has_producer:  # first, as it may need a file descriptor, and nothing is counted yet
+                self._note_batch(batch, header, first_offset)
+            segment.append(size, last_offset, header.max_timestamp)
             written = self._write(segment, position, batch, size, last_offset + 1)
         except Exception as error:
             if not isinstance(error, OSError) and self.log_dir.failure is None:
@@ -299,17 +308,17 @@ class PartitionLog:
         if last_offset - self.flushing.synced_offset >= config.flush_messages - 1:
             written = self.flush(required_offset=last_offset + 1)
         append_time = now_ms if config.is_log_append_time else -1
-        return _new(Appended, (first_offset, last_offset, append_time, self.log_start_offset, written, False))
+        return Appended(first_offset, last_offset, append_time, self.log_start_offset, written)
 
-    def _check_own(self, batches: memoryview, attributes: int, producer_id: int, epoch: int) -> None:
+    def _check_own(self, batch: memoryview, header: BatchHeader) -> None:
         """Check the producer epoch of a coordinator's batch or marker, and also the coordinator epoch of a marker.
 
         Raises KafkaError.
         """
-        if not attributes & records.CONTROL:
-            self.producers.check_epoch(producer_id, epoch, attributes & records.TRANSACTIONAL != 0)
-        elif (marker := read_marker(batches)) is not None:
-            self.producers.check_marker(producer_id, epoch, marker[1])
+        if not header.is_control:
+            self.producers.check_epoch(header.producer_id, header.producer_epoch, header.is_transactional)
+        elif (marker := read_marker(batch)) is not None:
+            self.producers.check_marker(header.producer_id, header.producer_epoch, marker.coordinator_epoch)
 
     def _duplicate(self, batch: BatchMetadata) -> Appended:
         written = self.last_write
@@ -390,7 +399,7 @@ class PartitionLog:
         segment = self.active_segment
         begin = counted = 0  # the batches in between are added to the segment, but not written yet
         position, first_offset, end_offset = segment.size, valid[0].base_offset, self.next_offset
-        _ = segment.file  # fails before anything changes if no file descriptor is free
+        segment.open_or_create()  # fails before anything changes if no file descriptor is free
         try:
             for batch in valid:
                 size, last_offset, max_timestamp = batch.size_bytes, batch.last_offset, batch.max_timestamp
@@ -407,10 +416,7 @@ class PartitionLog:
                     self.epochs.assign(batch.partition_leader_epoch, max(batch.base_offset, self.log_start_offset))
                 segment.append(size, last_offset, max_timestamp)
                 if batch.producer_id >= 0:  # the leader has checked the producer
-                    producer = batch.producer_id, batch.producer_epoch, batch.base_sequence
-                    self._note_batch(
-                        batch.view, batch.attributes, *producer, batch.base_offset, last_offset, max_timestamp
-                    )
+                    self._note_batch(batch.view, batch.header, batch.base_offset)
                 counted += size
                 end_offset = batch.next_offset
             written = self._write(segment, position, data[begin:counted], counted - begin, end_offset) or written
@@ -430,30 +436,22 @@ class PartitionLog:
     # -- writing --
 
     # C twin: `count_in_log` in native/append.c.
-    def _note_batch(
-        self,
-        batch: Buffer,
-        attributes: int,
-        producer_id: int,
-        epoch: int,
-        sequence: int,
-        first_offset: int,
-        last_offset: int,
-        max_timestamp: int,
-    ) -> None:
-        """Update the producer state for a batch or transaction marker at these offsets. Raises KafkaError."""
+    def _note_batch(self, batch: Buffer, header: BatchHeader, first_offset: int) -> None:
+        """Update the producer state for a batch or transaction marker at `first_offset`. Raises KafkaError."""
         producers = self.producers
-        if not attributes & records.CONTROL:
-            last_sequence = (sequence + last_offset - first_offset) & 0x7FFFFFFF if sequence >= 0 else -1
-            transactional = attributes & records.TRANSACTIONAL != 0
-            producers.append(producer_id, epoch, last_sequence, first_offset, last_offset, max_timestamp, transactional)
+        if not header.is_control:
+            producers.append_batch(header, first_offset)
             return
         marker = read_marker(batch)
         if marker is None:
             return
-        is_abort, coordinator_epoch = marker
         completed = producers.append_marker(
-            producer_id, epoch, coordinator_epoch, first_offset, max_timestamp, is_abort
+            header.producer_id,
+            header.producer_epoch,
+            marker.coordinator_epoch,
+            first_offset,
+            header.max_timestamp,
+            marker.is_abort,
         )
         if completed is not None and completed.is_aborted:
             try:
@@ -472,7 +470,7 @@ class PartitionLog:
         The caller must have opened the file already. The in-memory state already includes the batches, so the write
         must not fail for any reason other than a disk failure.
         """
-        file = segment.file
+        file = segment.open_or_create()
         if size < LARGE_WRITE_BYTES:
             if not self.pending_writes:
                 file.pwrite(data, position)
@@ -482,7 +480,7 @@ class PartitionLog:
             data = bytes(data)
         self.next_offset = end_offset
         reply: Reply[None] = Reply()
-        self.pending_writes.append((end_offset, segment, position + size, reply))
+        self.pending_writes.append(_PendingWrite(end_offset, segment, position + size, reply))
         self.log_dir.writer.submit(partial(file.pwrite, data, position), self._written)
         return reply
 
@@ -496,7 +494,7 @@ class PartitionLog:
             return
         self.log_end_offset = end_offset
         segment.written_size = end
-        if segment.is_sealed and (not pending or pending[0][1] is not segment):
+        if segment.is_sealed and (not pending or pending[0].segment is not segment):
             segment.release_files()
         reply.resolve(None)
         if self.flushing.waiters:
@@ -511,8 +509,9 @@ class PartitionLog:
     def last_write(self) -> Reply[None] | None:
         """The reply of the latest append that is not written yet, or None."""
         if self.truncation.waiting:
-            return self.truncation.waiting[-1][1]
-        return self.pending_writes[-1][3] if self.pending_writes else None
+            _, reply = self.truncation.waiting[-1]
+            return reply
+        return self.pending_writes[-1].reply if self.pending_writes else None
 
     def _undo_append(self, offset: int, segment: LogSegment, position: int) -> None:
         """Undo an append that failed before its first byte was written, by forgetting `offset` and all later offsets.
@@ -730,7 +729,7 @@ class PartitionLog:
         base_offset = max(first_offset, self.next_offset)
         try:
             # Open these first, so that `seal` cannot run out of file descriptors once the new segment exists.
-            _ = sealed.file, sealed.time_index
+            sealed.open_files()
             segment = LogSegment.create(
                 log_dir.disk, self.directory, base_offset, log_dir.clock.time_ms(), config.preallocated_bytes
             )
@@ -794,7 +793,9 @@ class PartitionLog:
         added_ms = 0
         for leader_epoch, end_offset, span_ms in self.log_dir.ages.marks.get((self.topic_id, self.partition), ()):
             # After a leader change, newer records may reuse the offsets of truncated ones.
-            if offset < end_offset and not 0 <= self.epochs.end_offset_for(leader_epoch, self.next_offset)[1] <= offset:
+            _, epoch_end_offset = self.epochs.end_offset_for(leader_epoch, self.next_offset)
+            is_of_later_epoch = 0 <= epoch_end_offset <= offset
+            if offset < end_offset and not is_of_later_epoch:
                 added_ms += span_ms
         return added_ms
 
@@ -966,10 +967,12 @@ class PartitionLog:
         try:
             kept = [segment for segment in self.segments if segment.base_offset < offset]
             removed, last = list(self.segments)[len(kept) :], kept[-1]
-            first_removed = self.reader.position_of(offset)
-            _ = last.file, last.time_index, last.txn_index.entries  # open them now, so nothing fails halfway
+            cut_segment, cut_position = self.reader.position_of(offset) or (None, 0)
+            # Open and read the files now, so that nothing fails halfway.
+            last.open_files()
+            last.txn_index.load()
             self.segments.remove(removed)
-            position = first_removed[1] if first_removed is not None and first_removed[0] is last else None
+            position = cut_position if cut_segment is last else None
             last.unseal()
             if position is not None:
                 last.forget(offset, position)
@@ -1085,7 +1088,7 @@ class PartitionLog:
         if self.log_dir.failure is not None:
             flushing.resolve_waiters(self.log_dir.storage_error())
             return
-        if target <= flushing.synced_offset and flushing.waiters[0][0] > target:
+        if target <= flushing.synced_offset and flushing.waiters[0].end_offset > target:
             return  # nothing new is written yet; `_written` calls this again
         flushing.is_running = True
         work = self._flush_job(target)
@@ -1156,6 +1159,6 @@ class PartitionLog:
             self.truncation.give_up(self.log_dir.storage_error())
         self.jobs.abandon()
         if self.pending_writes:
-            self.pending_writes[-1][3].then(lambda _: self.close_files())
+            self.pending_writes[-1].reply.then(lambda _: self.close_files())
             return
         self.segments.close()

@@ -20,8 +20,8 @@ from klamm.log.log_config import INT64_MAX, LogConfig
 from klamm.system.calls import SYSTEM
 
 if TYPE_CHECKING:
+    from klamm.kproto.records import BatchHeader
     from klamm.kproto.schema import RecordBytes
-    from klamm.log.segment.segment_file import BatchHeader
 
 INT64_MIN: Final = -INT64_MAX - 1
 
@@ -51,7 +51,8 @@ class InvalidRecords(KafkaError):
     """
 
     def __init__(self, code: int, record_errors: list[tuple[int, str]]) -> None:
-        super().__init__(code, record_errors[0][1])
+        _, first_message = record_errors[0]
+        super().__init__(code, first_message)
         self.record_errors = record_errors
 
     def in_response(self, partition: str) -> tuple[str, list[tuple[int, str]]]:
@@ -96,25 +97,25 @@ def is_ordinary(batch: memoryview, header: BatchHeader, config: LogConfig, now_m
 
     False means that the batch needs the full check in `validation.prepare`, not that it is invalid.
     """
-    base, length, _, magic, crc, attributes, delta, base_ms, max_ms, producer_id, _, sequence, count = header
-    codec = attributes & ~records.TRANSACTIONAL
-    size = len(batch)
-    if not (
-        length + 12 == size <= config.max_message_bytes
-        and size <= WALKED_AT_ONCE_BYTES
-        and magic == 2
-        and base == 0
+    size, count, base_ms = len(batch), header.record_count, header.base_timestamp
+    codec = header.attributes & ~records.TRANSACTIONAL  # with any other flag, this is no valid codec
+    is_well_formed = (
+        header.size_bytes == size
+        and header.magic == records.MAGIC
+        and header.base_offset == 0
         and 0 <= codec <= compression.ZSTD
-        and delta + 1 == count > 0
-        and (config.target_codec is None or config.target_codec == codec)
-        and not config.is_log_append_time
-        and (producer_id < 0 or sequence >= 0)
-        and records.crc32c(batch[ATTRIBUTES_AT:]) == crc
-    ):
+        and count > 0
+        and header.last_offset_delta == count - 1
+        and (header.producer_id < 0 or header.base_sequence >= 0)
+    )
+    is_small = size <= config.max_message_bytes and size <= WALKED_AT_ONCE_BYTES
+    stays_unchanged = config.target_codec in (None, codec) and not config.is_log_append_time
+    if not (is_well_formed and is_small and stays_unchanged):
         return False
-    earliest, latest = now_ms - config.message_timestamp_before_max_ms, now_ms + config.message_timestamp_after_max_ms
-    if latest > INT64_MAX:
-        latest = INT64_MAX
+    if records.crc32c(batch[ATTRIBUTES_AT:]) != header.crc:
+        return False
+    earliest = now_ms - config.message_timestamp_before_max_ms
+    latest = min(now_ms + config.message_timestamp_after_max_ms, INT64_MAX)
     if not codec:
         result = walk(batch, HEADER_SIZE, 0, count, base_ms, earliest, latest, config.is_compact, True)
     elif size <= SMALL_BYTES and (data := open_small(codec, batch[HEADER_SIZE:])) is not None:
@@ -122,7 +123,8 @@ def is_ordinary(batch: memoryview, header: BatchHeader, config: LogConfig, now_m
         result = walk(data, 0, 0, count, base_ms, earliest, latest, config.is_compact, False, length_max)
     else:
         return False
-    return result[0] == SOUND and result[3] == max_ms
+    verdict, _, _, highest_timestamp, _ = result
+    return verdict == SOUND and highest_timestamp == header.max_timestamp
 
 
 def open_small(codec: int, payload: RecordBytes) -> bytes | None:
@@ -261,11 +263,10 @@ def _rebuild(
 ) -> memoryview:
     """Recompress the batch with the codec of the topic's `compression.type`."""
     has_append_time, producer_id = batch.is_log_append_time, batch.producer_id
-    bounds = (NO_TIMESTAMP, INT64_MAX)
-    if not has_append_time and (
-        walk(data, position, 0, batch.count, batch.base_timestamp, *bounds, False, True)[0] == OUT_OF_TIME
-    ):
-        raise _unexpected("cannot recompress a record with a negative timestamp")
+    if not has_append_time:
+        verdict, *_ = walk(data, position, 0, batch.count, batch.base_timestamp, NO_TIMESTAMP, INT64_MAX, False, True)
+        if verdict == OUT_OF_TIME:
+            raise _unexpected("cannot recompress a record with a negative timestamp")
     level = config.compression_level(codec)
     has_producer = batch.producer_epoch >= 0 if producer_id >= 0 else not batch.is_transactional
     if is_in_order and has_producer and not has_append_time and _begins_with_its_base(data, position):

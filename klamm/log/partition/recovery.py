@@ -303,10 +303,10 @@ def _read_epochs(disk: Disk, directory: str, segments: list[LogSegment]) -> Lead
     if not epochs.entries():
         for segment in segments:
             for _, header in segment.headers(0, segment.size):
-                if header[2] < 0:
+                if header.partition_leader_epoch < 0:
                     break  # this format has no epochs, nor do the batches around it
-                if header[2] > epochs.latest_epoch:
-                    epochs.assign(header[2], header[0])
+                if header.partition_leader_epoch > epochs.latest_epoch:
+                    epochs.assign(header.partition_leader_epoch, header.base_offset)
     return epochs
 
 
@@ -454,7 +454,7 @@ def _overlaps(segment: LogSegment, previous_end: int) -> bool:
     """
     if segment.base_offset >= previous_end:
         return False
-    return any(header[0] < previous_end for _, header in islice(segment.headers(0, segment.size), 1))
+    return any(header.base_offset < previous_end for _, header in islice(segment.headers(0, segment.size), 1))
 
 
 def _remove_from(disk: Disk, segments: list[LogSegment], index: int) -> None:
@@ -503,9 +503,9 @@ def _split(disk: Disk, segments: list[LogSegment], index: int, part: ValidPart, 
         del segments[index + 1]  # created before a crash
     expected = base_offset
     for _, header in segment.headers(part.size, segment.size):
-        if header[0] < expected:
+        if header.base_offset < expected:
             return None
-        expected = header[0] + header[6] + 1
+        expected = header.next_offset
     if index + 1 < len(segments) and segments[index + 1].base_offset < expected:
         return None
     directory = segment.path.rpartition("/")[0]
@@ -513,8 +513,9 @@ def _split(disk: Disk, segments: list[LogSegment], index: int, part: ValidPart, 
     rest = LogSegment.create(disk, directory, base_offset, now_ms)
     rest.index_interval_bytes, rest.index_bytes_max = segment.index_interval_bytes, segment.index_bytes_max
     for position in range(part.size, segment.size, _COPY_BYTES):
-        rest.file.pwrite(segment.file.pread(_COPY_BYTES, position)[: segment.size - position], position - part.size)
-    rest.file.fsync()
+        data = segment.peek(position, min(_COPY_BYTES, segment.size - position))
+        rest.open_or_create().pwrite(data, position - part.size)
+    rest.open_or_create().fsync()
     disk.fsync_directory(directory)
     rest.size = rest.written_size = segment.size - part.size
     return rest

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from klamm.kproto.records import LOG_OVERHEAD
 from klamm.log.disk import checkpoint
 from klamm.log.producers import producer_snapshot
 from klamm.log.producers.producer_replay import ProducerSnapshots, matches_batches
@@ -81,19 +80,20 @@ def synced_part(segment: LogSegment, offset: int, epochs: LeaderEpochs) -> Valid
     indexed_offset, indexed_position = offset_index.lookup(offset)
     max_timestamp, max_timestamp_offset = time_index.last_entry()
     for position, header in segment.headers(indexed_position, segment.size):
-        last_offset = header[0] + header[6]
+        last_offset = header.last_offset
         has_index_entry = position == indexed_position > 0
-        if has_index_entry and (last_offset != indexed_offset or header[8] > max_timestamp):
+        if has_index_entry and (last_offset != indexed_offset or header.max_timestamp > max_timestamp):
             return None
-        if header[8] > max_timestamp:
-            max_timestamp = header[8]
+        if header.max_timestamp > max_timestamp:
+            max_timestamp = header.max_timestamp
             max_timestamp_offset = last_offset
         if last_offset + 1 >= offset:
             break
     else:
         return None
-    size = position + header[1] + LOG_OVERHEAD
-    if last_offset + 1 != offset or size < SKIPPED_BYTES_MIN or epochs.epoch_for(last_offset) != header[2]:
+    size = position + header.size_bytes
+    has_known_epoch = epochs.epoch_for(last_offset) == header.partition_leader_epoch
+    if header.next_offset != offset or size < SKIPPED_BYTES_MIN or not has_known_epoch:
         return None
     segment.use_indexes(offset_index, time_index)
     aborted = _aborted_below(segment, offset)

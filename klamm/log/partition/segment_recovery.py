@@ -10,11 +10,19 @@ import struct
 import zlib
 from collections.abc import Callable, Iterator
 from itertools import groupby
-from operator import itemgetter
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import records
-from klamm.kproto.records import ATTRIBUTES_AT, HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, NO_TIMESTAMP
+from klamm.kproto.records import (
+    ATTRIBUTES_AT,
+    HEADER_SIZE,
+    LOG_OVERHEAD,
+    MAGIC,
+    NO_TIMESTAMP,
+    BatchHeader,
+    read_header,
+)
 from klamm.log.producers.producer_entry import BATCHES_KEPT
 from klamm.log.producers.producer_replay import aborted_of, take_batch
 from klamm.log.segment.indexes import OffsetIndex, TimeIndex
@@ -24,7 +32,6 @@ if TYPE_CHECKING:
     from klamm.log.disk.disk import File
     from klamm.log.partition.epoch_checkpoint import LeaderEpochs
     from klamm.log.producers.producer_state import ProducerState
-    from klamm.log.segment.segment_file import BatchHeader
     from klamm.log.segment.txn_index import AbortedTxn
 
 _LEGACY: Final = struct.Struct(">qiIbb")
@@ -36,9 +43,8 @@ _SIZE_MIN: Final = HEADER_SIZE - LOG_OVERHEAD
 _WINDOW_BYTES: Final = 1 << 18
 """The read size. It is small enough that the data is still in the CPU cache when its CRC is computed."""
 _COPIED_BYTES_MAX: Final = 512
-_LENGTH: Final = itemgetter(1)
-_WRITER: Final = itemgetter(5, 9, 10)
-"""Returns the attributes, producer id and producer epoch of a header."""
+_LENGTH: Final = attrgetter("batch_length")
+_WRITER: Final = attrgetter("attributes", "producer_id", "producer_epoch")
 _OFFSET_SPAN_MAX: Final = (1 << 31) - 1
 """The maximum distance of an offset from its segment's base offset. Segments store this distance as an int32."""
 
@@ -52,10 +58,10 @@ def read_valid_part(
     read, and are updated.
     """
     part = known or _empty_part(segment.base_offset)
-    while headers := _intact_headers(segment.file, part.size, segment.size):
+    while headers := _intact_headers(segment.open_or_create(), part.size, segment.size):
         start = part.size
         part, count = _extended(part, headers, segment, epochs)
-        part.aborted.extend(_apply_to_producers(headers[:count], segment.file, start, producers))
+        part.aborted.extend(_apply_to_producers(headers[:count], segment.open_or_create(), start, producers))
         if count < len(headers):
             break
     part.time_index.maybe_append(part.max_timestamp, part.max_timestamp_offset)
@@ -76,18 +82,17 @@ def _intact_headers(file: File, position: int, size: int) -> list[BatchHeader]:
     window = file.pread(min(_WINDOW_BYTES, size - position), position)
     if len(window) < HEADER_SIZE or window[records.MAGIC_AT] != MAGIC:
         return _legacy_headers(file, memoryview(window), position, size)
-    unpack = HEADER.unpack_from
     crc32c = _crc32c()
     # Copying a small batch is cheaper than creating a view of it.
-    data = window if unpack(window)[1] < _COPIED_BYTES_MAX else memoryview(window)
+    data = window if read_header(window).batch_length < _COPIED_BYTES_MAX else memoryview(window)
     headers: list[BatchHeader] = []
     window_size = len(window)
     last_start = window_size - HEADER_SIZE
     cursor = 0
     while cursor <= last_start:
-        header = unpack(window, cursor)
-        length = header[1]
-        if header[3] != MAGIC or length < _SIZE_MIN:
+        header = read_header(window, cursor)
+        length = header.batch_length
+        if header.magic != MAGIC or length < _SIZE_MIN:
             break
         end = cursor + length + LOG_OVERHEAD
         crc = crc32c(data[cursor + ATTRIBUTES_AT : end])
@@ -95,7 +100,7 @@ def _intact_headers(file: File, position: int, size: int) -> list[BatchHeader]:
             if position + end > size:
                 break
             crc = _piecewise(file, position + window_size, position + end, crc32c, crc)
-        if crc != header[4]:
+        if crc != header.crc:
             break
         headers.append(header)
         cursor = end
@@ -118,26 +123,26 @@ def _extended(
     remaining = iter(headers)
     count = len(headers)
     for header in remaining:
-        base = header[0]
-        last_offset = base + header[6]
+        base, last_offset = header.base_offset, header.last_offset
         if not previous < base <= last_offset <= offset_max:
             overflows = previous < base <= last_offset
             count -= 1 + len(list(remaining))
             break
-        if header[8] > max_timestamp:
-            max_timestamp = header[8]
+        if header.max_timestamp > max_timestamp:
+            max_timestamp = header.max_timestamp
             max_timestamp_offset = last_offset
         if position > entry_due:
             part.offset_index.append(last_offset, position)
             part.time_index.maybe_append(max_timestamp, max_timestamp_offset)
             entry_due = position + interval
-        if header[2] > latest_epoch:
-            latest_epoch = header[2]
+        if header.partition_leader_epoch > latest_epoch:
+            latest_epoch = header.partition_leader_epoch
             epochs.confirm(latest_epoch, base, previous + 1)
-        position += header[1] + LOG_OVERHEAD
+        position += header.size_bytes
         previous = last_offset
     if not part.size:
-        part = part._replace(first_offset=headers[0][0], first_timestamp=headers[0][8] if count else None)
+        first = headers[0]
+        part = part._replace(first_offset=first.base_offset, first_timestamp=first.max_timestamp if count else None)
     part = part._replace(
         size=position,
         next_offset=previous + 1,
@@ -157,7 +162,7 @@ def _apply_to_producers(
         run = list(group)
         if producer_id >= 0 and attributes & records.CONTROL:
             for header in run:
-                size = header[1] + LOG_OVERHEAD
+                size = header.size_bytes
                 completed = take_batch(producers, header, file.pread(min(size, _WINDOW_BYTES), position))
                 if completed is not None and completed.is_aborted:
                     yield aborted_of(producers, completed)
@@ -201,8 +206,8 @@ def _legacy_headers(file: File, window: memoryview, position: int, size: int) ->
     headers = []
     while (header := _legacy_header(file, window, position, size)) is not None:
         headers.append(header)
-        position += header[1] + LOG_OVERHEAD
-        window = window[header[1] + LOG_OVERHEAD :]
+        position += header.size_bytes
+        window = window[header.size_bytes :]
         if len(window) < HEADER_SIZE:
             break  # the window may end within the next header
     return headers
@@ -225,4 +230,18 @@ def _legacy_header(file: File, window: memoryview, position: int, size: int) -> 
     timestamp = NO_TIMESTAMP
     if magic and len(window) >= _LEGACY_TIMESTAMP_AT + 8 and length >= _LEGACY_SIZE_MIN + 8:
         timestamp = _INT64.unpack_from(window, _LEGACY_TIMESTAMP_AT)[0]
-    return offset, length, -1, magic, stored, 0, 0, NO_TIMESTAMP, timestamp, -1, -1, -1, -1
+    return BatchHeader(
+        base_offset=offset,
+        batch_length=length,
+        partition_leader_epoch=records.NO_PARTITION_LEADER_EPOCH,
+        magic=magic,
+        crc=stored,
+        attributes=0,
+        last_offset_delta=0,
+        base_timestamp=NO_TIMESTAMP,
+        max_timestamp=timestamp,
+        producer_id=records.NO_PRODUCER_ID,
+        producer_epoch=records.NO_PRODUCER_EPOCH,
+        base_sequence=records.NO_SEQUENCE,
+        record_count=-1,
+    )

@@ -16,7 +16,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC
+from klamm.kproto.records import HEADER_SIZE, MAGIC, read_header
 from klamm.log.disk.disk import remove_unless_busy
 from klamm.log.segment.segment import LogSegment
 from klamm.log.segment.segment_file import LOG_SUFFIX, SNAPSHOT_SUFFIX, SUFFIXES, file_stem, rename_all
@@ -119,11 +119,14 @@ def _end_offset(disk: Disk, directory: str, name: str) -> int:
     file = disk.open(path)
     try:
         while size - position >= HEADER_SIZE:
-            header = HEADER.unpack(file.pread(HEADER_SIZE, position))
-            end = max(end, header[0] + (header[6] if header[3] >= MAGIC else 0) + 1)
-            if header[1] <= 0:
+            header = read_header(file.pread(HEADER_SIZE, position))
+            if header.magic >= MAGIC:
+                end = max(end, header.next_offset)
+            else:  # an older message begins with the offset of its last record
+                end = max(end, header.base_offset + 1)
+            if header.batch_length <= 0:
                 break
-            position += header[1] + LOG_OVERHEAD
+            position += header.size_bytes
     finally:
         file.close()
     return end

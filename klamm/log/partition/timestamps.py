@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import records
 from klamm.kproto.record_walk import OUT_OF_TIME, walk
-from klamm.kproto.records import HEADER_SIZE, LOG_OVERHEAD, NO_TIMESTAMP
+from klamm.kproto.records import HEADER_SIZE, NO_TIMESTAMP
 from klamm.log.log_config import INT64_MAX
 from klamm.tuples import NamedTuple
 
@@ -55,9 +55,9 @@ def _search(segment: LogSegment, timestamp: int, start_offset: int) -> Timestamp
     batch = segment.find(max(segment.time_lookup(timestamp), start_offset), segment.written_size)
     if batch is None:
         return None
-    for position, header in segment.headers(batch[0], segment.written_size):
-        if header[8] >= timestamp:
-            record = _first_record(_batch_at(segment, position, header[1] + LOG_OVERHEAD), timestamp, start_offset)
+    for position, header in segment.headers(batch.position, segment.written_size):
+        if header.max_timestamp >= timestamp:
+            record = _first_record(_batch_at(segment, position, header.size_bytes), timestamp, start_offset)
             if record is not None:
                 return record
     return None

@@ -60,12 +60,26 @@ class ProducerStateEntry(NamedTuple):
 
     @property
     def last_sequence(self) -> int:
-        return self.rows[-1][0] if self.rows else NO_SEQUENCE
+        if not self.rows:
+            return NO_SEQUENCE
+        last_sequence, _, _, _ = self.rows[-1]
+        return last_sequence
 
     @property
     def last_offset(self) -> int:
         """The offset of the last data record; -1 if only markers are known."""
-        return self.rows[-1][1] if self.rows else -1
+        if not self.rows:
+            return -1
+        _, last_offset, _, _ = self.rows[-1]
+        return last_offset
+
+    @property
+    def last_offset_delta(self) -> int:
+        """The offset delta of the last data batch; 0 if only markers are known."""
+        if not self.rows:
+            return 0
+        _, _, offset_delta, _ = self.rows[-1]
+        return offset_delta
 
     def is_alive(self, forget_before_ms: int) -> bool:
         """Return whether the producer has an open transaction or a record newer than `forget_before_ms`."""
@@ -74,7 +88,7 @@ class ProducerStateEntry(NamedTuple):
     def duplicate(self, producer_epoch: int, first_sequence: int, last_sequence: int) -> BatchMetadata | None:
         """Return the recent batch with this epoch and these sequence numbers, or None."""
         if producer_epoch == self.producer_epoch:
-            for row in self.rows:
-                if row[0] == last_sequence and (batch := BatchMetadata(*row)).first_sequence == first_sequence:
+            for batch in self.batches:
+                if batch.first_sequence == first_sequence and batch.last_sequence == last_sequence:
                     return batch
         return None

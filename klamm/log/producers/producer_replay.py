@@ -8,24 +8,22 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Iterable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from klamm.kproto import records
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.kproto.records import LOG_OVERHEAD
+from klamm.kproto.records import BatchHeader
 from klamm.log.producers import producer_snapshot
 from klamm.log.producers.producer_state import CompletedTxn, ProducerState, aborted_txn, read_marker
 from klamm.log.segment.indexes import CorruptIndex
 from klamm.log.segment.segment import LogSegment
-from klamm.log.segment.segment_file import SNAPSHOT_SUFFIX, BatchHeader, file_stem
+from klamm.log.segment.segment_file import SNAPSHOT_SUFFIX, file_stem
 from klamm.log.segment.txn_index import AbortedTxn
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Buffer, Disk
 
 _logger = logging.getLogger(__name__)
-
-_SEQUENCE_MAX: Final = 0x7FFFFFFF
 
 
 class ProducerSnapshots:
@@ -101,22 +99,24 @@ class ProducerSnapshots:
 
 def take_batch(producers: ProducerState, header: BatchHeader, batch: Buffer) -> CompletedTxn | None:
     """Apply a batch to the producer state. If it is a marker, return the transaction that it ends."""
-    base_offset, _, _, _, _, attributes, delta, _, max_timestamp, producer_id, epoch, sequence, _ = header
-    if not attributes & records.CONTROL:
-        last_sequence = (sequence + delta) & _SEQUENCE_MAX if sequence >= 0 else -1
-        is_transactional = attributes & records.TRANSACTIONAL != 0
-        producers.append(
-            producer_id, epoch, last_sequence, base_offset, base_offset + delta, max_timestamp, is_transactional
-        )
+    if not header.is_control:
+        producers.append_batch(header, header.base_offset)
         return None
     try:
         marker = read_marker(batch)
     except (KafkaError, ProtocolError, StopIteration) as error:
-        _logger.warning("ignored the control batch at offset %d: %s", base_offset, error)
+        _logger.warning("ignored the control batch at offset %d: %s", header.base_offset, error)
         return None
     if marker is None:
         return None
-    return producers.append_marker(producer_id, epoch, marker[1], base_offset, max_timestamp, marker[0])
+    return producers.append_marker(
+        header.producer_id,
+        header.producer_epoch,
+        marker.coordinator_epoch,
+        header.base_offset,
+        header.max_timestamp,
+        marker.is_abort,
+    )
 
 
 def aborted_of(producers: ProducerState, completed: CompletedTxn) -> AbortedTxn:
@@ -129,13 +129,16 @@ def replay(producers: ProducerState, segments: Iterable[LogSegment], start: int)
     for segment in segments:
         if not segment.size:
             continue
-        first_batch = segment.find(start, segment.size) if segment.base_offset < start else (0, 0, 0)
-        if first_batch is None:
-            continue
-        for position, header in segment.headers(first_batch[0], segment.size):
-            if header[9] >= 0:
+        first_position = 0
+        if segment.base_offset < start:
+            first_batch = segment.find(start, segment.size)
+            if first_batch is None:
+                continue
+            first_position = first_batch.position
+        for position, header in segment.headers(first_position, segment.size):
+            if header.producer_id >= 0:
                 # For data batches the header is enough.
-                size = header[1] + LOG_OVERHEAD if header[5] & records.CONTROL else 0
+                size = header.size_bytes if header.is_control else 0
                 take_batch(producers, header, memoryview(segment.peek(position, size) if size else b""))
 
 
@@ -192,9 +195,9 @@ def check_txn_index(segments: list[LogSegment], place: int, snapshots: ProducerS
     load_producers(producers, segments[:place], snapshots, start, segment.base_offset)
     rows, end = [], 0
     for position, header in segment.headers(0, segment.size):
-        end = position + header[1] + LOG_OVERHEAD
-        if header[9] >= 0:
-            batch = memoryview(segment.peek(position, header[1] + LOG_OVERHEAD))
+        end = position + header.size_bytes
+        if header.producer_id >= 0:
+            batch = memoryview(segment.peek(position, header.size_bytes))
             completed = take_batch(producers, header, batch)
             if completed is not None and completed.is_aborted:
                 rows.append(aborted_of(producers, completed))
@@ -219,10 +222,12 @@ def matches_batches(segment: LogSegment, aborted: AbortedTxn) -> bool:
         batch = segment.find(offset, segment.size)
         if batch is None:
             return False
-        _, header = next(segment.headers(batch[0], segment.size), (0, None))
+        _, header = next(segment.headers(batch.position, segment.size), (0, None))
         if header is None:
             return False
-        is_gap = header[0] > offset
-        if not is_gap and (header[0] != offset or header[9] != producer_id or not header[5] & mask):
+        is_gap = header.base_offset > offset
+        if not is_gap and (
+            header.base_offset != offset or header.producer_id != producer_id or not header.attributes & mask
+        ):
             return False
     return True

@@ -43,7 +43,7 @@ def row(entry: ProducerStateEntry) -> tuple[int, ...]:
         entry.producer_epoch,
         entry.last_sequence,
         entry.last_offset,
-        entry.rows[-1][2] if entry.rows else 0,
+        entry.last_offset_delta,
         entry.last_timestamp,
         entry.coordinator_epoch,
         entry.current_txn_first_offset,

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.records import NO_PRODUCER_EPOCH, NO_SEQUENCE
+from klamm.kproto.records import NO_PRODUCER_EPOCH, NO_SEQUENCE, BatchHeader
 from klamm.log.producers.producer_entry import BATCHES_KEPT, NO_TXN, BatchMetadata, BatchRow, ProducerStateEntry
 from klamm.log.segment.txn_index import AbortedTxn
 from klamm.tuples import NamedTuple
@@ -165,7 +165,7 @@ class ProducerState:
         rows = entry.rows
         if producer_epoch == entry.producer_epoch:
             if rows:
-                last = rows[-1][0]
+                last = entry.last_sequence
                 if first_sequence != (last + 1) & 0x7FFFFFFF:
                     duplicate = entry.duplicate(producer_epoch, first_sequence, last_sequence)
                     if duplicate is not None:
@@ -296,6 +296,18 @@ class ProducerState:
                 f"producer {entry.producer_id} writes outside of its transaction, which is open",
             )
 
+    def append_batch(self, header: BatchHeader, first_offset: int) -> None:
+        """Call `append` for the data batch that the log stores at `first_offset`."""
+        self.append(
+            header.producer_id,
+            header.producer_epoch,
+            header.last_sequence,
+            first_offset,
+            first_offset + header.last_offset_delta,
+            header.max_timestamp,
+            header.is_transactional,
+        )
+
     # C twin: `count_in_producer` in native/producers.c.
     def append(
         self,
@@ -418,11 +430,13 @@ class ProducerState:
         """
         known = self.producers
         self.producers = {
-            entry[0]: entry for entry in self.producers.values() if entry[3] > forget_before_ms or entry[4] != NO_TXN
+            producer_id: entry for producer_id, entry in known.items() if entry.is_alive(forget_before_ms)
         }
         if added_ms is not None:
             entries = self.producers.values()
-            self.producers = {each[0]: each for each in entries if each.is_alive(forget_before_ms + added_ms(each))}
+            self.producers = {
+                each.producer_id: each for each in entries if each.is_alive(forget_before_ms + added_ms(each))
+            }
         for producer_id in (self.former.keys() & known.keys()) - self.producers.keys():
             del self.former[producer_id]
         self.verifications = {
@@ -439,8 +453,12 @@ class ProducerState:
     def prune(self) -> None:
         """Drop the undo steps below the high watermark, and the oldest ones beyond STEPS_KEPT."""
         steps, high_watermark = self._steps, self.high_watermark
-        while steps and (steps[0][0] < high_watermark or len(steps) > STEPS_KEPT):
-            self._known_from = steps.popleft()[0] + 1
+        while steps:
+            offset, _, _ = steps[0]
+            if offset >= high_watermark and len(steps) <= STEPS_KEPT:
+                break
+            steps.popleft()
+            self._known_from = offset + 1
         self._prune_at = max(_STEPS_LOOKED_AT, min(2 * len(steps), STEPS_KEPT + _STEPS_LOOKED_AT))
 
     def drop_undo_steps(self) -> None:
@@ -456,8 +474,11 @@ class ProducerState:
         if offset < self._known_from:
             return False
         steps, producers = self._steps, self.producers
-        while steps and steps[-1][0] >= offset:
-            _, producer_id, before = steps.pop()
+        while steps:
+            step_offset, producer_id, before = steps[-1]
+            if step_offset < offset:
+                break
+            steps.pop()
             after = producers.pop(producer_id, None)
             if after is not None and after.current_txn_first_offset != NO_TXN:
                 self._ongoing.pop(after.current_txn_first_offset, None)
@@ -507,15 +528,22 @@ def aborted_txn(completed: CompletedTxn, last_stable_offset: int) -> AbortedTxn:
     return AbortedTxn(completed.producer_id, completed.first_offset, completed.last_offset, last_stable_offset)
 
 
-def read_marker(batch: Buffer) -> tuple[bool, int] | None:
-    """Return (is abort, coordinator epoch) of a transaction marker, or None for any other control batch.
+class Marker(NamedTuple):
+    """The control record that ends a transaction."""
+
+    is_abort: bool
+    coordinator_epoch: int
+
+
+def read_marker(batch: Buffer) -> Marker | None:
+    """Read a transaction marker, or return None for any other control batch.
 
     Raises KafkaError or ProtocolError for an invalid marker.
     """
     if len(batch) == _MARKER_SIZE:
         attributes, begin, kind, middle, epoch, end = _MARKER(batch, records.ATTRIBUTES_AT)
         if (begin, middle, end) == _FORM and not attributes & records.COMPRESSION_MASK and kind in _ENDS:
-            return kind == records.CONTROL_ABORT, epoch
+            return Marker(kind == records.CONTROL_ABORT, epoch)
     record = next(records.iter_records(next(records.batches(batch))), None)
     if record is None:
         return None
@@ -524,7 +552,7 @@ def read_marker(batch: Buffer) -> tuple[bool, int] | None:
         return None
     if record.value is None or len(record.value) < 6:
         raise KafkaError(errors.INVALID_RECORD, "an end-of-transaction marker without a coordinator epoch")
-    return kind == records.CONTROL_ABORT, int.from_bytes(record.value[2:6], "big", signed=True)
+    return Marker(kind == records.CONTROL_ABORT, int.from_bytes(record.value[2:6], "big", signed=True))
 
 
 def _out_of_order(producer_id: int, first_sequence: int, known: int) -> KafkaError:

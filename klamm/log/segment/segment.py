@@ -11,9 +11,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from klamm.kproto.records import HEADER, LOG_OVERHEAD, MAGIC, NO_TIMESTAMP
+from klamm.kproto.records import HEADER, LOG_OVERHEAD, MAGIC, NO_TIMESTAMP, read_header
 from klamm.log.segment.indexes import CorruptIndex, OffsetIndex, TimeIndex
-from klamm.log.segment.segment_file import OFFSET_INDEX_SUFFIX, SPAN, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, SegmentFile
+from klamm.log.segment.segment_file import (
+    OFFSET_INDEX_SUFFIX,
+    SPAN,
+    TIME_INDEX_SUFFIX,
+    TXN_INDEX_SUFFIX,
+    FoundBatch,
+    SegmentFile,
+)
 from klamm.log.segment.txn_index import AbortedTxn, TxnIndex
 from klamm.tuples import NamedTuple
 
@@ -204,6 +211,12 @@ class LogSegment(SegmentFile):
             assert index is not None
         return index
 
+    def open_files(self) -> None:
+        """Open or create the `.log` file, and load the indexes. Raises OSError."""
+        self.open_or_create()
+        if self._time_index is None:
+            self._load_indexes()
+
     def _load_indexes(self) -> None:
         try:
             offset_index = OffsetIndex(self.base_offset, self._read_index(OFFSET_INDEX_SUFFIX))
@@ -252,11 +265,12 @@ class LogSegment(SegmentFile):
         next_offset, end = self.base_offset, position
         largest = last_start = 0
         for start, header in self.headers(position, self.size):
-            next_offset, end = header[0] + header[6] + 1, start + header[1] + LOG_OVERHEAD
+            next_offset, end = header.next_offset, start + header.size_bytes
             largest, last_start = max(largest, end - start), start
-            if header[8] > timestamp:
-                raise CorruptIndex(f"the time index ends with timestamp {timestamp}, but a batch has {header[8]}")
-            is_found = is_found or (header[8] == timestamp and header[0] <= offset < next_offset)
+            if header.max_timestamp > timestamp:
+                found = header.max_timestamp
+                raise CorruptIndex(f"the time index ends with timestamp {timestamp}, but a batch has {found}")
+            is_found = is_found or (header.max_timestamp == timestamp and header.base_offset <= offset < next_offset)
         if last_start - position > 4 * self.index_interval_bytes + 2 * largest:
             # This need not be damage: as in Kafka, each restart begins a new index interval.
             _logger.info("%s: the index has no entry after byte %d; rebuilding its indexes", self.path, position)
@@ -271,8 +285,8 @@ class LogSegment(SegmentFile):
         batch = self.find(offset, self.size)
         if batch is None:
             return False
-        for _, header in self.headers(batch[0], self.size):
-            return header[8] == timestamp and header[0] <= offset
+        for _, header in self.headers(batch.position, self.size):
+            return header.max_timestamp == timestamp and header.base_offset <= offset
         return False
 
     def time_lookup(self, timestamp: int) -> int:
@@ -281,7 +295,7 @@ class LogSegment(SegmentFile):
         if indexed_timestamp != NO_TIMESTAMP and not self._has_timestamp(indexed_timestamp, offset):
             _logger.warning("%s: wrong time index; rebuilding its indexes", self.path)
             self.rebuild_indexes()
-            offset = self.time_index.lookup(timestamp)[1]
+            _, offset = self.time_index.lookup(timestamp)
         return offset
 
     def upper_bound(self, position: int) -> int | None:
@@ -290,8 +304,9 @@ class LogSegment(SegmentFile):
         Return None if the offset index has no entry at or after `position`.
         """
         while (entry := self.offset_index.entry_from(position)) is not None:
-            if self._checked(*entry) == entry[1]:
-                return entry[0]
+            indexed_offset, indexed_position = entry
+            if self._checked(indexed_offset, indexed_position) == indexed_position:
+                return indexed_offset
         return None
 
     def _read_index(self, suffix: str) -> bytes:
@@ -315,9 +330,10 @@ class LogSegment(SegmentFile):
 
     def take(self, part: ValidPart) -> None:
         """Reduce the segment to its valid part: truncate the file, and rebuild the transaction index."""
-        if part.size < self.file.size():
-            self.file.truncate(part.size)
-            self.file.fsync()  # or a crash could restore the removed bytes
+        file = self.open_or_create()
+        if part.size < file.size():
+            file.truncate(part.size)
+            file.fsync()  # or a crash could restore the removed bytes
         self._view = self._end = None
         self.use_indexes(part.offset_index, part.time_index)
         self._max_timestamp, self.max_timestamp_offset = part.max_timestamp, part.max_timestamp_offset
@@ -329,8 +345,9 @@ class LogSegment(SegmentFile):
 
     def cut_tail(self, position: int) -> None:
         """Truncate the file at `position`, the end of the last whole batch."""
-        self.file.truncate(position)
-        self.file.fsync()  # or a crash could restore the removed bytes
+        file = self.open_or_create()
+        file.truncate(position)
+        file.fsync()  # or a crash could restore the removed bytes
         self.size = self.written_size = position
         self._view = self._end = None
 
@@ -340,13 +357,13 @@ class LogSegment(SegmentFile):
         self.reset()
         previous = self.base_offset - 1
         for _, header in self.headers(0, size):
-            last_offset = header[0] + header[6]
+            last_offset = header.last_offset
             if previous < last_offset <= self.base_offset + _OFFSET_SPAN_MAX:
                 previous = last_offset
-                self.append(header[1] + LOG_OVERHEAD, last_offset, header[8])
+                self.append(header.size_bytes, last_offset, header.max_timestamp)
             else:
                 # A damaged batch that was not truncated. Lookups reach it from the batch before.
-                self.size += header[1] + LOG_OVERHEAD
+                self.size += header.size_bytes
         self.size = size
         self.time_index.maybe_append(self.max_timestamp, self.max_timestamp_offset)
 
@@ -371,16 +388,19 @@ class LogSegment(SegmentFile):
     def end(self) -> tuple[int, int]:
         """Return (next offset, end position) after the last whole batch, scanning from the last index entry."""
         index = self.offset_index
-        if self._end is not None and self._end[0] == self.size:
-            return self._end[1:]
+        if self._end is not None:
+            scanned_size, offset, end = self._end
+            if scanned_size == self.size:
+                return offset, end
         offset, end = self.base_offset, self._checked(*index.lookup(1 << 62))
         for position, header in self.headers(end, self.size):
-            offset, end = header[0] + header[6] + 1, position + header[1] + LOG_OVERHEAD
+            offset, end = header.next_offset, position + header.size_bytes
         return offset, end
 
     def next_offset(self) -> int:
         """Return the offset after the last whole batch, or the base offset if the segment is empty."""
-        return self.end()[0]
+        offset, _ = self.end()
+        return offset
 
     @property
     def first_timestamp(self) -> int:
@@ -388,7 +408,7 @@ class LogSegment(SegmentFile):
         if self.rolling_timestamp is None:
             if self.size < HEADER.size:
                 return NO_TIMESTAMP
-            self.rolling_timestamp = int(HEADER.unpack_from(self.peek(0, HEADER.size))[8])
+            self.rolling_timestamp = read_header(self.peek(0, HEADER.size)).max_timestamp
         return self.rolling_timestamp
 
     def index_writes(self) -> Callable[[], None] | None:
@@ -410,7 +430,7 @@ class LogSegment(SegmentFile):
         ]
         return partial(_write_indexes, self._disk, self.path, jobs)
 
-    def find(self, offset: int, end: int, *, is_read: bool = False) -> tuple[int, int, int] | None:
+    def find(self, offset: int, end: int, *, is_read: bool = False) -> FoundBatch | None:
         """Look up `offset` in the index, and search from there with `find_from`."""
         return self.find_from(self._checked(*self.offset_index.lookup(offset)), offset, end, is_read)
 
@@ -457,8 +477,8 @@ class LogSegment(SegmentFile):
         self._max_timestamp, self.max_timestamp_offset = self.time_index.last_entry()
         start = self._checked(*self.offset_index.lookup(offset))
         for _, header in self.headers(start, position):
-            if header[8] > self._max_timestamp:
-                self._max_timestamp, self.max_timestamp_offset = header[8], header[0] + header[6]
+            if header.max_timestamp > self._max_timestamp:
+                self._max_timestamp, self.max_timestamp_offset = header.max_timestamp, header.last_offset
         if position == 0:
             self.rolling_timestamp = None
 

@@ -15,10 +15,20 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, MAGIC_AT, batches
+from klamm.kproto.records import (
+    BATCH_LENGTH_AT,
+    HEADER_SIZE,
+    LOG_OVERHEAD,
+    MAGIC,
+    MAGIC_AT,
+    BatchHeader,
+    batches,
+    read_header,
+)
 from klamm.log.disk.disk import is_busy
 from klamm.log.segment.open_segments import OPENED
 from klamm.system.descriptors import is_out_of_descriptors
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Buffer, Disk, File
@@ -48,8 +58,13 @@ From this size on, mapping is faster than copying into fresh memory.
 MESSAGE_SIZE_MIN: Final = 26
 """The smallest batch: a message of version 0 without key and value."""
 
-BatchHeader = tuple[int, int, int, int, int, int, int, int, int, int, int, int, int]
-"""The fields of `records.HEADER`."""
+
+class FoundBatch(NamedTuple):
+    """Where a batch is in its segment's file."""
+
+    position: int
+    size_bytes: int
+    base_offset: int
 
 
 def file_stem(offset: int) -> str:
@@ -104,9 +119,8 @@ class SegmentFile:
         """Return the path of the segment's file with this suffix."""
         return self._stem + suffix
 
-    @property
-    def file(self) -> File:
-        """The `.log` file, opened or created when first needed."""
+    def open_or_create(self) -> File:
+        """Return the `.log` file. Open it if it is closed, and create it if it does not exist yet. Raises OSError."""
         file = self._file
         if file is None:
             file = self._file = self._disk.open(self.path, create=not self.has_file)
@@ -123,7 +137,7 @@ class SegmentFile:
 
         Unlike the result of `lend`, it is safe to read from Python. Raises OSError.
         """
-        return self.file.pread(size, position)
+        return self.open_or_create().pread(size, position)
 
     def lend(self, position: int, size: int) -> Buffer:
         """Return `size` bytes at `position` for sending: a view of the mapped file, or a copy if the read is small.
@@ -142,7 +156,7 @@ class SegmentFile:
         if view is None or end > len(view):
             self._drop_view()
             try:
-                view = self._view = self.file.view()
+                view = self._view = self.open_or_create().view()
             except OSError as error:
                 # A mapping has its own file descriptor, and the shared folders of virtual machines have no mappings.
                 if is_out_of_descriptors(error) or error.errno in (errno.EINVAL, errno.ENODEV):
@@ -158,7 +172,7 @@ class SegmentFile:
         """Drop the mapping, so that the next read makes a new one. It is unmapped when its last view is released."""
         view, self._view = self._view, None
         if view is not None:
-            self._lent_views = [lent for lent in self._lent_views if lent[0]() is not None]
+            self._lent_views = [(mapping, end) for mapping, end in self._lent_views if mapping() is not None]
             if self._lent_end:
                 with suppress(TypeError):  # a copy of a file in memory
                     self._lent_views.append((weakref.ref(view.obj), self._lent_end))
@@ -175,7 +189,6 @@ class SegmentFile:
         A batch must start at `position`. The iteration stops at the first incomplete batch.
         """
         window, start = b"", position
-        unpack = HEADER.unpack_from
         while position + MESSAGE_SIZE_MIN <= end:
             cursor = position - start
             if cursor + HEADER_SIZE > len(window):
@@ -191,8 +204,8 @@ class SegmentFile:
             elif len(window) - cursor < HEADER_SIZE:
                 return
             else:
-                header = unpack(window, cursor)
-                size = header[1] + LOG_OVERHEAD
+                header = read_header(window, cursor)
+                size = header.size_bytes
                 if size < HEADER_SIZE or position + size > end:
                     return
                 if size > ODD_BATCH_BYTES_MAX and window[cursor + MAGIC_AT] > MAGIC:
@@ -202,17 +215,19 @@ class SegmentFile:
 
     def batch_size_at(self, position: int) -> int:
         """Return the size of the batch at `position`."""
-        return int(_INT32.unpack_from(self.peek(position, 12), 8)[0]) + 12
+        (length,) = _INT32.unpack_from(self.peek(position, LOG_OVERHEAD), BATCH_LENGTH_AT)
+        return int(length) + LOG_OVERHEAD
 
     def base_offset_at(self, position: int) -> int:
         """Return the base offset of the batch at `position`."""
-        return int(_INT64.unpack_from(self.peek(position, 8))[0])
+        (base_offset,) = _INT64.unpack_from(self.peek(position, _INT64.size))
+        return int(base_offset)
 
-    def find_from(self, position: int, offset: int, end: int, is_read: bool) -> tuple[int, int, int] | None:
+    def find_from(self, position: int, offset: int, end: int, is_read: bool) -> FoundBatch | None:
         """Find the first batch that ends at or after `offset`, by scanning the bytes from `position` to `end`.
 
-        A batch must start at `position`. Return the found batch's (position, size, base offset), or None. If `is_read`
-        is true, an invalid batch raises KafkaError (CORRUPT_MESSAGE), so that a consumer does not silently skip it.
+        A batch must start at `position`. If `is_read` is true, an invalid batch raises KafkaError (CORRUPT_MESSAGE), so
+        that a consumer does not silently skip it.
         """
         unpack = SPAN.unpack_from
         while position < end:
@@ -221,7 +236,7 @@ class SegmentFile:
             cursor = 0
             while cursor <= stop:
                 base_offset, length, magic, delta = unpack(window, cursor)
-                if magic < 2:
+                if magic < MAGIC:
                     delta = 0
                 if length < MESSAGE_SIZE_MIN - LOG_OVERHEAD:
                     if is_read and position + cursor < end:
@@ -230,8 +245,10 @@ class SegmentFile:
                         )
                     return None
                 if base_offset + delta >= offset:
-                    return (position + cursor, length + 12, base_offset) if position + cursor < end else None
-                cursor += length + 12
+                    if position + cursor >= end:
+                        return None
+                    return FoundBatch(position + cursor, length + LOG_OVERHEAD, base_offset)
+                cursor += length + LOG_OVERHEAD
             if cursor == 0:
                 return None
             position += cursor
@@ -248,7 +265,8 @@ class SegmentFile:
             stop = len(window) - SPAN.size
             cursor = 0
             while cursor <= stop:
-                after = cursor + int(unpack(window, cursor)[1]) + 12
+                _, length, _, _ = unpack(window, cursor)
+                after = cursor + length + LOG_OVERHEAD
                 if position + after > limit or after <= cursor:
                     return position + cursor
                 cursor = after
@@ -263,13 +281,13 @@ class SegmentFile:
 
         `trim` later releases the unused space.
         """
-        self.file.preallocate(size)
+        self.open_or_create().preallocate(size)
         self.is_preallocated = True
 
     def trim(self) -> None:
         if self.is_preallocated:
             self._drop_view()  # the mapping reaches beyond the new end, but no lent view does
-            self.file.truncate(self.size)
+            self.open_or_create().truncate(self.size)
             self.is_preallocated = False
 
     def renames_to_deleted(self, suffixes: Iterable[str] = SUFFIXES) -> list[tuple[str, str]]:
@@ -320,7 +338,8 @@ def _undo(disk: Disk, renames: list[tuple[str, str]]) -> None:
     try:
         for source, target in reversed(renames):
             disk.rename(target, source)
-        disk.fsync_directory(renames[0][0].rpartition("/")[0])  # or a power cut could keep only the first renames
+        first_source, _ = renames[0]
+        disk.fsync_directory(first_source.rpartition("/")[0])  # or a power cut could keep only the first renames
     except OSError as error:
         # Do not report EBUSY: the files are in a crash-like state, which only the next startup can recover.
         raise OSError(errno.EIO, f"cannot undo a rename: {error.strerror}", error.filename) from error
@@ -328,5 +347,4 @@ def _undo(disk: Disk, renames: list[tuple[str, str]]) -> None:
 
 def _legacy_header(message: Buffer) -> BatchHeader:
     """Return a batch header for a message in format 0 or 1."""
-    header = next(batches(message))
-    return header[:13]
+    return next(batches(message)).header

@@ -62,6 +62,10 @@ class TxnIndex:
     @property
     def entries(self) -> list[AbortedTxn]:
         """All entries. Raises CorruptIndex."""
+        return self.load()
+
+    def load(self) -> list[AbortedTxn]:
+        """Read the file unless that is done already, and return all entries. Raises CorruptIndex."""
         if self._entries is None:
             self._entries = self._read()
         return self._entries
@@ -78,10 +82,12 @@ class TxnIndex:
             data = b""
         if len(data) % _ENTRY.size:
             raise CorruptTxnIndex(self._path, f"has {len(data)} bytes, which is not a multiple of {_ENTRY.size}")
-        rows = list(_ENTRY.iter_unpack(data))
-        if any(row[0] != 0 for row in rows):
-            raise CorruptTxnIndex(self._path, "has an entry with an unknown version")
-        return [AbortedTxn(*row[1:]) for row in rows]
+        entries = []
+        for version, *fields in _ENTRY.iter_unpack(data):
+            if version != 0:
+                raise CorruptTxnIndex(self._path, "has an entry with an unknown version")
+            entries.append(AbortedTxn(*fields))
+        return entries
 
     def append(self, aborted: AbortedTxn) -> None:
         entries = self.entries

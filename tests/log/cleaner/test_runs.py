@@ -484,7 +484,7 @@ def test_other_logs_are_cleaned_if_one_cannot_be(cleaning: Cleaning) -> None:
     bad, good = cleaning.log("bad"), cleaning.log("good")
     cleaning.write(bad, "abababababababababab")
     cleaning.write(good, "abcabcabcabcxyz")
-    file = bad.segments[1].file
+    file = bad.segments[1].open_or_create()
     file.pwrite(b"?", bad.segments[1].size - 20)
     held = [bytes(segment.peek(0, segment.size)) for segment in bad.segments]
     cleaning.harness.clock.advance(5000)
@@ -504,7 +504,7 @@ def test_other_logs_are_cleaned_if_one_cannot_be_measured(cleaning: Cleaning) ->
     cleaning.write(good, "abcabcabcabcxyz")
     bad.configure(LogConfig(cleaning.config | {"max.compaction.lag.ms": 60_000}))
     bad.segments[1].rolling_timestamp = None  # as after a restart
-    bad.segments[1].file.truncate(10)
+    bad.segments[1].open_or_create().truncate(10)
     cleaning.harness.clock.advance(5000)
     assert keys(good) == "abcxyz"
     metrics = cleaning.cleaner.metrics

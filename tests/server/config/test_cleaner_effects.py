@@ -72,7 +72,7 @@ def test_how_long_a_tombstone_stays(retention_ms: str, left: int) -> None:
         for _ in range(8):
             await world.produce("t", *[b"y" * 200] * 4, key=b"other")
             await world.rest(2000)
-        found = b"".join(segment.file.pread(segment.size, 0) for segment in world.log("t").segments)
+        found = b"".join(segment.open_or_create().pread(segment.size, 0) for segment in world.log("t").segments)
         return sum(record.value is None for batch in batches(found) for record in iter_records(batch))
 
     assert run(scenario, {"log.cleaner.backoff.ms": "500"}) == left

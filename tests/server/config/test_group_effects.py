@@ -110,7 +110,7 @@ def test_compression_of_offsets(codec: int) -> None:
         assert await _commit(world) == 0
         logs = [log for (topic, _), log in world.node().log_dirs.logs.items() if topic == OFFSETS and log.size_bytes]
         [log] = logs
-        return log.active_segment.file.pread(log.size_bytes, 0)[22] & 7
+        return log.active_segment.open_or_create().pread(log.size_bytes, 0)[22] & 7
 
     assert run(scenario, {"offsets.topic.compression.codec": str(codec)}) == codec
 

@@ -59,7 +59,7 @@ class ProducerCheck:
         self._next_offset = batch.next_offset
         if batch.producer_id < 0:
             return
-        completed = take_batch(self._state, batch[:13], batch.view)
+        completed = take_batch(self._state, batch.header, batch.view)
         if batch.is_control:
             self._markers.add((batch.producer_id, batch.base_offset))
         if completed is not None and completed.is_aborted:
