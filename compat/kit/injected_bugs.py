@@ -44,9 +44,6 @@ def inject(name: str) -> None:
 def _disable_fast_paths() -> None:
     """Send every Produce and Fetch request through its handler's `handle`, so that none bypasses a patch."""
     vars(native)["IS_ON"] = False
-    from klamm.server.handlers import produce
-
-    del produce.read_small
 
 
 if __name__ == "__main__":

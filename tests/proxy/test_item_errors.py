@@ -124,7 +124,7 @@ def test_all_apis(connect, monkeypatch):
             assert len(items_of(doubled(cls, api.high), names)) == 1 or api.name in WITHOUT_ITEM_ERRORS, api.name
             continue
         monkeypatch.setattr(find_route(api.key, apis.BROKER), "handle", handle)
-        monkeypatch.setattr(find_route(api.key, apis.BROKER), "read_small", None)
+        monkeypatch.setattr(find_route(api.key, apis.BROKER), "handle_cached", None)
         rule = parse_rule(f"{matches[kinds[api.name]]},{ERROR}")
         for version in range(4 if api.key == apis.FIND_COORDINATOR else api.low, api.high + 1):
             request, case = doubled(cls, version), (api.name, version)

@@ -42,17 +42,12 @@ _ENCODED_MAX: Final = 64
 _REQUEST_BYTES_MAX: Final = 256
 
 
-def read_small(frame: memoryview, body_at: int, version: int) -> tuple[None, bytes] | None:
-    return None if len(frame) - body_at > _REQUEST_BYTES_MAX else (None, bytes(frame[body_at:]))
-
-
-def handle_small(broker: Broker, context: RequestContext, small: tuple[None, bytes]) -> bytes:
+def handle_cached(broker: Broker, context: RequestContext, body: bytes) -> bytes:
     """Return the encoded ApiVersions response, using a cache that is keyed by the request's bytes.
 
     Raises KafkaError or ProtocolError.
     """
-    body = small[1]
-    if broker.version_limits is not None:
+    if broker.version_limits is not None or len(body) > _REQUEST_BYTES_MAX:
         return handle(broker, context, ApiVersionsRequest.decode(body, context.api_version)).encode(context.api_version)
     metadata = broker.metadata
     image = metadata.image

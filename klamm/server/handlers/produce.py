@@ -11,23 +11,21 @@
 
 A request with acks=0 gets no response. If it fails, the connection is closed so that the client notices.
 
-A request takes one of three code paths. Native code serves most requests before they reach this module
-(`network/produce_shortcut.py`). `read_small` and `handle_small` serve single-topic requests without building message
-objects. `handle` serves all other requests.
+Native code serves most requests before they reach this module (`network/produce_shortcut.py`), and this module is its
+reference. A batch goes from `_append` to `Partition.produce`, and from there to `PartitionLog.append`.
 """
 
 from __future__ import annotations
 
-import struct
-from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from klamm.kproto import compression, errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.frame import SCRATCH_BYTES
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
+from klamm.kproto.records import BatchHeader
 from klamm.kproto.request import RequestContext
-from klamm.kproto.schema import Message
+from klamm.kproto.schema import Message, RecordBytes
 from klamm.log.partition.partition_log import Appended
 from klamm.log.partition.validation import NotOneBatch
 from klamm.runtime.reply import Reply
@@ -36,129 +34,169 @@ from klamm.server.broker import Broker
 from klamm.server.network.dispatch import AcksZeroError
 from klamm.server.replication.current_leader import address_of, current_leader
 from klamm.server.replication.partition import Partition
-from klamm.server.replication.pending_produce import (
-    FollowerWait,
-    PendingProduce,
-    Result,
-    accept,
-    must_wait,
-    refuse,
-)
+from klamm.server.replication.pending_produce import PendingProduce, Result, accept, must_wait, refuse
 from klamm.server.replication.transaction_partitions import TransactionOperation
 from klamm.server.replication.transaction_verification import producer_of
-from klamm.system.collector import without_frames
+from klamm.tuples import NamedTuple
 
 Topic = ProduceResponse.TopicProduceResponse
-Requested = ProduceRequest.TopicProduceData.PartitionProduceData
+Response = ProduceResponse | Reply[Message | None] | None
 
 _ZSTD_SINCE: Final = 7
-_FLEXIBLE_SINCE: Final = 9
 _LEADERS_SINCE: Final = 10
 _ABORTABLE_SINCE: Final = 11
 ADDS_SINCE: Final = 12
-_IDS_SINCE: Final = 13
+IDS_SINCE: Final = 13
+_VALID_ACKS: Final = (-1, 0, 1)
+_PARTITION_BYTES_MIN: Final = 6
+"""The bytes that a partition takes in a request, besides its records."""
 _VERIFIED_AT_ONCE: Final = 128
 
 
-def handle(
-    broker: Broker, context: RequestContext, request: ProduceRequest
-) -> ProduceResponse | Reply[Message | None] | Work[ProduceResponse | Reply[Message | None] | None] | None:
-    work = _in_steps(broker, context, request)
+class _Write(NamedTuple):
+    """One partition's entry in a request.
+
+    `topic` is the topic's name, or from v13 on its id. `header` is None unless `batch` begins with a version 2 header.
+    """
+
+    topic: str | bytes
+    partition_index: int
+    batch: RecordBytes | None
+    header: BatchHeader | None
+
+
+class _Contents:
+    """A request's writes, and the facts about its batches that can fail the whole request."""
+
+    __slots__ = ("has_zstd", "transactional_producers", "writes")
+
+    def __init__(self) -> None:
+        self.writes: dict[str | bytes, dict[int, _Write]] = {}
+        """The writes by topic and partition index. If a partition is listed twice, only its last entry is used."""
+        self.has_zstd = False
+        self.transactional_producers: set[tuple[int, int]] = set()
+        """The producer id and epoch of each transactional batch."""
+
+
+# C twin: `serve_request` in native/produce.c.
+def handle(broker: Broker, context: RequestContext, request: ProduceRequest) -> Response | Work[Response]:
+    work = _handle_in_steps(broker, context, request)
+    if _is_large(request):
+        return work
     # A small frame may be in the shared scratch buffer, which is valid only until this returns. So finish it now, which
     # also keeps later requests from overtaking it.
-    return work if _size_at_least(request) > SCRATCH_BYTES else run_to_completion(work)
+    return run_to_completion(work)
 
 
-def _size_at_least(request: ProduceRequest) -> int:
-    """Return a lower bound for the request's size. Each partition takes at least 6 bytes besides its records."""
+def _is_large(request: ProduceRequest) -> bool:
+    """Return whether the request is certainly larger than the scratch buffer."""
     size = 0
     for topic in request.topic_data:
-        size += 6 * len(topic.partition_data)
-        if size > SCRATCH_BYTES:
-            break
-        size += sum([len(data.records) for data in topic.partition_data if data.records is not None])
-    return size
-
-
-def _in_steps(
-    broker: Broker, context: RequestContext, request: ProduceRequest
-) -> Work[ProduceResponse | Reply[Message | None] | None]:
-    version, acks = context.api_version, request.acks
-    by_topic: dict[tuple[str, bytes], dict[int, Requested]] = {}
-    """The partitions by topic, without duplicates. If a partition is listed twice, only its last entry is used."""
-    attributes = set()
-    producers: set[tuple[int, int]] = set()
-    """The (id, epoch) of the producers of transactional batches."""
-    scan_pace, append_pace = Pace(256), Pace(8)
-    for topic in request.topic_data:
-        partitions = by_topic.setdefault((topic.name, topic.topic_id), {})
         for data in topic.partition_data:
-            partitions[data.index] = data
-            bits = _attributes(data.records)
-            attributes.add(bits)
-            if bits & records.TRANSACTIONAL and data.records is not None:
-                producers.add(records.HEADER.unpack_from(data.records)[9:11])
-            if scan_pace.is_over():
-                yield
-    refused = _refused_as_a_whole(version, request.transactional_id, attributes)
-    if not refused and len(producers) > 1:
-        message = "Transactional records contained more than one producer ID"
-        return _respond(acks, _all_failed(request, errors.INVALID_PRODUCER_ID_MAPPING, message), broker, context)
-    if refused:
-        return _respond(acks, _all_failed(request, refused), broker, context)
+            size += _PARTITION_BYTES_MIN + len(data.records or b"")
+            if size > SCRATCH_BYTES:
+                return True
+    return False
+
+
+def _handle_in_steps(broker: Broker, context: RequestContext, request: ProduceRequest) -> Work[Response]:
+    version, acks = context.api_version, request.acks
+    contents = yield from _read_contents(request, version)
+    failed_topics = _refuse_as_a_whole(request, version, contents)
+    if failed_topics is not None:
+        return _respond(acks, failed_topics, broker, context)
     now_ms = broker.kafka_clock.time_ms()
-    transaction = None if request.transactional_id is None else (request.transactional_id, _operation(version))
-    if transaction and producers and -1 <= acks <= 1 and _verify_in_advance(broker, version, transaction[0], by_topic):
-        transaction = None  # `_append` need not ask again
-    waiting: PendingProduce | None = None
+    unverified_id = None
+    if contents.transactional_producers and not _verify_together(broker, version, request, contents):
+        unverified_id = request.transactional_id
     topics: list[Topic] = []
-    for (name, topic_id), partitions in by_topic.items():
+    pending: PendingProduce | None = None
+    pace = Pace(8)
+    for topic, writes in contents.writes.items():
         results: list[Result] = []
-        for data in partitions.values():
-            result = Result(index=data.index, error_code=0, base_offset=-1)
+        for write in writes.values():
+            result = Result(index=write.partition_index, error_code=errors.NONE, base_offset=-1)
             results.append(result)
-            appended = _append(broker, topic_id if version >= _IDS_SINCE else name, data, acks, now_ms, transaction)
-            if (waits := _settle(result, *appended, acks)) is not None:
-                if waiting is None:
-                    waiting = _pending(broker, context, acks, topics)
-                waiting.add(result, *waits)
-            if append_pace.is_over():
+            partition = None
+            try:
+                partition = _leader_replica(broker, write)
+                appended = _append(broker, version, partition, write, acks, now_ms, unverified_id)
+            except KafkaError as error:
+                refuse(result, error, partition)
+            else:
+                if isinstance(appended, Appended):
+                    accept(result, appended)
+                if isinstance(appended, Reply) or must_wait(partition, appended, acks):
+                    pending = pending or _pending(broker, context, acks, topics)
+                    pending.add(result, partition, appended)
+            if pace.is_over():
                 broker.replicas.read_done()
                 yield
         if results:
-            topics.append(Topic(name=name, topic_id=topic_id, partition_responses=results))
+            topics.append(_topic_response(topic, results))
     # Wake the waiting fetches, because this step may run outside a socket read.
     broker.runtime.steps.queue(broker.replicas.read_done)
-    if waiting is not None:
-        return waiting.begin(broker.clock, request.timeout_ms)
+    if pending is not None:
+        return pending.begin(broker.clock, request.timeout_ms)
     return _respond(acks, topics, broker, context)
 
 
-def _verify_in_advance(
-    broker: Broker, version: int, transactional_id: str, by_topic: dict[tuple[str, bytes], dict[int, Requested]]
-) -> bool:
+def _read_contents(request: ProduceRequest, version: int) -> Work[_Contents]:
+    contents = _Contents()
+    pace = Pace(256)
+    for topic_data in request.topic_data:
+        topic = topic_data.topic_id if version >= IDS_SINCE else topic_data.name
+        writes = contents.writes.setdefault(topic, {})
+        for data in topic_data.partition_data:
+            header = _header_of(data.records)
+            writes[data.index] = _Write(topic, data.index, data.records, header)
+            if header is not None and header.compression == compression.ZSTD:
+                contents.has_zstd = True
+            if header is not None and header.is_transactional:
+                contents.transactional_producers.add((header.producer_id, header.producer_epoch))
+            if pace.is_over():
+                yield
+    return contents
+
+
+def _header_of(batch: RecordBytes | None) -> BatchHeader | None:
+    if batch is None or len(batch) < records.HEADER_SIZE or batch[records.MAGIC_AT] != records.MAGIC:
+        return None
+    return records.read_header(batch)
+
+
+def _refuse_as_a_whole(request: ProduceRequest, version: int, contents: _Contents) -> list[Topic] | None:
+    """Return the response's topics if an error fails the whole request, and otherwise None."""
+    if contents.has_zstd and version < _ZSTD_SINCE:
+        return _all_failed(request, errors.UNSUPPORTED_COMPRESSION_TYPE)
+    if contents.transactional_producers and request.transactional_id is None:
+        return _all_failed(request, errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+    if len(contents.transactional_producers) > 1:
+        message = "Transactional records contained more than one producer ID"
+        return _all_failed(request, errors.INVALID_PRODUCER_ID_MAPPING, message)
+    return None
+
+
+def _verify_together(broker: Broker, version: int, request: ProduceRequest, contents: _Contents) -> bool:
     """Verify a request's transactional batches together if that needs no waiting. Return whether all are verified."""
+    assert request.transactional_id is not None
+    by_topic = contents.writes
     if len(by_topic) > _VERIFIED_AT_ONCE or sum(map(len, by_topic.values())) > _VERIFIED_AT_ONCE:
         return False
-    by_id = version >= _IDS_SINCE
-    led = broker.replicas.led(by_id=by_id)
-    writes = [
-        (led.get((topic_id if by_id else name, index)), producer_of(data.records))
-        for (name, topic_id), partitions in by_topic.items()
-        for index, data in partitions.items()
-        if data.records is not None and _attributes(data.records) & records.TRANSACTIONAL
-    ]
-    here = [(partition, producer) for partition, producer in writes if partition is not None]
-    return len(here) == len(writes) and broker.verification.verify_now(transactional_id, _operation(version), here)
-
-
-def _refused_as_a_whole(version: int, transactional_id: str | None, attributes: set[int]) -> int:
-    """Return the error code that fails the whole request, or NONE."""
-    if version < _ZSTD_SINCE and any(bits & records.COMPRESSION_MASK == compression.ZSTD for bits in attributes):
-        return errors.UNSUPPORTED_COMPRESSION_TYPE
-    if transactional_id is None and any(bits & records.TRANSACTIONAL for bits in attributes):
-        return errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-    return errors.NONE
+    if request.acks not in _VALID_ACKS:
+        return False
+    led = broker.replicas.led(by_id=version >= IDS_SINCE)
+    to_verify = []
+    for writes in by_topic.values():
+        for write in writes.values():
+            header = write.header
+            if header is None or not header.is_transactional:
+                continue
+            partition = led.get((write.topic, write.partition_index))
+            if partition is None:
+                return False
+            to_verify.append((partition, producer_of(header)))
+    return broker.verification.verify_now(request.transactional_id, _operation(version), to_verify)
 
 
 def _operation(version: int) -> TransactionOperation:
@@ -171,263 +209,34 @@ def _operation(version: int) -> TransactionOperation:
     return TransactionOperation.VERIFY_OR_ABORT if version >= _ABORTABLE_SINCE else TransactionOperation.VERIFY
 
 
-def _attributes(batches: records.RecordBytes | None) -> int:
-    """Return the low byte of the first batch's attributes, or 0 if the batch is not in format version 2."""
-    if batches is None or len(batches) < records.HEADER_SIZE or batches[records.MAGIC_AT] != records.MAGIC:
-        return 0
-    return batches[records.ATTRIBUTES_AT + 1]
-
-
-_HEAD: Final = struct.Struct(">hiBB").unpack_from
-"""Unpacks acks, the timeout, the topic count, and the first topic name's length."""
-_OLD_HEAD: Final = struct.Struct(">hiih").unpack_from
-_PARTITION: Final = struct.Struct(">iBB").unpack_from  # the index, and the first two bytes of the varint batch length
-_OLD_PARTITION: Final = struct.Struct(">ii").unpack_from
-_TRANSACTION: Final = struct.Struct(">16xB5xB20x10s").unpack_from
-"""Unpacks a batch's format version, the low byte of its attributes, and its producer id and epoch."""
-_RESULT: Final = struct.Struct(">i2xqqq6s").pack
-_RESULT_FORMS: Final = [(22, b"")] * 5 + [(30, b"")] * 3 + [(36, b"\0\0\0\0\xff\xff")] + [(33, b"\1")] * 5
-"""How a partition's result is encoded in each API version.
-
-Each entry has the number of bytes of `_RESULT` that the version uses, and the bytes that encode "no record errors, no
-message".
-"""
-
-Small = tuple[Any, str | bytes, bytes, int, int, dict[int, memoryview], str | None]
-"""A parsed small Produce request.
-
-Its items are the resources to authorize (see `SmallRequest`), the topic name or id, the first bytes of the response,
-acks, the timeout, the batches by partition, and the transactional id.
-"""
-Outcome = Appended | Reply[Appended] | KafkaError
-
-
-def read_small(frame: memoryview, body_at: int, version: int) -> Small | None:
-    """Parse a valid request for a single topic. Return None for any other request.
-
-    If the request has a transactional id, all its batches must be transactional and have the same producer.
-    """
-    try:
-        small = _read_old(frame, body_at) if version < _FLEXIBLE_SINCE else _read_flexible(frame, body_at, version)
-    except (struct.error, IndexError, UnicodeDecodeError):
-        return None
-    if small is None or not -1 <= small[3] <= 1:
-        return None
-    if small[6] is not None:
-        heads = set(map(_TRANSACTION, small[5].values()))
-        magic, attributes, _ = heads.pop()
-        is_uniform = not heads and magic == records.MAGIC and attributes & records.TRANSACTIONAL
-        return small if is_uniform and not _refused_as_a_whole(version, small[6], {attributes}) else None
-    for batch in small[5].values():
-        attributes = batch[records.ATTRIBUTES_AT + 1]
-        if attributes and (
-            attributes & records.TRANSACTIONAL
-            or (version < _ZSTD_SINCE and attributes & records.COMPRESSION_MASK == compression.ZSTD)
-        ):
-            return None
-    return small
-
-
-def _read_flexible(frame: memoryview, body_at: int, version: int) -> Small | None:
-    """Parse a small Produce request that uses a flexible version.
-
-    Return None if a compact length takes more than one byte, unless it is the length of the record batches.
-    """
-    transactional_id = None
-    if id_size := frame[body_at]:
-        transactional_id = str(frame[body_at + 1 : body_at + id_size], "utf-8")
-        body_at += id_size - 1
-    acks, timeout_ms, topics, name_size = _HEAD(frame, body_at + 1)
-    has_id = version >= _IDS_SINCE
-    if id_size > 127 or topics != 2 or not (has_id or 0 < name_size < 128):
-        return None
-    position = body_at + (25 if has_id else 9 + name_size)
-    response_start = bytes(frame[body_at + 7 : position])
-    count = frame[position - 1] - 1
-    if not 0 < count < 127:
-        return None
-    batches = {}
-    for _ in range(count):
-        index, size, more = _PARTITION(frame, position)
-        if size < 128:
-            position += 5
-        elif more < 128:
-            position, size = position + 6, size - 128 + (more << 7)
-        elif frame[position + 6] < 128:
-            position, size = position + 7, size - 128 + (more - 128 << 7) + (frame[position + 6] << 14)
-        else:
-            return None
-        end = position + size - 1
-        if size <= records.HEADER_SIZE or frame[end] or index in batches:
-            return None
-        batches[index], position = frame[position:end], end + 1
-    if (
-        position + 2 != len(frame) or frame[position] or frame[position + 1]
-    ):  # neither the topic nor the request has tagged fields
-        return None
-    topic = response_start[1:17] if has_id else response_start[2:-1].decode()
-    resources = topic if transactional_id is None else (topic, transactional_id)
-    return resources, topic, response_start, acks, timeout_ms, batches, transactional_id
-
-
-def _read_old(frame: memoryview, body_at: int) -> Small | None:
-    transactional_id = None
-    if (id_size := frame[body_at] << 8 | frame[body_at + 1]) < 0x8000:
-        transactional_id = str(frame[body_at + 2 : body_at + 2 + id_size], "utf-8")
-        body_at += id_size
-    acks, timeout_ms, topics, name_size = _OLD_HEAD(frame, body_at + 2)
-    if 0x8000 <= id_size < 0xFFFF or topics != 1 or name_size < 0:
-        return None
-    position = body_at + 18 + name_size
-    response_start = bytes(frame[body_at + 8 : position])
-    batches = {}
-    for _ in range(int.from_bytes(response_start[-4:])):
-        index, size = _OLD_PARTITION(frame, position)
-        if size < records.HEADER_SIZE or index in batches:
-            return None
-        position += 8 + size
-        batches[index] = frame[position - size : position]
-    if not batches or position != len(frame):
-        return None
-    topic = response_start[6:-4].decode()
-    resources = topic if transactional_id is None else (topic, transactional_id)
-    return resources, topic, response_start, acks, timeout_ms, batches, transactional_id
-
-
-# C twin: `serve_request` in native/produce.c.
-def handle_small(broker: Broker, context: RequestContext, small: Small) -> ProduceResponse | bytes | Reply[Any] | None:
-    """Serve a request that `read_small` has parsed.
-
-    The response is the same as from `handle`, but it is usually returned as encoded bytes.
-    """
-    _, topic, encoded, acks, timeout_ms, batches, transactional_id = small
-    version, now_ms = context.api_version, broker.kafka_clock.time_ms()
-    find: Any = broker.replicas.by_id if version >= _IDS_SINCE else broker.replicas.get
-    size, no_errors = _RESULT_FORMS[version]
-    outcomes: list[tuple[int, Any, Any]] = []
-    is_verified = transactional_id is None or _verify_now(broker, version, transactional_id, topic, batches)
-    is_written, is_replicated = True, False
-    for index, batch in batches.items():
-        partition: Any = None
-        try:
-            partition = find(topic, index)
-            if is_verified or transactional_id is None:
-                outcome = partition.produce(batch, now_ms, acks, broker.runtime)
-            else:
-                outcome = broker.verification.produce(partition, transactional_id, _operation(version), batch, acks)
-        except KafkaError as error:
-            outcome = without_frames(error)
-        outcomes.append((index, partition, outcome))
-        if type(outcome) is Appended and outcome.written is None:
-            encoded += _RESULT(index, outcome[0], outcome[2], outcome[3], no_errors)[:size]
-            if partition.replication is not None:
-                is_replicated = True
-        else:
-            is_written = False
-    if not is_written:
-        return _respond_to_small(broker, context, small, outcomes)
-    # Append a zero throttle time. Flexible versions also need empty tagged fields before and after it.
-    encoded += b"\0\0\0\0" if version < _FLEXIBLE_SINCE else b"\0\0\0\0\0\0"
-    if not is_replicated or acks >= 0:
-        return encoded if acks else None
-    ends = [(partition, appended.last_offset + 1) for _, partition, appended in outcomes]
-    return FollowerWait(ends, broker.clock, timeout_ms).map(partial(with_errors, broker, context, encoded))
-
-
-def with_errors(broker: Broker, context: RequestContext, encoded: bytes, codes: list[int]) -> ProduceResponse | bytes:
-    """Add the error codes from a `FollowerWait` to a successful response. Without errors, return it unchanged."""
-    if not any(codes):
-        return encoded
-    response = ProduceResponse.decode(encoded, context.api_version)
-    results = [result for topic in response.responses for result in topic.partition_responses]
-    for result, code in zip(results, codes, strict=True):
-        result.error_code = code
-    if context.api_version >= _LEADERS_SINCE:
-        _name_leaders(response, broker, context)
-    return response
-
-
-def _verify_now(
-    broker: Broker, version: int, transactional_id: str, topic: str | bytes, batches: dict[int, memoryview]
-) -> bool:
-    """Verify a small request's transactional batches together. Return whether all may be appended now."""
-    led = broker.replicas.led(by_id=version >= _IDS_SINCE)
-    writes = [
-        (partition, producer_of(batch)) for index, batch in batches.items() if (partition := led.get((topic, index)))
-    ]
-    return broker.verification.verify_now(transactional_id, _operation(version), writes)
-
-
-def _respond_to_small(
-    broker: Broker, context: RequestContext, small: Small, outcomes: list[tuple[int, Partition | None, Outcome]]
-) -> ProduceResponse | Reply[Message | None] | None:
-    """Build the response to a small request that has an error or has to wait."""
-    _, topic, _, acks, timeout_ms, _, _ = small
-    topic_response = Topic(partition_responses=[])
-    if isinstance(topic, bytes):
-        topic_response.topic_id = topic
-    else:
-        topic_response.name = topic
-    waiting: PendingProduce | None = None
-    for index, partition, outcome in outcomes:
-        result = Result(index=index, error_code=0, base_offset=-1)
-        topic_response.partition_responses.append(result)
-        if (waits := _settle(result, partition, outcome, acks)) is not None:
-            waiting = waiting or _pending(broker, context, acks, [topic_response])
-            waiting.add(result, *waits)
-    return (
-        _respond(acks, [topic_response], broker, context)
-        if waiting is None
-        else waiting.begin(broker.clock, timeout_ms)
-    )
+def _leader_replica(broker: Broker, write: _Write) -> Partition:
+    """Return the partition of a write. Raises KafkaError if it is unknown, or if this broker does not lead it."""
+    if isinstance(write.topic, bytes):
+        return broker.replicas.by_id(write.topic, write.partition_index)
+    return broker.replicas.get(write.topic, write.partition_index)
 
 
 def _append(
-    broker: Broker,
-    topic: str | bytes,
-    requested: Requested,
-    acks: int,
-    now_ms: int,
-    transaction: tuple[str, TransactionOperation] | None,
-) -> tuple[Partition | None, Outcome]:
-    """Append one partition's batches.
+    broker: Broker, version: int, partition: Partition, write: _Write, acks: int, now_ms: int, unverified_id: str | None
+) -> Appended | Reply[Appended]:
+    """Append one partition's batch. Return a reply if it must first be verified or validated. Raises KafkaError.
 
-    `transaction` is the transactional id and the operation to request from its coordinator, or None.
+    `unverified_id` is the request's transactional id, if its batches still need the coordinator's verification.
     """
-    partition = None
-    try:
-        replicas = broker.replicas
-        if isinstance(topic, bytes):
-            partition = replicas.by_id(topic, requested.index)
-        else:
-            partition = replicas.get(topic, requested.index)
-        if acks not in (-1, 0, 1):
-            raise KafkaError(errors.INVALID_REQUIRED_ACKS)
-        if requested.records is None:
-            raise NotOneBatch("a partition without records")
-        assert isinstance(requested.records, memoryview)  # a writable view of the frame
-        if transaction is not None and _attributes(requested.records) & records.TRANSACTIONAL:
-            return partition, broker.verification.produce(partition, *transaction, requested.records, acks)
-        return partition, partition.produce(requested.records, now_ms, acks, broker.runtime)
-    except KafkaError as error:
-        return partition, without_frames(error)
+    if acks not in _VALID_ACKS:
+        raise KafkaError(errors.INVALID_REQUIRED_ACKS)
+    if write.batch is None:
+        raise NotOneBatch("a partition without records")
+    assert isinstance(write.batch, memoryview)  # a writable view of the frame
+    if unverified_id is not None and write.header is not None and write.header.is_transactional:
+        return broker.verification.produce(partition, unverified_id, _operation(version), write.batch, acks)
+    return partition.produce(write.batch, now_ms, acks, broker.runtime)
 
 
-def _settle(
-    result: Result, partition: Partition | None, outcome: Outcome, acks: int
-) -> tuple[Partition, Appended | Reply[Appended]] | None:
-    """Fill in a partition's `result` from the outcome of its append.
-
-    Return the partition and the append if the response must wait for the write or for replication, and otherwise None.
-    """
-    if isinstance(outcome, KafkaError):
-        refuse(result, outcome, partition)
-        return None
-    assert partition is not None
-    if isinstance(outcome, Reply):
-        return partition, outcome
-    accept(result, outcome)
-    return (partition, outcome) if must_wait(partition, outcome, acks) else None
+def _topic_response(topic: str | bytes, results: list[Result]) -> Topic:
+    if isinstance(topic, bytes):
+        return Topic(topic_id=topic, partition_responses=results)
+    return Topic(name=topic, partition_responses=results)
 
 
 def _pending(broker: Broker, context: RequestContext, acks: int, topics: list[Topic]) -> PendingProduce:
@@ -453,10 +262,10 @@ def _all_failed(request: ProduceRequest, code: int, message: str | None = None) 
 
 
 def _respond(acks: int, topics: list[Topic], broker: Broker, context: RequestContext) -> ProduceResponse | None:
-    if acks:
+    """Build the response. With acks=0 there is none, and an error raises AcksZeroError."""
+    if acks != 0:
         response = ProduceResponse(responses=topics)
-        if context.api_version >= _LEADERS_SINCE:
-            _name_leaders(response, broker, context)
+        name_leaders(response, broker, context)
         return response
     for topic in topics:
         for result in topic.partition_responses:
@@ -465,8 +274,10 @@ def _respond(acks: int, topics: list[Topic], broker: Broker, context: RequestCon
     return None
 
 
-def _name_leaders(response: ProduceResponse, broker: Broker, context: RequestContext) -> None:
+def name_leaders(response: ProduceResponse, broker: Broker, context: RequestContext) -> None:
     """Add the current leader to the response for each partition that this broker does not lead (KIP-951)."""
+    if context.api_version < _LEADERS_SINCE:
+        return
     nodes: dict[int, ProduceResponse.NodeEndpoint] = {}
     for topic in response.responses:
         for result in topic.partition_responses:

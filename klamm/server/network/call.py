@@ -34,8 +34,7 @@ if TYPE_CHECKING:
     from klamm.server.network.injected_fault import InjectedFault
     from klamm.server.network.policies import Policies
     from klamm.server.network.responses import Encoded
-    from klamm.server.network.routes import HandlerResult, Resources
-    from klamm.server.security.permissions import Authorizer
+    from klamm.server.network.routes import HandlerResult
 
 Response = Message | bytes | None
 """A response, its encoded body, or None for a request that gets no response."""
@@ -174,25 +173,15 @@ class RequestCall:
         return self.route.is_forwarded and not self._is_forwarded
 
     def _handle(self, frame: RecordBytes) -> Work[HandlerResult]:
-        route, context, broker, policies = self.route, self.context, self._broker, self._policies
-        if policies.faults is None and not self._observers:
-            if self._forwards:
-                return (yield from self._forward(bytes(frame)))
-            small = route.read_small and route.read_small(memoryview(frame), self._header.body_at, context.api_version)
-            if small and (policies.authorizer is None or self._allows_topic(policies.authorizer, small[0])):
-                return route.handle_small(broker, context, small)
+        if self._forwards and self._policies.faults is None and not self._observers:
+            return (yield from self._forward(bytes(frame)))  # nothing here needs the decoded request
         request = yield from self._decode(frame)
         forwarded = bytes(frame) if self._forwards else None
         del frame
         result = yield from self._apply_policies(request, forwarded)
         if self._observers:
-            self.handled_ms = broker.clock.monotonic_ms()
+            self.handled_ms = self._broker.clock.monotonic_ms()
         return result
-
-    def _allows_topic(self, authorizer: Authorizer, topic: Resources) -> bool:
-        from klamm.server.security.authorizer import Authorization
-
-        return Authorization(authorizer, self._broker, self.route, self.context).allows_topic(topic)
 
     def _decode(self, frame: RecordBytes) -> Work[Message]:
         decoded = yield from decode_in_steps(self.route.request, frame, self._header.body_at, self.context.api_version)

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from klamm.server.network.auto_advertise import ReachedAddresses
     from klamm.server.network.connection import Connection
     from klamm.server.network.responses import Encoded
-    from klamm.server.network.routes import HandlerResult, SmallRequest
+    from klamm.server.network.routes import HandlerResult
 
 GREETING_BYTES_MAX: Final = 512
 
@@ -107,27 +107,23 @@ class Dispatcher:
             header = self._parse_header(connection, route, frame)
         header.count.requests += 1
         route, broker = header.route, self._broker
-        if len(frame) > route.direct_bytes or (
-            self._produces and route.is_pipelined and connection.id in self._produces
-        ):
+        follows_slow_produce = route.is_pipelined and connection.id in self._produces
+        if len(frame) > route.direct_bytes or follows_slow_produce:
             return self._call(connection, header, frame, correlation_id)
-        small = None if route.read_small is None else route.read_small(frame, header.body_at, version)
         request: Message | None = None
-        if (
-            broker.policies is not None
-            and not self._allows(header, small)
-            and (request := self._policies.allowed_fetch(header, frame)) is None
-        ):
-            return self._call(connection, header, frame, correlation_id)
+        if broker.policies is not None and not self._needs_no_policy(header):
+            request = self._policies.allowed_fetch(header, frame)
+            if request is None:
+                return self._call(connection, header, frame, correlation_id)
         try:
-            if small is not None:
-                result: Any = route.handle_small(broker, header.context, small)
+            if route.handle_cached is not None:
+                result: Any = route.handle_cached(broker, header.context, bytes(frame[header.body_at :]))
             else:
                 # A frame in the scratch buffer is valid only until this returns. Produce needs no copy, because the log
                 # writes batches of this size immediately.
                 if request is None:
                     body = frame if route.is_pipelined else frame.tobytes()
-                    request = route.request.decode_from(body, header.body_at, version)[0]
+                    request, _ = route.request.decode_from(body, header.body_at, version)
                 result = route.handle(broker, header.direct_context, request)
             if type(result) is GeneratorType:
                 try:
@@ -183,15 +179,12 @@ class Dispatcher:
             else:
                 later.resolve(chunks)
 
-    def _allows(self, header: KnownHeader, small: SmallRequest | None) -> bool:
-        """Return whether the request may take the fast path, given the ACLs, quotas, fault rules and observers.
-
-        If ACLs are enabled, only small single-topic requests qualify. `HeaderPolicies.allowed_fetch` checks fetches.
-        """
+    def _needs_no_policy(self, header: KnownHeader) -> bool:
+        """Return whether no ACL, quota, fault rule or observer applies to the next request with this header."""
         policies = self._policies.undisturbed(header)
-        if policies is None or policies.authorizer is None:
-            return policies is not None
-        return small is not None and self._policies.allows_topic(header, small[0])
+        if policies is None:
+            return False
+        return policies.authorizer is None or header.route.handle_cached is not None
 
     def _route(self, key: int, frame: memoryview) -> tuple[Route, int]:
         """Return a request's route and the highest version that its client may use. Raises ProtocolError."""
@@ -229,10 +222,11 @@ class Dispatcher:
             long_poll=connection.long_poll,
         )
         if key == apis.API_VERSIONS:
-            connection.greeting = version, bytes(frame[body_at : body_at + GREETING_BYTES_MAX])
+            greeting = bytes(frame[body_at : body_at + GREETING_BYTES_MAX])
+            connection.greeting = version, greeting
             if connection.long_poll is not None:
-                connection.long_poll.is_java = b"apache-kafka-java" in connection.greeting[1]
-                connection.long_poll.is_kafka_python = connection.greeting[1].startswith(b"kafka-python", 1)
+                connection.long_poll.is_java = b"apache-kafka-java" in greeting
+                connection.long_poll.is_kafka_python = greeting.startswith(b"kafka-python", 1)
         count = self._broker.request_counts.of(key, version, client_id)
         header = connection.known_headers[key] = KnownHeader(route, context, count, bytes(frame[8:body_at]), body_at)
         if key == apis.FETCH and native.IS_ON:

@@ -8,13 +8,15 @@ directly, so that it rarely has to call into Python.
 
 from __future__ import annotations
 
+import struct
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import apis
+from klamm.kproto.messages.produce import ProduceResponse
 from klamm.log.disk.disk import RealFile
 from klamm.log.partition.record_checks import open_small
-from klamm.server.handlers.produce import ADDS_SINCE, with_errors
+from klamm.server.handlers.produce import ADDS_SINCE, IDS_SINCE, name_leaders
 from klamm.server.network.responses import encode_response
 from klamm.server.replication.pending_produce import Ends, FollowerWait
 
@@ -26,6 +28,8 @@ if TYPE_CHECKING:
     from klamm.server.network.header_policies import HeaderPolicies
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import KnownHeader, Resources
+
+_SIZE_AND_CORRELATION_ID: Final = struct.Struct(">ii")
 
 
 class ProduceShortcut:
@@ -39,7 +43,7 @@ class ProduceShortcut:
     def __init__(self, broker: Broker, policies: HeaderPolicies, header: KnownHeader, connection: Connection) -> None:
         self.broker, self._policies, self.header = broker, policies, header
         self.now_ms = broker.kafka_clock.time_ms
-        self.partitions = broker.replicas.led(by_id=header.version >= 13)
+        self.partitions = broker.replicas.led(by_id=header.version >= IDS_SINCE)
         self.size_max, self.fd = connection.request_size_max, connection.fd
         if connection.transport is not None and self.fd >= 0:
             self.unsent_bytes = connection.transport.get_write_buffer_size
@@ -74,8 +78,13 @@ class ProduceShortcut:
             return
         header = self.header
         has_tags = header.version >= header.route.tagged_from
-        failed = with_errors(self.broker, header.context, response[8 + has_tags :], codes)
-        assert not isinstance(failed, bytes)
+        _, correlation_id = _SIZE_AND_CORRELATION_ID.unpack_from(response)
+        body_at = _SIZE_AND_CORRELATION_ID.size + (1 if has_tags else 0)
+        failed = ProduceResponse.decode(response[body_at:], header.version)
+        results = [result for topic in failed.responses for result in topic.partition_responses]
+        for result, code in zip(results, codes, strict=True):
+            result.error_code = code
+        name_leaders(failed, self.broker, header.context)
         if (watch := self.broker.request_counts.watch) is not None:
             watch(header.context, failed)
-        send(encode_response(failed, header.version, int.from_bytes(response[4:8], signed=True), has_tags))
+        send(encode_response(failed, header.version, correlation_id, has_tags))

@@ -30,20 +30,13 @@ HandlerResult = Message | bytes | Reply[Any] | Generator[Any, Any, Any] | None
 A handler that may take long is a generator that yields between steps; see `klamm/runtime/steps.py`.
 """
 Handler = Callable[["Broker", "RequestContext", Any], HandlerResult]
-Resources = str | bytes | tuple[str | bytes, str] | None
-"""What a small request must be authorized for: a topic's name or id, a pair of that and a transactional id, or None."""
-SmallRequest = tuple[Any, ...]
-"""The parsed fields of a small request that has its API's most common form, for the fast path.
+Resources = str | bytes | tuple[str | bytes, str]
+"""What a fast path must be authorized for: a topic's name or id, or a pair of that and a transactional id."""
+CachedHandler = Callable[["Broker", "RequestContext", bytes], bytes]
+"""A handler that gets the request's undecoded body, so that it can look up the encoded response in a cache.
 
-The first item is the `Resources` to authorize.
+Only an API that needs no authorization may have one.
 """
-ReadSmall = Callable[[memoryview, int, int], SmallRequest | None]
-"""A parser for the fast path, which is called with (frame, body offset, version).
-
-It returns a `SmallRequest`, or None if the request does not have the API's most common form.
-"""
-HandleSmall = Callable[["Broker", "RequestContext", Any], HandlerResult]
-"""A fast handler for a `SmallRequest`, which avoids creating message objects."""
 
 _SHORT_RESULTS: Final = 256
 _Arrays = tuple[tuple[str, "_Arrays"], ...]
@@ -79,11 +72,10 @@ class Route:
         "api",
         "direct_bytes",
         "handle",
-        "handle_small",
+        "handle_cached",
         "has_short_responses",
         "is_forwarded",
         "is_pipelined",
-        "read_small",
         "request",
         "response",
         "row",
@@ -111,8 +103,7 @@ class Route:
         self._arrays = () if row.has_short_responses else _arrays(self.response)
         handler = importlib.import_module(f"klamm.server.handlers.{row.handler}")
         self.handle: Handler = handler.handle
-        self.read_small: ReadSmall | None = getattr(handler, "read_small", None)
-        self.handle_small: HandleSmall = getattr(handler, "handle_small", self.handle)
+        self.handle_cached: CachedHandler | None = getattr(handler, "handle_cached", None)
 
     def is_short(self, response: Message) -> bool:
         """Return whether the response to a small request can be encoded in one step."""

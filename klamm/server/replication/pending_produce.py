@@ -226,8 +226,8 @@ class PendingProduce:
 class FollowerWait(Reply[list[int]]):
     """Waits until the followers have the batches of an acks=all request, and resolves with their error codes.
 
-    This is the cheap alternative to `PendingProduce` for a request whose batches are all written, and whose response is
-    already encoded. A batch that is not replicated within `timeout_ms` gets REQUEST_TIMED_OUT.
+    Native code uses it in place of `PendingProduce`, because the batches are written and the response is encoded.
+    A batch that is not replicated within `timeout_ms` gets REQUEST_TIMED_OUT.
     """
 
     __slots__ = ("_codes", "_missing", "_timer")

@@ -10,11 +10,10 @@ end without a record in the partition, and the producer's next transaction may h
 
 from __future__ import annotations
 
-import struct
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
@@ -35,8 +34,6 @@ if TYPE_CHECKING:
     from klamm.server.replication.transaction_partitions import TransactionPartitions
 
 _ENABLE: Final = "transaction.partition.verification.enable"
-producer_of: Final[Callable[[records.RecordBytes], Any]] = struct.Struct(f">{records.PRODUCER_ID_AT}xqhi").unpack_from
-"""Returns a batch's (producer id, epoch, first sequence number)."""
 _TO_RETRY: Final = frozenset(
     {
         errors.NETWORK_EXCEPTION,
@@ -65,6 +62,18 @@ class RetryLimits(NamedTuple):
     max_ms: float
 
 
+class BatchProducer(NamedTuple):
+    """The producer fields of a batch's header."""
+
+    producer_id: int
+    epoch: int
+    first_sequence: int
+
+
+def producer_of(header: records.BatchHeader) -> BatchProducer:
+    return BatchProducer(header.producer_id, header.producer_epoch, header.base_sequence)
+
+
 class _Waiting(NamedTuple):
     """A batch that is waiting for verification. `batch` is a copy, because the connection reuses its buffer."""
 
@@ -75,10 +84,8 @@ class _Waiting(NamedTuple):
     later: Reply[Appended]
 
     @property
-    def producer(self) -> tuple[int, int, int]:
-        """The batch's (producer id, epoch, first sequence number)."""
-        producer: tuple[int, int, int] = producer_of(self.batch)
-        return producer
+    def producer(self) -> BatchProducer:
+        return producer_of(records.read_header(self.batch))
 
 
 _Key = tuple[bytes, int, int]
@@ -183,14 +190,12 @@ class TransactionVerification:
 
         An error is a KafkaError, such as NotVerified. It is either raised, or delivered through the returned reply.
         """
-        producer = producer_of(batch)
-        key = partition.topic_id, partition.index, producer[0]
+        producer = producer_of(records.read_header(batch))
+        key = partition.topic_id, partition.index, producer.producer_id
         queue = self._queues.get(key)
-        asked = (
-            None
-            if producer[0] < 0 or queue is not None
-            else self.verify(partition, transactional_id, producer, operation)
-        )
+        asked = None
+        if producer.producer_id >= 0 and queue is None:
+            asked = self.verify(partition, transactional_id, producer, operation)
         if queue is None and asked is None:
             return partition.produce(batch, self._runtime.kafka_clock.time_ms(), acks, self._runtime)
         waiting = _Waiting(transactional_id, operation, memoryview(bytearray(batch)), acks, Reply())
@@ -198,7 +203,7 @@ class TransactionVerification:
             queue.append(waiting)
         if asked is not None:
             self._queues[key] = deque((waiting,))
-            self._await(key, producer[1], asked, self._clock.monotonic_ms())
+            self._await(key, producer.epoch, asked, self._clock.monotonic_ms())
         return waiting.later
 
     def _await(self, key: _Key, epoch: int, asked: Reply[int], begun_ms: float) -> None:
@@ -213,7 +218,7 @@ class TransactionVerification:
             return
         while queue:  # further batches may arrive meanwhile
             waiting = queue[0]
-            if waiting.producer[1] != epoch:
+            if waiting.producer.epoch != epoch:
                 self._ask_again(key, self._clock.monotonic_ms())
                 return
             if result == errors.NONE:
@@ -229,7 +234,7 @@ class TransactionVerification:
         The batch may then have to wait again.
         """
         first = self._queues[key][0]
-        epoch = first.producer[1]
+        epoch = first.producer.epoch
         try:
             partition = self._partition(key)
             asked = self.verify(partition, first.transactional_id, first.producer, first.operation)

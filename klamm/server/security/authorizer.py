@@ -107,11 +107,11 @@ class Authorization:
         For a transactional Produce request, `topic` is a pair of the topic and the transactional id.
         """
         if isinstance(topic, tuple):
-            if self._is_refused(Operation.WRITE, Resource(ResourceType.TRANSACTIONAL_ID, topic[1])):
+            topic, transactional_id = topic
+            if self._is_refused(Operation.WRITE, Resource(ResourceType.TRANSACTIONAL_ID, transactional_id)):
                 return False
-            topic = topic[0]
         for check in self._route.row.access:
-            if check.type is ResourceType.TOPIC and topic is not None:
+            if check.type is ResourceType.TOPIC:
                 name = self._topic_name(topic) if isinstance(topic, bytes) else topic
                 if name is None or self._is_refused(check.operation, Resource(check.type, name)):
                     return False

@@ -31,10 +31,7 @@ def broker() -> Any:
 def quick(broker: Any, version: int, software: str = "lib", listener: str = "PLAINTEXT") -> bytes:
     request = ApiVersionsRequest(client_software_name=software, client_software_version="1.0")
     context = RequestContext(apis.API_VERSIONS, version, "me", "", listener, 1)
-    frame = b"12345" + request.encode(version)
-    small = api_versions.read_small(memoryview(bytearray(frame)), 5, version)
-    assert small is not None
-    answer = api_versions.handle_small(broker, context, small)
+    answer = api_versions.handle_cached(broker, context, request.encode(version))
     assert answer == api_versions.handle(broker, context, request).encode(version)
     return answer
 
@@ -90,17 +87,17 @@ def test_clients_of_another_node_start_again(broker: Any, cluster_id: str | None
         client_software_name="a", client_software_version="1", cluster_id=cluster_id, node_id=node_id
     )
     context = RequestContext(apis.API_VERSIONS, 5, "me", "", "PLAINTEXT", 1)
-    small = (None, request.encode(5))
+    body = request.encode(5)
     if code:
         with pytest.raises(KafkaError) as refused:
-            api_versions.handle_small(broker, context, small)
+            api_versions.handle_cached(broker, context, body)
         assert refused.value.code == code
         return
-    assert api_versions.handle_small(broker, context, small)
+    assert api_versions.handle_cached(broker, context, body)
     if cluster_id is not None:
         broker.node_id = 3  # nodes in one process share the cache
         with pytest.raises(KafkaError):
-            api_versions.handle_small(broker, context, small)
+            api_versions.handle_cached(broker, context, body)
 
 
 def test_software_is_checked_every_time(broker: Any) -> None:
@@ -115,4 +112,4 @@ def test_the_number_of_cached_responses_is_bounded(broker: Any) -> None:
     answers = [quick(broker, 3, software=f"lib{number}") for number in range(1000)]
     kept = [quick(broker, 3, software=f"lib{number}") is answers[number] for number in reversed(range(1000))]
     assert 0 < sum(kept) <= 64
-    assert api_versions.read_small(memoryview(bytearray(300)), 0, 3) is None
+    assert quick(broker, 3, software="x" * 300) is not quick(broker, 3, software="x" * 300)

@@ -198,7 +198,7 @@ class TestOrderOfProduce:
     def _serve(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.clock, self.handled = FakeClock(), list[str]()
         route = Route(ROWS[apis.PRODUCE], apis.PRODUCE, apis.BROKER)
-        route.read_small, route.handle_small, route.handle = self.read_small, self.handle_small, self.handle
+        route.handle = self.handle
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
         monkeypatch.setattr(dispatch.native, "IS_ON", False)
         broker: Any = SimpleNamespace(
@@ -211,12 +211,6 @@ class TestOrderOfProduce:
             version_limits=None,
         )
         self.dispatcher, self.connection = Dispatcher(broker, "PLAINTEXT", apis.BROKER), FakeConnection()
-
-    def read_small(self, frame: memoryview, body_at: int, version: int) -> Any:
-        return (None, bytes(frame[body_at + 1 :][: frame[body_at] - 1])) if len(frame) < 100 else None
-
-    def handle_small(self, broker: Any, context: RequestContext, small: Any) -> Any:
-        return self.handled.append(small[1].decode()) or b""
 
     def handle(self, broker: Any, context: RequestContext, request: ProduceRequest) -> Any:
         self.handled.append(str(request.transactional_id))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
 from typing import Any
 from unittest import mock
 
@@ -31,8 +31,9 @@ from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo, IoThread
 from klamm.runtime.network import TcpNetwork
-from klamm.runtime.reply import Reply, mapped
+from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
+from klamm.runtime.steps import run_to_completion
 from klamm.server.broker import Broker
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.settings import Settings
@@ -154,18 +155,18 @@ class LabBroker:
     def produce(
         self, data: bytes | None = None, *, acks: int = -1, timeout_ms: int = 5000, index: int = 0
     ) -> asyncio.Future[ProduceResponse]:
-        """Call the handler, which has a fast path for such requests."""
+        """Call the handler with a decoded request, whose records are a writable view as on a connection."""
         row = ProduceRequest.TopicProduceData
         asked = row.PartitionProduceData(index=index, records=batch() if data is None else data)
         request = ProduceRequest(
             acks=acks, timeout_ms=timeout_ms, topic_data=[row(topic_id=TOPIC_ID, partition_data=[asked])]
         )
         frame = memoryview(bytearray(request.encode(13)))
-        small = produce.read_small(frame, 0, 13)
-        assert small is not None
-        answer: Any = produce.handle_small(self.broker, self.context(apis.PRODUCE, 13), small)
+        answer: Any = produce.handle(self.broker, self.context(apis.PRODUCE, 13), ProduceRequest.decode(frame, 13))
+        if isinstance(answer, Generator):
+            answer = run_to_completion(answer)
         self.replicas.read_done()
-        return _future(mapped(answer, lambda body: ProduceResponse.decode(body, 13) if type(body) is bytes else body))
+        return _future(answer)
 
     async def produced(self, data: bytes | None = None, **more: Any) -> Produced:
         return (await self.produce(data, **more)).responses[0].partition_responses[0]
