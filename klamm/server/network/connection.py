@@ -9,13 +9,37 @@ I/O: all connections of a listener read into one scratch buffer. The responses t
 "read event") go out in one write, unless they are large. If a client pipelines many requests, serving them is spread
 over several event loop iterations.
 
-Backpressure: reading pauses while the peer is not reading responses, too many requests are pending, the client is
-throttled, or the node is short of memory. While the peer is not reading, the requests that were already read wait too.
+A request passes through these states. Most skip the second and third, because they are served and answered at once.
+
+    state       where it is     it moves on when
+    arriving    `_frames`       its last byte is read
+    postponed   `_postponed`    earlier requests have their responses, the peer reads, and the event loop has time
+    in flight   `_slots`        it has its response, and so have all earlier requests
+    answered    `_out`          the read event ends, or a delayed response is complete: `_write` sends it
+
+The connection reads from its socket unless it is paused. Several reasons can hold at once, and each ends by itself:
+
+    reason       begins when                                      ends when
+    _ORDER       a request is postponed                           none is left
+    _PEER        the peer leaves too many response bytes unread   it has read enough of them
+    _IN_FLIGHT   too many requests or bytes are in flight         enough responses are written
+    _MEMORY      the node has no memory for the arriving request  `RequestMemory` calls `resume_reading`
+    _MUTED       the client has exceeded a quota                  the throttle time has passed
+    _SUSPENDED   a restore moves it to another node               `proceed` is called
+    _CLOSING     it is closing, as described next                 never
+
+A connection ends in one of three ways. The first two send the responses to all earlier requests before they close.
+
+- The peer sends EOF (`has_eof`).
+- A request fails: its slot gets `_CLOSE` in place of a response. If a frame is invalid while earlier requests have no
+  response yet, the error waits in `_error` until they have.
+- The node calls `close` or `abort` (`_is_ended`), for example because the connection is idle.
 """
 
 from __future__ import annotations
 
 import asyncio
+import struct
 from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
@@ -45,8 +69,14 @@ MAX_IN_FLIGHT: Final = 256
 """The maximum number of pending requests per connection. Further requests stay in the socket."""
 MAX_IN_FLIGHT_BYTES: Final = 8 * 1024 * 1024
 """The maximum total size of pending requests, so that a long pipeline cannot fill memory while the disk is slow."""
-_PEER, _IN_FLIGHT, _MEMORY, _CLOSING, _ORDER, _MUTED, _SUSPENDED = 1, 2, 4, 8, 16, 32, 64
-"""Bit flags for the reasons why reading is paused."""
+# The reasons why reading is paused, as bit flags.
+_PEER: Final = 1
+_IN_FLIGHT: Final = 2
+_MEMORY: Final = 4
+_CLOSING: Final = 8
+_ORDER: Final = 16
+_MUTED: Final = 32
+_SUSPENDED: Final = 64
 _SHORT_READ_BYTES: Final = 8192
 """The maximum size of a socket read that the native Produce path serves without checking the event loop's time budget.
 
@@ -54,6 +84,7 @@ No check is needed, because serving this many bytes takes well under a milliseco
 """
 _BATCH_BYTES, _BATCH_CHUNKS = 256 * 1024, 256
 """How much output may accumulate while a pipeline is served, before it is written to the transport."""
+_SESSION: Final = struct.Struct(">ii")
 _PIPELINED: Final = frozenset(key for key, row in ROWS.items() if row.is_pipelined)
 
 
@@ -113,12 +144,16 @@ class _Slot:
         self.held_bytes = held_bytes
 
 
+def _api_key_of(frame: RecordBytes) -> int:
+    return int.from_bytes(frame[:2], "big")
+
+
 def _is_further_fetch(frame: RecordBytes, pending_key: int) -> bool:
     """Return whether `frame` is a Fetch or ShareFetch with the same API key as the pending request.
 
     A Fetch that closes its session does not count. The Java client sends such a Fetch last, when it shuts down.
     """
-    if pending_key not in (apis.FETCH, apis.SHARE_FETCH) or int.from_bytes(frame[:2], "big") != pending_key:
+    if pending_key not in (apis.FETCH, apis.SHARE_FETCH) or _api_key_of(frame) != pending_key:
         return False
     try:
         _, version, _, _, body_at = read_request_header(memoryview(frame))
@@ -126,12 +161,17 @@ def _is_further_fetch(frame: RecordBytes, pending_key: int) -> bool:
         return False
     if pending_key == apis.SHARE_FETCH or version < 7:
         return True
-    session_at = body_at + (17 if version < 15 else 13)  # where the session id and epoch are
-    return not any(frame[session_at : session_at + 4]) or frame[session_at + 4 : session_at + 8] != b"\xff\xff\xff\xff"
+    # The session follows the limits and the isolation level. Before version 15, the replica id precedes those.
+    session_at = body_at + (17 if version < 15 else 13)
+    if len(frame) < session_at + _SESSION.size:
+        return True
+    session_id, session_epoch = _SESSION.unpack_from(frame, session_at)
+    closes_session = session_id != 0 and session_epoch == -1
+    return not closes_session
 
 
 class Connection(Stream):
-    """The asyncio protocol of one client connection. The module docstring explains ordering and backpressure."""
+    """The asyncio protocol of one client connection. The module docstring explains its states."""
 
     def __init__(self, hooks: ConnectionHooks, connection_id: int) -> None:
         super().__init__()
@@ -214,7 +254,7 @@ class Connection(Stream):
                 if served and nbytes > _SHORT_READ_BYTES and self._hooks.is_turn_over():
                     self.pause(_ORDER)  # otherwise the event loop would keep reading this connection
                     self._serve_later()
-                if served < 0:
+                if served < 0:  # native code has served everything and sent the responses; else it is a byte count
                     return
                 received = frames.split(served, end)
             if self.on_requests is not None:
@@ -370,7 +410,7 @@ class Connection(Stream):
                 self._out += response
                 return
             size = 0
-        slot = _Slot(frame[0] << 8 | frame[1] if len(frame) > 1 else -1, size)
+        slot = _Slot(_api_key_of(frame), size)
         if size or self._slots:
             self._add(slot)
         else:
@@ -392,7 +432,7 @@ class Connection(Stream):
         """Return whether a request must wait for the pending requests' responses."""
         if not self._pending_count:
             return False
-        api_key = int.from_bytes(frame[:2], "big")
+        api_key = _api_key_of(frame)
         return api_key not in _PIPELINED or api_key != self._slots[-1].api_key
 
     def _must_yield(self) -> bool:
@@ -479,8 +519,10 @@ class Connection(Stream):
             return
         self.active_s = self._now()
         self._pending_count -= 1
-        if len(result) == 1 == len(self._slots) and not (self._reasons or slot.held_bytes or self._out or self.has_eof):
-            self._slots.clear()  # fast path: it was the only request, and nothing else needs updating
+        is_alone = len(self._slots) == 1 and not self._out
+        needs_bookkeeping = self._reasons or slot.held_bytes or self.has_eof
+        if is_alone and len(result) == 1 and not needs_bookkeeping:
+            self._slots.clear()
             self.send_one(result[0])
             return
         slot.response = result
