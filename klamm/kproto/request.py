@@ -151,6 +151,5 @@ class RequestContext:
         self.may_be_native = False
         """Whether native code may encode the response.
 
-        This requires that the native module is built, and that no policy, such as a fault rule or an ACL that denies
-        a topic, inspects the response.
+        This requires that the native module is built, and that no fault rule, quota or observer inspects the response.
         """

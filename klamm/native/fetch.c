@@ -1,4 +1,4 @@
-/* Reads and encodes the response to a small Fetch. `_ConsumerFetch` in server/handlers/fetch.py is the reference.
+/* Reads and encodes a Fetch response with few records. `_ConsumerFetch` in server/handlers/fetch.py is the reference.
  *
  * This is the fast path for a caught-up client: each partition is read from where an earlier read ended to the log end.
  * Anything else is declined without side effects: errors, aborted transactions, and more than a few records.
@@ -165,16 +165,28 @@ static uint8_t *write_response(const Reading *reading, uint8_t *at, int64_t sess
 
 /* -- effects -- */
 
-/* Remembers where the next read continues, and moves the partition to the end of its session's order. */
-static void note_records(const Row *row, PyObject *log, PyObject *wants_of_session) {
+/* Caches the file position of the log end, so that `find_records` finds the next records there. */
+static void remember_end(PyObject *log) {
     PyObject *segment = GET(log, active_segment), *positions = GET(GET(log, reader), _positions);
     if (PyDict_Size(positions) >= POSITIONS_KEPT)
         PyDict_Clear(positions);
-    PyObject *end = PyTuple_Pack(2, segment, GET(segment, written_size)), *want = Py_NewRef(row->want);
-    if (end && PyDict_SetItem(positions, GET(log, log_end_offset), end) == 0 && wants_of_session &&
-        PyDict_DelItem(wants_of_session, row->key) == 0)
-        PyDict_SetItem(wants_of_session, row->key, want);
+    PyObject *end = PyTuple_Pack(2, segment, GET(segment, written_size));
+    if (end)
+        PyDict_SetItem(positions, GET(log, log_end_offset), end);
     Py_XDECREF(end);
+}
+
+/* Returns whether the position of the log end is not cached, but is certainly the end of the active segment. */
+static int is_end_unknown(PyObject *log) {
+    return PyDict_Contains(GET(GET(log, reader), _positions), GET(log, log_end_offset)) == 0 &&
+           !PyList_Size(GET(log, pending_writes)) && !PyList_Size(GET(GET(log, truncation), cuts));
+}
+
+/* Moves the partition to the end of its session's order, so that the other partitions get their turn. */
+static void move_to_end(const Row *row, PyObject *wants_of_session) {
+    PyObject *want = Py_NewRef(row->want);
+    if (PyDict_DelItem(wants_of_session, row->key) == 0)
+        PyDict_SetItem(wants_of_session, row->key, want);
     Py_DECREF(want);
 }
 
@@ -191,8 +203,10 @@ static void note_rows(const Reading *reading, PyObject *fetch, int has_responded
             SET(row->want, high_watermark, GET(log, high_watermark));
             SET(row->want, log_start_offset, GET(log, log_start_offset));
         }
-        if (row->size)
-            note_records(row, log, wants_of_session);
+        if (row->size || is_end_unknown(log))
+            remember_end(log);
+        if (row->size && wants_of_session && !PyErr_Occurred())
+            move_to_end(row, wants_of_session);
     }
 }
 

@@ -43,6 +43,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.log.disk.disk import RealDisk
 from klamm.log.disk.memory_disk import MemoryDisk, MemoryFile
 from klamm.log.partition import validation
+from klamm.server.fetching import large_fetch
 from klamm.server.network.connection import Connection
 from klamm.server.network.listener import Listener
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
@@ -586,7 +587,12 @@ def run(seeds: range, steps: int = 250) -> Counter:
 
 
 async def _run(seed: int, steps: int) -> None:
-    with tempfile.TemporaryDirectory() as folder, mock.patch.object(SYSTEM, "sync_file"):
+    partitions_at_once = 1 if seed % 2 else large_fetch.LARGE  # with 1, most fetches are served in steps
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        mock.patch.object(SYSTEM, "sync_file"),
+        mock.patch.object(large_fetch, "LARGE", partitions_at_once),
+    ):
         await Run(seed).run(steps, None if seed % 3 else folder)
 
 

@@ -121,6 +121,7 @@ class LogSegment(SegmentFile):
         """
         segment = cls(disk, directory, 0, 0, created_ms)
         segment.has_file = False
+        segment.txn_index.assume_empty()
         segment.reset()
         return segment
 

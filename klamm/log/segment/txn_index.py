@@ -70,6 +70,10 @@ class TxnIndex:
             self._entries = self._read()
         return self._entries
 
+    def assume_empty(self) -> None:
+        """Note that there is no file, so that the first read_committed fetch need not look for one."""
+        self._entries = []
+
     def reader(self) -> Callable[[], list[AbortedTxn]]:
         """Return a function that another thread can call to get all entries. It never modifies this object."""
         known = self._entries

@@ -111,11 +111,13 @@ class FetchContext:
         self.incremental = incremental
 
 
-def _requested(request: FetchRequest, by_id: bool) -> Iterable[tuple[Key, FetchRequest.FetchTopic.FetchPartition]]:
+def _requested(
+    request: FetchRequest, by_id: bool
+) -> Iterable[tuple[str | bytes, FetchRequest.FetchTopic.FetchPartition]]:
     for topic in request.topics:
         name: str | bytes = topic.topic_id if by_id else topic.topic
         for partition in topic.partitions:
-            yield (name, partition.partition), partition
+            yield name, partition
 
 
 def _forgotten(request: FetchRequest, by_id: bool) -> Iterable[Key]:
@@ -157,8 +159,8 @@ class FetchSessions:
                         wants[name, requested.partition] = CachedPartition(name, requested)
                 return FetchContext(wants, None, False)
             session = new(0, by_id, {}, now_ms)
-            for key, requested in _requested(request, by_id):
-                session.wants[key] = session.new_partition(key[0], requested)
+            for name, requested in _requested(request, by_id):
+                session.wants[name, requested.partition] = session.new_partition(name, requested)
             if epoch == INITIAL_EPOCH:
                 self._keep(session, now_ms)
             return FetchContext(session.wants, session if session.id or session.replica_id >= 0 else None, False)
@@ -190,10 +192,11 @@ class FetchSessions:
         fetch = self.begin(head, by_id, now_ms)
         wants = fetch.wants
         for part in in_parts(_requested(request, by_id), _PART):
-            for key, requested in part:
+            for name, requested in part:
+                key = name, requested.partition
                 cached = wants.get(key)
                 if cached is None:
-                    wants[key] = CachedPartition(key[0], requested)
+                    wants[key] = CachedPartition(name, requested)
                 else:
                     cached.update(requested)
             if fetch.session is not None:

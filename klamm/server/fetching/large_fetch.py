@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from klamm.kproto import errors
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Work, in_parts
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
@@ -15,7 +16,9 @@ if TYPE_CHECKING:
     from klamm.server.fetching.fetch_sessions import CachedPartition, FetchContext, FetchSessions
 
 LARGE: Final = 500
-"""The maximum number of partitions that are read without yielding to the event loop."""
+"""The maximum number of partitions that Python code reads without yielding to the event loop."""
+MUST_WAIT: Final = b""
+"""What native code returns in place of a response if no partition has new records."""
 _PART: Final = 50
 _ABSENT: Final = (errors.UNKNOWN_TOPIC_ID, errors.UNKNOWN_TOPIC_OR_PARTITION)
 """The errors for missing topics or partitions. Partitions with these errors come last in a response, in this order."""
@@ -32,12 +35,14 @@ class ConsumerFetch(Protocol):
 
     def begin(self) -> None: ...
     def read(self, wants: Sequence[CachedPartition]) -> bool: ...
+    def read_natively(self, *, may_wait: bool) -> bytes | None: ...
+    def may_wait(self) -> bool: ...
     def wait(self, done: Callable[[], None], *, has_moved: bool) -> bool: ...
     def response(self) -> FetchResponse: ...
 
 
 def is_large(topics: Sequence[FetchRequest.FetchTopic]) -> bool:
-    return len(topics) > LARGE or any(len(topic.partitions) > LARGE for topic in topics)
+    return len(topics) > LARGE or sum([len(topic.partitions) for topic in topics]) > LARGE
 
 
 def serve(
@@ -46,26 +51,51 @@ def serve(
     by_id: bool,
     now_ms: float,
     new: Callable[[FetchContext], ConsumerFetch],
-) -> Work[FetchResponse]:
+) -> Work[FetchResponse | bytes]:
     """Serve a Fetch request with very many partitions (see `is_large`). Raises KafkaError for session errors."""
     fetch = yield from sessions.begin_in_parts(request, by_id, now_ms)
     return (yield from read_and_respond(new(fetch)))
 
 
-def read_and_respond(reading: ConsumerFetch) -> Work[FetchResponse]:
+def read_and_respond(reading: ConsumerFetch) -> Work[FetchResponse | bytes]:
     """Read the partitions and return the response. If there is too little data, wait and read again first."""
-    is_enough, wants, marks = yield from _read(reading)
-    if not is_enough:
-        waited: Reply[None] = Reply()
-        # Appends to partitions that were read in earlier steps do not wake this fetch.
-        has_moved = _marks(wants) != marks
-        if reading.wait(lambda: waited.resolve(None), has_moved=has_moved):
-            yield waited
+    # Native code checks a thousand idle partitions in well under a millisecond, so it needs no steps.
+    encoded = reading.read_natively(may_wait=reading.may_wait())
+    if encoded is None:
+        yield from _read_until_enough(reading)
+    elif encoded == MUST_WAIT:
+        yield from _wait(reading, has_moved=False)
+        encoded = reading.read_natively(may_wait=False)
+        if encoded is None:
             yield from _read(reading)
-        elif has_moved:
-            yield from _read(reading)
-    rows, whole = reading.results, None
-    for part in in_parts(rows, _PART):
+    if encoded is not None:
+        return encoded
+    return (yield from _build_response(reading))
+
+
+def _read_until_enough(reading: ConsumerFetch) -> Work[None]:
+    first = yield from _read(reading)
+    if first.is_enough:
+        return
+    # Appends to partitions that were read in earlier steps do not wake this fetch.
+    has_moved = _marks(first.wants) != first.marks
+    has_waited = yield from _wait(reading, has_moved=has_moved)
+    if has_waited or has_moved:
+        yield from _read(reading)
+
+
+def _wait(reading: ConsumerFetch, *, has_moved: bool) -> Work[bool]:
+    """Wait for records or for the request's timeout. Return False if there was no need to wait."""
+    waited: Reply[None] = Reply()
+    if not reading.wait(lambda: waited.resolve(None), has_moved=has_moved):
+        return False
+    yield waited
+    return True
+
+
+def _build_response(reading: ConsumerFetch) -> Work[FetchResponse]:
+    whole = None
+    for part in in_parts(reading.results, _PART):
         reading.results = part
         response = reading.response()
         if whole is None:
@@ -76,12 +106,16 @@ def read_and_respond(reading: ConsumerFetch) -> Work[FetchResponse]:
     return whole or reading.response()
 
 
-def _read(reading: ConsumerFetch) -> Work[tuple[bool, list[CachedPartition], list[int]]]:
-    """Read all partitions of the fetch, and return three values.
+class _Read(NamedTuple):
+    """One pass over the partitions `wants`. `marks` has each partition's `_marks` at the time when it was read."""
 
-    They are whether there is enough data to respond, the list of partitions, and each partition's progress marker (see
-    `_marks`) at the time it was read.
-    """
+    is_enough: bool
+    wants: list[CachedPartition]
+    marks: list[int]
+
+
+def _read(reading: ConsumerFetch) -> Work[_Read]:
+    """Read all partitions of the fetch into `reading.results`."""
     is_enough = False
     wants = list(reading.fetch.wants.values())
     marks: list[int] = []
@@ -91,11 +125,11 @@ def _read(reading: ConsumerFetch) -> Work[tuple[bool, list[CachedPartition], lis
     for part in in_parts(wants, _PART):
         is_enough |= reading.read(part)
         marks += _marks(part)
-        for row in reading.results:
-            absent.get(row[1].error_code, present).append(row)
+        for cached, data in reading.results:
+            absent.get(data.error_code, present).append((cached, data))
         yield
     reading.results = present + [row for code in _ABSENT for row in absent[code]]
-    return is_enough, wants, marks
+    return _Read(is_enough, wants, marks)
 
 
 def _marks(wants: Sequence[CachedPartition]) -> list[int]:

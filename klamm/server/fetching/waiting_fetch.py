@@ -122,8 +122,10 @@ class WaitingFetch:
             if watch.end < log.log_end_offset:
                 if is_rough:
                     self._rough.add(watch)
-                elif (bound := log.reader.position_of(watch.end)) is not None and bound[0] is segment:
-                    stop = bound[1]
+                else:
+                    end_segment, end_position = log.reader.position_of(watch.end) or (None, 0)
+                    if end_segment is segment:
+                        stop = end_position
             size = min(stop - position, cached.max_bytes)
         self._total += size - watch.size
         watch.size = size

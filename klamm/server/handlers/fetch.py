@@ -51,27 +51,28 @@ _NOT_THERE = frozenset({errors.UNKNOWN_TOPIC_OR_PARTITION, errors.UNKNOWN_TOPIC_
 
 def handle(
     broker: Broker, context: RequestContext, request: FetchRequest
-) -> FetchResponse | bytes | Reply[Any] | Work[FetchResponse]:
+) -> FetchResponse | bytes | Reply[Any] | Work[FetchResponse | bytes]:
     if request.replica_id >= 0 or request.replica_state.replica_id >= 0:
         return follower_fetch.serve(broker, context, request)
     by_id = context.api_version >= 13
     if request.isolation_level not in (0, 1):
         return _refuse(request, by_id, errors.UNKNOWN_SERVER_ERROR)
-    sessions, topics = broker.fetch_sessions, request.topics
+    sessions = broker.fetch_sessions
     if request.session_id and authorizer_of(broker) is not None:
         _authorize_session(broker, context, request)
-    if topics and (len(topics) > 1 or len(topics[0].partitions) > large_fetch.LARGE) and large_fetch.is_large(topics):
+    if large_fetch.is_large(request.topics):
         new = partial(_ConsumerFetch, broker, context, request)
         return large_fetch.serve(sessions, request, by_id, broker.clock.monotonic_ms(), new)
     fetch = sessions.begin(request, by_id, broker.clock.monotonic_ms())
     reading = _ConsumerFetch(broker, context, request, fetch)
     if fetch.incremental and len(fetch.wants) > large_fetch.LARGE:
         return large_fetch.read_and_respond(reading)
-    if context.may_be_native and (encoded := reading.read_natively(reading.may_wait())) is not None:
-        if encoded:
-            return encoded
+    encoded = reading.read_natively(may_wait=reading.may_wait())
+    if encoded == large_fetch.MUST_WAIT:
         reading.wait(reading.finish_natively)
         return reading.reply
+    if encoded is not None:
+        return encoded
     if reading.read(fetch.wants.values(), request.max_wait_ms > 0) or not reading.wait(reading.finish):
         return reading.response()
     return reading.reply
@@ -201,7 +202,8 @@ class _ConsumerFetch:
                     continue
             results.append((cached, _data(cached, log, fetched, is_committed)))
         if absent:  # Kafka checks topic ids before partitions
-            results += sorted(absent, key=lambda row: row[1].error_code != errors.UNKNOWN_TOPIC_ID)
+            for code in errors.UNKNOWN_TOPIC_ID, errors.UNKNOWN_TOPIC_OR_PARTITION:
+                results += [(cached, data) for cached, data in absent if data.error_code == code]
         self.results = results
         return is_urgent or self._size >= self._request.min_bytes or self._size >= self._max_bytes
 
@@ -324,11 +326,13 @@ class _ConsumerFetch:
         self.read(self.fetch.wants.values())
         self.reply.resolve(self.response())
 
-    def read_natively(self, may_wait: bool) -> bytes | None:
-        """Serve a small fetch in native code and return the encoded response.
+    def read_natively(self, *, may_wait: bool) -> bytes | None:
+        """Serve a fetch with few new records in native code, and return the encoded response.
 
-        Returns b"" if the fetch has to wait, and None if it needs the Python path.
+        Returns `MUST_WAIT` if the fetch has to wait, and None if it needs the Python path.
         """
+        if not self._context.may_be_native:
+            return None
         replicas, version = self._broker.replicas, self._context.api_version
         if self._request.min_bytes != 1 or self._max_bytes <= 0 or replicas.selects_by_rack:
             return None
@@ -336,7 +340,7 @@ class _ConsumerFetch:
         return native.c.fetch_small(self.fetch, partitions, version, level, self._max_bytes, may_wait, RealFile)
 
     def finish_natively(self) -> None:
-        if (encoded := self.read_natively(False)) is None:
+        if (encoded := self.read_natively(may_wait=False)) is None:
             self.finish()
         else:
             self.reply.resolve(encoded)

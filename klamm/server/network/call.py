@@ -204,7 +204,9 @@ class RequestCall:
                 request = passed
         if forwarded is not None:
             return (yield from self._forward(forwarded))
-        handle = handler or partial(route.handle, broker, context)
+        is_response_inspected = policies.faults is not None or self._usage is not None or bool(self._observers)
+        handler_context = context if is_response_inspected else self._header.direct_context
+        handle = handler or partial(route.handle, broker, handler_context)
         if policies.authorizer is not None:
             from klamm.server.security.authorizer import handle_allowed
 

@@ -15,6 +15,7 @@ from klamm.kproto.uuids import ZERO
 from klamm.metadata.image.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from klamm.runtime.steps import Work, in_parts
 from klamm.server.network.error_responses import error_rows, refusal
+from klamm.server.network.responses import decoded_response
 from klamm.server.network.split_requests import completed
 from klamm.server.security.access import AccessCheck
 from klamm.server.security.permissions import CLUSTER, Authorizer, Operation, Resource, ResourceType, log_denial
@@ -144,6 +145,7 @@ class Authorization:
         response: Any = yield from completed(result)
         if response is None:
             raise ProtocolError("authorization failed for a request that has no response (acks=0)")
+        response = yield from decoded_response(response, self._route, self._context.api_version)
         if getattr(response, "error_code", errors.NONE):
             return response  # type: ignore[no-any-return]
         for check, outer_index in self._lists:

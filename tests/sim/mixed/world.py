@@ -122,6 +122,7 @@ class MixedWorld(World):
                 stack.enter_context(
                     mock.patch("klamm.coordinators.shares.share_coordinator.QUIET_RECORDS", size // 100)
                 )
+                stack.enter_context(mock.patch("klamm.server.fetching.large_fetch.LARGE", 1))
             super().run()
 
     def _check(self):
