@@ -31,7 +31,12 @@ def inflated(body: bytes, coding: str) -> Iterator[bytes]:
     """
     # Some clients send raw deflate. A zlib header is recognized by its two bytes being a multiple of 31.
     has_header = body[0] & 0x0F == zlib.DEFLATED and int.from_bytes(body[:2]) % 31 == 0
-    form = _GZIP_FORMAT if coding == GZIP else zlib.MAX_WBITS if has_header else -zlib.MAX_WBITS
+    if coding == GZIP:
+        form = _GZIP_FORMAT
+    elif has_header:
+        form = zlib.MAX_WBITS
+    else:
+        form = -zlib.MAX_WBITS
     stream, position = zlib.decompressobj(form), 0
     while True:
         data = body[position : position + _INPUT_BYTES]

@@ -59,9 +59,10 @@ def describe(buffer: bytes, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES
             "records_seen": len(record_rows),
         }
     magics = {row["magic"] for row in batch_rows}
+    common_magic = -1 if len(magics) > 1 else next(iter(magics), None)
     return {
         "name": "batch",
-        "magic": None if not magics else magics.pop() if len(magics) == 1 else -1,
+        "magic": common_magic,
         "compression": batch_rows[0]["compression"] if batch_rows else "none",
         "batches": batch_rows,
         "records": record_rows,

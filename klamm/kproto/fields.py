@@ -100,6 +100,7 @@ def v(
 
 
 _PLAIN = FieldSpec("0+", MISSING, "", -1, "", False, True, False, None)
+_NO_VERSIONS = (1, 0)
 _NO_NAMES: dict[str, str] = {}
 
 
@@ -140,11 +141,13 @@ class Field:
             kind = kind[5:-1]
         self.struct: type[Struct] | None = None if kind in PRIMITIVES else scope(kind)
         self.type: str = "struct" if self.struct is not None else kind
-        self.nullable: Range = (
-            parse_range(spec.nullable) if spec.nullable else ((0, MAX_VERSION) if optional else (1, 0))
-        )
+        self.nullable: Range = (0, MAX_VERSION) if optional else _NO_VERSIONS
+        if spec.nullable:
+            self.nullable = parse_range(spec.nullable)
         self.tag = spec.tag
-        self.tagged: Range = (1, 0) if spec.tag < 0 else parse_range(spec.tagged) if spec.tagged else self.versions
+        self.tagged: Range = _NO_VERSIONS
+        if spec.tag >= 0:
+            self.tagged = parse_range(spec.tagged) if spec.tagged else self.versions
         self.ignorable = spec.ignorable
         self.flexible = spec.flexible
         self.encoded = spec.encoded

@@ -42,8 +42,9 @@ def to_json(struct: Struct, version: int, flexible: bool, former_keys: bool = Fa
                 raise ProtocolError(f"{field.name} does not exist in version {version}: leave it at its default")
         elif not tagged or value != field.new_default():
             form = out[json_name(field.name)] = _value_to_json(field, value, version, flexible, former_keys)
-            for former in field.former_names_in(version) if former_keys else ():
-                out[json_name(former)] = form
+            if former_keys:
+                for former in field.former_names_in(version):
+                    out[json_name(former)] = form
     return out
 
 

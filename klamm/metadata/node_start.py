@@ -212,8 +212,9 @@ def check_metadata_version(image: MetadataImage, bootstrap: Sequence[Message]) -
     `bootstrap` counts only for a new cluster, whose image has no features yet.
     """
     level = image.metadata_version
-    for record in () if image.features else bootstrap:
-        if isinstance(record, FeatureLevelRecord) and record.name == features.METADATA_VERSION:
-            level = record.feature_level
+    if not image.features:
+        for record in bootstrap:
+            if isinstance(record, FeatureLevelRecord) and record.name == features.METADATA_VERSION:
+                level = record.feature_level
     if (reason := features.reason_not_writable(level)) is not None:
         raise StorageError(reason)

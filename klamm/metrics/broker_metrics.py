@@ -37,15 +37,16 @@ class BrokerMetrics:
         self._traffic.deleted(topic.name for topic in delta.topics.deleted_topics.values())
         for topic in delta.topics.changed_topics.values():
             before = topic.image.partitions
-            for index, partition in topic.partition_changes.items() if before else ():
-                if index not in before:
-                    continue
-                former = before[index]
-                if partition.leader_recovery_state == RECOVERING != former.leader_recovery_state:
-                    self.unclean_elections += 1
-                if partition.leader == self._broker.node_id:
-                    self._isr_shrinks += len(partition.isr) < len(former.isr)
-                    self._isr_expands += len(partition.isr) > len(former.isr)
+            if before:
+                for index, partition in topic.partition_changes.items():
+                    if index not in before:
+                        continue
+                    former = before[index]
+                    if partition.leader_recovery_state == RECOVERING and former.leader_recovery_state != RECOVERING:
+                        self.unclean_elections += 1
+                    if partition.leader == self._broker.node_id:
+                        self._isr_shrinks += len(partition.isr) < len(former.isr)
+                        self._isr_expands += len(partition.isr) > len(former.isr)
 
     def write(self, page: MetricsPage) -> Work[None]:
         yield from self._write_traffic(page)
@@ -137,7 +138,7 @@ class BrokerMetrics:
             for (listener_name, name, version), count in software.items()
         ]
         page.add("kafka_server_socketservermetrics_connections", "Connections by client", rows_by_software)
-        blocked = [(labels(listener=each.name), 100.0 * each.is_paused) for each in listeners]
+        blocked = [(labels(listener=each.name), 100.0 if each.is_paused else 0.0) for each in listeners]
         text = "100 while the limit of connections is reached"
         page.add("kafka_network_acceptor_acceptorblockedpercent", text, blocked)
 

@@ -103,6 +103,7 @@ class ControllerMetrics:
         raft = log.raft
         grown = self._rates.per_second("metadata records", raft.end_offset)
         leads = raft.leader_id == raft.node_id
+        appended, fetched = (grown, 0.0) if leads else (0.0, grown)
         commits, elections = self._recent(self._commits), self._recent(self._elections)
         for name, text, value in (
             ("current_leader", "The node id of the quorum's leader; -1: unknown", raft.leader_id),
@@ -110,8 +111,8 @@ class ControllerMetrics:
             ("current_vote", "The node that this one has voted for; -1: none", raft.stored.voted_id),
             ("high_watermark", "The end of the committed metadata", raft.high_watermark),
             ("log_end_offset", "The end of the metadata log", raft.end_offset),
-            ("append_records_rate", "Records per second that this node appends as the leader", grown * leads),
-            ("fetch_records_rate", "Records per second that this node fetches from the leader", grown * (not leads)),
+            ("append_records_rate", "Records per second that this node appends as the leader", appended),
+            ("fetch_records_rate", "Records per second that this node fetches from the leader", fetched),
             ("commit_latency_avg", "Milliseconds to commit a record", sum(commits) / len(commits) if commits else nan),
             ("commit_latency_max", "Milliseconds to commit a record", max(commits, default=nan)),
             ("election_latency_max", "Milliseconds without a leader", max(elections, default=nan)),

@@ -64,7 +64,9 @@ class Automaton:
         states, before = self._start, _END
         for char in (*name, _END):
             # Assertions only need to know whether the previous character exists and is a word character.
-            kind = before if before == _END else "w" if before in WORD else "."
+            kind = _END
+            if before != _END:
+                kind = "w" if before in WORD else "."
             key = states, kind, char
             next_states = self._combined.get(key)
             if next_states is None:

@@ -223,7 +223,11 @@ class _Parser:
             return None
         self._at = end + 1
         low = _count(least)
-        return low, _count(most) if most else None if comma else low
+        if most:
+            return low, _count(most)
+        if comma:
+            return low, None
+        return low, low
 
     def _repeat(self, counts: tuple[int, int | None], after_repeat: bool) -> None:
         if after_repeat:

@@ -39,8 +39,12 @@ class RegistryRecord(NamedTuple):
 
     def encode(self, offset: int) -> Record:
         value = None if self.value is None else _encode(self.value)
-        headers = (_CURRENT_TEXT,) * self.has_current_text + (_EXACT_ESCAPES,) * self.has_exact_escapes
-        return Record(offset, self.timestamp_ms, _encode(self.key), value, headers)
+        headers = []
+        if self.has_current_text:
+            headers.append(_CURRENT_TEXT)
+        if self.has_exact_escapes:
+            headers.append(_EXACT_ESCAPES)
+        return Record(offset, self.timestamp_ms, _encode(self.key), value, tuple(headers))
 
 
 def decode_record(record: Record) -> RegistryRecord:

@@ -152,4 +152,8 @@ def _kind_of(value: Any) -> str:
         return "an object"
     if isinstance(value, list):
         return "an array"
-    return "a string" if isinstance(value, str) else "a boolean" if isinstance(value, bool) else "a number"
+    if isinstance(value, str):
+        return "a string"
+    if isinstance(value, bool):
+        return "a boolean"
+    return "a number"

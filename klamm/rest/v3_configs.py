@@ -91,7 +91,9 @@ def _row(links: Links, owner: _ConfigResource, row: Setting) -> Json:
 
 def setting_text(value: Any) -> str | None:
     """Convert a config value to a string. Clients also send numbers and booleans."""
-    return None if value is None else str(value).lower() if isinstance(value, bool) else str(value)
+    if value is None:
+        return None
+    return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 def set_config(call: RestCall) -> Work[Response]:

@@ -41,8 +41,8 @@ class HttpWatch:
         segment = request.path.partition("/")[2].partition("/")[0]
         for service in self._services:
             if segment in service.paths:
-                return service.title * service.is_for_applications
-        return self._titles * (segment != "favicon.ico")
+                return service.title if service.is_for_applications else ""
+        return "" if segment == "favicon.ico" else self._titles
 
     def _responded(self, title: str, request: Request, response: Response | Exception) -> None:
         if self._counts.clients is not None and not isinstance(response, Exception):

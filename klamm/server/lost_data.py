@@ -96,7 +96,10 @@ class LostData:
         unreported = [replica for replica in self._missing() if self._is_unreported(replica)]
         keys = {replica.key for replica in unreported}
         while unreported:
-            lost = {(r.topic_id, r.key[1]): LOST_DIR for r in unreported[:ASSIGNMENTS_PER_REQUEST_MAX]}
+            lost = {}
+            for replica in unreported[:ASSIGNMENTS_PER_REQUEST_MAX]:
+                _, index = replica.key
+                lost[replica.topic_id, index] = LOST_DIR
             try:
                 await send_assignments(self._broker.controller, self._node_id, lifecycle.broker_epoch, lost)
                 await lifecycle.pause(_APPLYING_MS)
@@ -124,14 +127,16 @@ class LostData:
         for replica in list(self._missing()):
             is_known = replica.key in self._had_records
             if not self._is_last(replica):
-                fetched += [replica.key] * is_known
+                if is_known:
+                    fetched.append(replica.key)
             elif is_known and not self._markers:
                 offline.append(replica.key)
             else:
                 if is_known and replica.key not in self._log_dirs.futures:
                     empty.append(replica.key)
                 if self._is_lost(replica, self._node_id):  # otherwise `Replicas` would wait for a leader
-                    self._log_dirs.create(*replica.key, replica.topic_id, settings.log_config(image, replica.key[0]))
+                    topic, index = replica.key
+                    self._log_dirs.create(topic, index, replica.topic_id, settings.log_config(image, topic))
         if fetched:
             log.warning("%s: missing on this node, and will be refetched when another replica leads", _names(fetched))
         if empty:
@@ -226,7 +231,7 @@ class LostData:
         Startup would otherwise treat these partitions as strays and set their directories aside.
         """
         image, metadata_log = self._broker.metadata.image, self._metadata_log
-        unknown = [key for key in scan.present if key[0] not in image.topics.by_name]
+        unknown = [(topic, index) for topic, index in scan.present if topic not in image.topics.by_name]
         if not unknown:
             return
         if not image.topics.by_id and self._node_id not in image.cluster.brokers:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from klamm.kproto import errors
 from klamm.kproto.formats.streams_group_records import TopicInfo
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
@@ -18,6 +19,11 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 _Creatable = CreateTopicsRequest.CreatableTopic
+
+
+class _Failure(NamedTuple):
+    until_ms: int
+    reason: str
 
 
 class StreamsTopics:
@@ -30,7 +36,7 @@ class StreamsTopics:
         self._controller, self._clock = controller, clock
         self._creating: set[str] = set()
         """The names of topics whose creation request is in flight."""
-        self._failures: dict[str, tuple[int, str]] = {}
+        self._failures: dict[str, _Failure] = {}
         """Recent failures by topic name, as (expiry time, reason)."""
 
     def create(self, topics: Iterable[TopicInfo], keep_ms: int) -> None:
@@ -46,8 +52,8 @@ class StreamsTopics:
     def failures(self, names: Iterable[str]) -> dict[str, str]:
         """Return the failure reason, by name, for each topic in `names` whose creation failed recently."""
         now_ms = self._clock.time_ms()
-        self._failures = {name: failure for name, failure in self._failures.items() if failure[0] > now_ms}
-        return {name: self._failures[name][1] for name in names if name in self._failures}
+        self._failures = {name: failure for name, failure in self._failures.items() if failure.until_ms > now_ms}
+        return {name: self._failures[name].reason for name in names if name in self._failures}
 
     def forget_failures(self) -> None:
         self._failures.clear()
@@ -63,7 +69,7 @@ class StreamsTopics:
             _, previous_reason = self._failures.pop(topic.name, (0, ""))
             if topic.error_code not in (errors.NONE, errors.TOPIC_ALREADY_EXISTS):
                 reason = topic.error_message or errors.info(topic.error_code).message
-                self._failures[topic.name] = until_ms, reason
+                self._failures[topic.name] = _Failure(until_ms, reason)
                 if reason != previous_reason:  # log it only once, because every heartbeat retries
                     log.warning("cannot create topic %s of a streams application: %s", topic.name, reason)
 

@@ -141,7 +141,11 @@ class GroupShard:
         return StreamsCommands(self)
 
     def _commands(self, type_name: str) -> EpochCommands:
-        return self.consumers if type_name == "consumer" else self.shares if type_name == "share" else self.streams
+        if type_name == "consumer":
+            return self.consumers
+        if type_name == "share":
+            return self.shares
+        return self.streams
 
     def epoch_group(self, group_id: str) -> EpochGroup[Any] | None:
         """Return the group with this id if it is a consumer, share or streams group, otherwise None."""

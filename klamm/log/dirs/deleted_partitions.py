@@ -166,4 +166,5 @@ def _path_key(key: TopicPartition) -> TopicPartition:
     This is needed because `Pay-0` and `pay-0` have the same path on a case-insensitive file system. Background jobs of
     a deleted `Pay-0` could otherwise write into a new `pay-0`.
     """
-    return key[0].lower(), key[1]
+    topic, partition = key
+    return topic.lower(), partition

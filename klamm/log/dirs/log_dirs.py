@@ -572,7 +572,8 @@ class LogDirs(Directories):
         settling = self._deleted.settling(key)
         if settling is not None or topic_id is None:
             return settling
-        return self.pending_report(topic_id, key[1])
+        _, partition = key
+        return self.pending_report(topic_id, partition)
 
     def settle_now(self, directory: LogDir, topic: str, partition: int) -> None:
         """Block until a deleted partition is cleaned up, so that its name can be reused. Raises OSError."""

@@ -138,7 +138,10 @@ class DirectoryScan:
         counts = Counter(parsed for plan in self.plans for _, parsed in plan.names if not parsed.suffix)
         for entry in self._returning:
             del counts[PartitionName(*entry.key)]  # the stray replaces them all
-        plans = [plan._replace(names=[each for each in plan.names if counts[each[1]] > 1]) for plan in self.plans]
+        plans = []
+        for plan in self.plans:
+            repeated = [(name, parsed) for name, parsed in plan.names if counts[parsed] > 1]
+            plans.append(plan._replace(names=repeated))
         return [plan for plan in plans if plan.names]
 
     def _read(self, directory: LogDir, is_clean: bool) -> None:
@@ -213,7 +216,8 @@ class DirectoryScan:
         first = strays[0]
         if len(strays) > 1 or self._has_offline or first.key in self.futures:
             return False
-        paths = [(plan.directory.disk, f"{plan.directory.path}/{first.key[0]}-{first.key[1]}") for plan in self.plans]
+        topic, partition = first.key
+        paths = [(plan.directory.disk, f"{plan.directory.path}/{topic}-{partition}") for plan in self.plans]
         return not any(disk.is_directory(path) and has_records(disk, path) for disk, path in paths)
 
     def keep_strays_aside(self, may_be_elsewhere: Callable[[TopicPartition], bool]) -> None:
@@ -227,9 +231,10 @@ class DirectoryScan:
         """
         for plan in self.plans:
             disk = plan.directory.disk
-            for entry in [
-                _PartitionDir(plan, *each) for each in plan.names if each[1][:2] in keys and not each[1].suffix
-            ]:
+            for name, parsed in list(plan.names):
+                if parsed.suffix or (parsed.topic, parsed.partition) not in keys:
+                    continue
+                entry = _PartitionDir(plan, name, parsed)
                 if disk.exists(f"{entry.path}/{REFILLING}") and not has_records(disk, entry.path):
                     plan.names.remove((entry.name, entry.parsed))
                     self._dropped.append(entry)
@@ -276,11 +281,12 @@ class DirectoryScan:
     def _restore(self, entry: _PartitionDir, delete_delay_ms: int) -> None:
         """Make a stray directory the replica's log, and delete the empty log that it replaces."""
         topic, partition = entry.key
-        old = f"{topic}-{partition}", PartitionName(topic, partition)
+        old_name = f"{topic}-{partition}"
+        old = old_name, PartitionName(topic, partition)
         for other in self.plans:
             if old in other.names:
                 try:
-                    begin_delete(other.directory, old[0], topic, partition, delete_delay_ms)
+                    begin_delete(other.directory, old_name, topic, partition, delete_delay_ms)
                     other.names.remove(old)
                 except OSError as error:
                     take_offline(other.directory, error)

@@ -264,11 +264,12 @@ class FaultyDisk(DiskFaults):
     def remove_tree(self, path: str) -> None:
         with self._mutex:
             node = self._node(path)
-            for name in sorted(node.names) if isinstance(node, DirectoryNode) else ():
-                if self.is_directory(f"{path}/{name}"):
-                    self.remove_tree(f"{path}/{name}")
-                else:
-                    self.remove(f"{path}/{name}")
+            if isinstance(node, DirectoryNode):
+                for name in sorted(node.names):
+                    if self.is_directory(f"{path}/{name}"):
+                        self.remove_tree(f"{path}/{name}")
+                    else:
+                        self.remove(f"{path}/{name}")
             if node is not None:
                 self.enter("remove", path)
                 self._names.change((*self._place(path), None))

@@ -195,7 +195,7 @@ class DirectoryTree:
         self.pending.append(entries)
 
     def sync_directory(self, directory: DirectoryNode) -> None:
-        self._sync(lambda step: any(entry[0] is directory for entry in step))
+        self._sync(lambda step: any(changed is directory for changed, _, _ in step))
 
     def sync_file(self, node: FileNode) -> None:
         """Sync the name changes that an fsync of this file also makes durable.
@@ -203,7 +203,7 @@ class DirectoryTree:
         There are such changes only if the file system has a journal, that is, if `is_ordered` is true.
         """
         if self.is_ordered and self.pending:
-            self._sync(lambda step: any(entry[2] is node for entry in step))
+            self._sync(lambda step: any(named is node for _, _, named in step))
 
     def _sync(self, is_synced: Callable[[Step], bool]) -> None:
         keys: set[tuple[int, str]] = set()
@@ -211,7 +211,7 @@ class DirectoryTree:
         done: list[Step] = []
         is_reached = False
         for step in reversed(self.pending):
-            touched = {(id(entry[0]), entry[1]) for entry in step}
+            touched = {(id(directory), name) for directory, name, _ in step}
             is_reached = is_reached or is_synced(step)
             if (self.is_ordered and is_reached) or is_synced(step) or touched & keys:
                 keys |= touched
@@ -278,7 +278,7 @@ def _any_ones(pending: list[Step], entropy: Entropy) -> list[Step]:
     lost: set[tuple[int, str]] = set()
     chosen = []
     for step in pending:
-        keys = {(id(entry[0]), entry[1]) for entry in step}
+        keys = {(id(directory), name) for directory, name, _ in step}
         if keys & lost or entropy.random() >= likely:
             lost |= keys
         else:

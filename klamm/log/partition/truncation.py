@@ -90,8 +90,10 @@ class FileCut:
 
     def close_segments(self) -> None:
         """Close the files that this job renames or replaces. Called on the event loop."""
-        for segment in self._removed + [self.last] * self.is_lent:
+        for segment in self._removed:
             segment.close_and_unmap()
+        if self.is_lent:
+            self.last.close_and_unmap()
 
     def __call__(self) -> None:
         disk, directory = self._disk, self._directory

@@ -121,7 +121,8 @@ class ElectionControl:
         partition = topic.partitions.get(number)
         if partition is None:
             return _result(number, errors.UNKNOWN_TOPIC_OR_PARTITION, f"No such partition as {name}-{number}")
-        if _has_preferred_leader(partition) if kind == PREFERRED else partition.has_leader:
+        has_wanted_leader = _has_preferred_leader(partition) if kind == PREFERRED else partition.has_leader
+        if has_wanted_leader:
             return _result(number, errors.ELECTION_NOT_NEEDED)
         before = len(records)
         self._elect_all(topic, [(number, partition)], _ELECTIONS[kind], records)

@@ -275,7 +275,8 @@ class TopicControl:
         try:
             placements = place(count, replication_factor, brokers, entropy.randrange)
         except KafkaError as error:  # Kafka adds the prefix in CreateTopics, but not in CreatePartitions
-            raise KafkaError(error.code, prefix * is_new_topic + error.message) from None
+            message = prefix + error.message if is_new_topic else error.message
+            raise KafkaError(error.code, message) from None
         partitions = []
         for replicas in placements:
             partition = self._partition(replicas)

@@ -82,12 +82,14 @@ def _check_tiered(values: Mapping[str, Value | None], system_enabled: bool) -> N
         )
     check_tiered_retention(values)
     check_copy_lag(values)
-    for unit in ("bytes", "ms") if values["remote.log.copy.disable"] else ():
-        if values[f"local.retention.{unit}"] not in (-2, values[f"retention.{unit}"]):
-            raise _invalid(
-                f"When `remote.log.copy.disable` is set to true, the `local.retention.{unit}` and `retention.{unit}` "
-                "must be set to the identical value because there will be no more logs copied to the remote storage."
-            )
+    if values["remote.log.copy.disable"]:
+        for unit in ("bytes", "ms"):
+            if values[f"local.retention.{unit}"] not in (-2, values[f"retention.{unit}"]):
+                raise _invalid(
+                    f"When `remote.log.copy.disable` is set to true, the `local.retention.{unit}` and "
+                    f"`retention.{unit}` must be set to the identical value because there will be no more logs copied "
+                    "to the remote storage."
+                )
 
 
 def check_tiered_retention(values: Mapping[str, Value | None], prefix: str = "") -> None:

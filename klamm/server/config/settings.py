@@ -55,20 +55,22 @@ class Settings:
     def topic(self, image: MetadataImage, topic: str) -> dict[str, Value | None]:
         """Return all effective settings of a topic. The result is cached, so do not modify it."""
         layers = self.layers(image, TOPIC_RESOURCE, topic)
-        last = self._last_topic
-        if last is None or last[0] != layers:
-            last = self._last_topic = layers, topic_values(layers)
-        return last[1]
+        last_layers, values = self._last_topic or (None, None)
+        if values is None or last_layers != layers:
+            values = topic_values(layers)
+            self._last_topic = layers, values
+        return values
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         """Return the log configuration for a topic's partitions. It is immutable, so they can share it."""
         values = self.topic(image, topic)
         if topic in self.always_compacted:
             return LogConfig({**values, "cleanup.policy": "compact"})
-        last = self._last_log
-        if last is None or last[0] is not values:
-            last = self._last_log = values, LogConfig(values)
-        return last[1]
+        last_values, config = self._last_log or (None, None)
+        if config is None or last_values is not values:
+            config = LogConfig(values)
+            self._last_log = values, config
+        return config
 
     def min_insync_replicas(self, image: MetadataImage, topic: str) -> int:
         value = self.topic(image, topic)["min.insync.replicas"]
@@ -90,11 +92,12 @@ class Settings:
         def is_set(name: str) -> bool:
             return name in layers.resource or layers.broker_text(f"group.{name}") is not None
 
-        for protocol in ("consumer", "share", "streams") if self._config.bool("klamm.lenient") else ():
-            if not is_set(name := f"{protocol}.assignment.interval.ms"):
-                values[f"{protocol}.max.assignment.interval.ms"] = values[name]
-                values[name] = layers.integer(f"group.{protocol}.min.assignment.interval.ms")
-            if not is_set(f"{protocol}.heartbeat.interval.ms"):
-                name = f"{protocol}.min.heartbeat.interval.ms"
-                values[name] = layers.integer(f"group.{name}") if is_set(name) else 0
+        if self._config.bool("klamm.lenient"):
+            for protocol in ("consumer", "share", "streams"):
+                if not is_set(name := f"{protocol}.assignment.interval.ms"):
+                    values[f"{protocol}.max.assignment.interval.ms"] = values[name]
+                    values[name] = layers.integer(f"group.{protocol}.min.assignment.interval.ms")
+                if not is_set(f"{protocol}.heartbeat.interval.ms"):
+                    name = f"{protocol}.min.heartbeat.interval.ms"
+                    values[name] = layers.integer(f"group.{name}") if is_set(name) else 0
         return values

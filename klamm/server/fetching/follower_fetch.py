@@ -326,7 +326,10 @@ def _has_more(log: PartitionLog, offset: int, size: int) -> bool:
     If it has, the read was cut short and the response counts as full.
     """
     start = log.reader.position_of(offset)
-    return start is not None and (start[0] is not log.active_segment or start[0].written_size > start[1] + size)
+    if start is None:
+        return False
+    segment, position = start
+    return segment is not log.active_segment or segment.written_size > position + size
 
 
 def _data(cached: FollowerPartition, log: PartitionLog, batches: bytes | bytearray | memoryview) -> Data:

@@ -80,7 +80,8 @@ class WaitingFetch:
         if not self._watches:
             return
         end = watch.replica.visible_end(self._isolation_level)
-        if self._has_changed(watch) if end == watch.end else self._count(watch, end):
+        is_complete = self._has_changed(watch) if end == watch.end else self._count(watch, end)
+        if is_complete:
             self._finish()
 
     def _has_changed(self, watch: _Watch) -> bool:

@@ -146,10 +146,11 @@ def client_software(greeting: tuple[int, bytes] | None) -> tuple[str, str]:
 
     `greeting` is the API version and the body of the client's ApiVersions request.
     """
-    if greeting is None or greeting[0] < _SOFTWARE_SINCE:
+    version, body = greeting or (0, b"")
+    if version < _SOFTWARE_SINCE:
         return "", ""
     try:
-        request = ApiVersionsRequest.decode_from(greeting[1], 0, greeting[0])[0]
+        request, _ = ApiVersionsRequest.decode_from(body, 0, version)
     except (KafkaError, ProtocolError):
         return "", ""
     return request.client_software_name, request.client_software_version

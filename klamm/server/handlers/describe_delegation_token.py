@@ -52,19 +52,19 @@ def handle(
 
 def _row(token: DelegationTokenRecord, secret_key: str, *, has_requester: bool) -> Row:
     kind, name = split_principal(token.owner)
-    requester = split_principal(token.requester) if has_requester else ("", "")
+    requester_kind, requester_name = split_principal(token.requester) if has_requester else ("", "")
     return Row(
         principal_type=kind,
         principal_name=name,
-        token_requester_principal_type=requester[0],
-        token_requester_principal_name=requester[1],
+        token_requester_principal_type=requester_kind,
+        token_requester_principal_name=requester_name,
         issue_timestamp=token.issue_timestamp,
         expiry_timestamp=token.expiration_timestamp,
         max_timestamp=token.max_timestamp,
         token_id=token.token_id,
         hmac=hmac_of(secret_key, token.token_id),
         renewers=[
-            Row.DescribedDelegationTokenRenewer(principal_type=renewer[0], principal_name=renewer[1])
-            for renewer in map(split_principal, token.renewers)
+            Row.DescribedDelegationTokenRenewer(principal_type=renewer_kind, principal_name=renewer_name)
+            for renewer_kind, renewer_name in map(split_principal, token.renewers)
         ],
     )

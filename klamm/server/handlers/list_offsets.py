@@ -58,9 +58,9 @@ def handle(broker: Broker, context: RequestContext, request: ListOffsetsRequest)
                 epoch = query.current_leader_epoch
                 partition = _replica(broker, request, topic.name, query.partition_index, epoch)
                 located = _look_up(partition, request, query.timestamp, context.api_version, broker.is_lenient)
-                result.timestamp, result.offset = located[:2]
+                result.timestamp, result.offset, leader_epoch = located
                 if context.api_version >= 4:
-                    result.leader_epoch = located[2]
+                    result.leader_epoch = leader_epoch
             except KafkaError as error:
                 result.error_code = error.code
     return ListOffsetsResponse(

@@ -116,9 +116,10 @@ def _respond(
     topics: list[Any] = []  # each is a Topic or an encoded Topic
     for number, topic in enumerate(requested, 1):
         if isinstance(topic, TopicImage):
-            cached = broker.encoded_topics.get((topic.name, version, listener, operations))
-            if cached is not None and cached[0] is topic and cached[1] is cluster:
-                topics.append(cached[2])
+            key = topic.name, version, listener, operations
+            cached_topic, cached_cluster, encoded = broker.encoded_topics.get(key, (None, None, b""))
+            if cached_topic is topic and cached_cluster is cluster:
+                topics.append(encoded)
             else:
                 topics.append((yield from _encoded(broker, topic, cluster, version, listener, operations)))
         else:
@@ -202,7 +203,8 @@ def _encode_partitions(topic: TopicImage, cluster: ClusterImage, version: int, l
             if pieces is None:
                 data = encode_struct(MetadataResponse, _partition(partition, cluster, version, listener), version)
                 pieces = known[shown] = data[:_INDEX_AT], data[_INDEX_AT + 4 :]
-            encoded.append(pieces[0] + _INDEX(index) + pieces[1])
+            before_index, after_index = pieces
+            encoded.append(before_index + _INDEX(index) + after_index)
         if len(part) == PARTITIONS_PER_STEP:
             yield
     return encoded

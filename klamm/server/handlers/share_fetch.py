@@ -78,7 +78,7 @@ def _remove_refused(broker: Broker, context: RequestContext, session: ShareSessi
     by_id = broker.metadata.image.topics.by_id
     names = {topic_id: by_id[topic_id].name for topic_id, _ in session.partitions if topic_id in by_id}
     refused = set(denied_topics(broker, context, Operation.READ, list(names.values())))
-    denied = [key for key in session.partitions if names.get(key[0]) in refused]
+    denied = [(topic_id, index) for topic_id, index in session.partitions if names.get(topic_id) in refused]
     for key in denied:
         del session.partitions[key]
     return dict.fromkeys(denied, KafkaError(errors.TOPIC_AUTHORIZATION_FAILED))
@@ -89,7 +89,8 @@ def _unknown(broker: Broker, session: ShareSession) -> dict[PartitionId, KafkaEr
     if authorizer_of(broker) is None:
         return {}
     by_id = broker.metadata.image.topics.by_id
-    return {key: KafkaError(errors.UNKNOWN_TOPIC_ID) for key in session.partitions if key[0] not in by_id}
+    unknown = [(topic_id, index) for topic_id, index in session.partitions if topic_id not in by_id]
+    return {key: KafkaError(errors.UNKNOWN_TOPIC_ID) for key in unknown}
 
 
 def _check(request: ShareFetchRequest) -> None:
@@ -114,7 +115,8 @@ def _response(
 ) -> ShareFetchResponse:
     rows: dict[PartitionId, Data] = {}
     for key in dict.fromkeys((*fetched, *acknowledged, *new)):
-        rows[key] = _row(key[1], fetched.get(key), acknowledged.get(key, _NONE))
+        _, index = key
+        rows[key] = _row(index, fetched.get(key), acknowledged.get(key, _NONE))
     topics: dict[bytes, Topic] = {}
     for (topic_id, _), row in rows.items():
         topics.setdefault(topic_id, Topic(topic_id=topic_id, partitions=[])).partitions.append(row)

@@ -7,7 +7,7 @@ from this node or its HTTP services (`serve_decoded`). `Dispatcher.serve` is a f
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from klamm.kproto import apis, errors
 from klamm.kproto.codec import decode_in_steps
@@ -184,10 +184,10 @@ class RequestCall:
         return result
 
     def _decode(self, frame: RecordBytes) -> Work[Message]:
-        decoded = yield from decode_in_steps(self.route.request, frame, self._header.body_at, self.context.api_version)
-        request: Message = decoded[0]
+        version = self.context.api_version
+        request, _ = yield from decode_in_steps(self.route.request, frame, self._header.body_at, version)
         self.request = request
-        return request
+        return cast(Message, request)
 
     def _apply_policies(
         self, request: Message, forwarded: bytes | None, handler: Callable[[Any], HandlerResult] | None = None

@@ -119,8 +119,10 @@ def error_response_in_steps(route: Route, version: int, error: Exception, reques
             return response  # without the session's id and results
         if key == apis.FETCH and request is not None:
             response.session_id = request.session_id  # type: ignore[attr-defined]
-        elif key in _NULL and version >= _NULL[key][1]:
-            setattr(response, _NULL[key][0], None)
+        elif key in _NULL:
+            null_field, null_since = _NULL[key]
+            if version >= null_since:
+                setattr(response, null_field, None)
         if version > _WITH_RESULTS.get(key, -1):
             return response
     elif has_results:

@@ -44,7 +44,10 @@ def forward_frame(
 
     try:
         result = yield broker.controller.call(lambda: broker.runtime.steps.begin(served()), _envelope(context, frame))
-        response = _body(context, result) if isinstance(result, EnvelopeResponse) else result[0]
+        if isinstance(result, EnvelopeResponse):
+            response = _body(context, result)
+        else:
+            (response,) = result
     except KafkaError as error:
         if error.code == errors.NOT_CONTROLLER:  # the retries have timed out
             raise KafkaError(errors.REQUEST_TIMED_OUT, info(errors.REQUEST_TIMED_OUT).message) from None

@@ -78,11 +78,10 @@ class HeaderPolicies:
         if policies is None or policies.authorizer is None:
             return None
         try:
-            fetch = cast(
-                "FetchRequest", header.route.request.decode_from(frame.tobytes(), header.body_at, header.version)[0]
-            )
+            request, _ = header.route.request.decode_from(frame.tobytes(), header.body_at, header.version)
         except ProtocolError:
             return None
+        fetch = cast("FetchRequest", request)
         if fetch.replica_id >= 0 or fetch.replica_state.replica_id >= 0:
             from klamm.server.security.permissions import CLUSTER, Operation
 

@@ -176,7 +176,11 @@ class BrokerFaults:
 
     def admitted(self, api_key: int | None, *, is_follower: bool = False) -> Work[None]:
         """Wait until the requests of this API are no longer paused, for clients or for followers."""
-        while AWAITING_RULES in self._holds if is_follower else self.is_held(api_key):
+
+        def is_paused() -> bool:
+            return AWAITING_RULES in self._holds if is_follower else self.is_held(api_key)
+
+        while is_paused():
             yield self._holds_changed
             yield  # spread the released requests over event loop iterations, as there may be many
 

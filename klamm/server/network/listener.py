@@ -192,8 +192,9 @@ class Listener:
 
     def _report(self, connection: Connection, rejection: Rejection) -> None:
         if not self._is_closed:
-            for header in () if rejection.client_id else connection.known_headers.values():
-                rejection = rejection._replace(client_id=header.context.client_id)
+            if not rejection.client_id:
+                for header in connection.known_headers.values():
+                    rejection = rejection._replace(client_id=header.context.client_id)
             self.on_rejection(self.name, rejection)
 
     @property

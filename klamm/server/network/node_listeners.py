@@ -128,8 +128,10 @@ class NodeListeners:
         from klamm.server.security.guarded_listener import guard_of
 
         checked = self._checked_guards.pop(endpoint, None)
-        if checked is not None and checked[0] == texts:
-            return checked[1]
+        if checked is not None:
+            checked_texts, guard = checked
+            if checked_texts == texts:
+                return guard
         return guard_of(self._broker, endpoint, texts)
 
     def _host_to_bind(self, endpoint: ConfiguredEndpoint) -> str:

@@ -42,6 +42,7 @@ _BLOCK_BYTES: Final = RING_BYTES // 16
 _ENTRY_BYTES: Final = 300
 """The memory of an entry apart from its frames. Charging it also limits the number of entries."""
 _HEADER_BYTES_MIN: Final = 10
+_API_KEY_LOW_BYTE: Final = 1
 _WHOLE_REQUEST_BYTES: Final = 2048
 _WHOLE_RESPONSE_BYTES: Final = 65536
 """The size up to which a response is kept as it is. The encoder joins such a response into one chunk."""
@@ -52,7 +53,11 @@ _FORMER_TOPICS_MAX: Final = 10_000
 
 def ring_of(api_key: int) -> int:
     """Return the index of an API's ring. Produce and the fetches have their own, so that they evict nothing else."""
-    return 0 if api_key == apis.PRODUCE else 1 if api_key in (apis.FETCH, apis.SHARE_FETCH) else 2
+    if api_key == apis.PRODUCE:
+        return 0
+    if api_key in (apis.FETCH, apis.SHARE_FETCH):
+        return 1
+    return 2
 
 
 _RING_BY_API: Final = tuple(map(ring_of, range(256)))
@@ -146,8 +151,10 @@ class RequestRecorder:
         if len(frame) <= _WHOLE_REQUEST_BYTES:
             entry = Entry(connection, frame.tobytes())
         else:
-            entry = Entry(connection, *_outliners()[0](frame))
-        ring = self.by_api[frame[1]]
+            outline_request, _ = _outliners()
+            kept, gaps = outline_request(frame)
+            entry = Entry(connection, kept, gaps)
+        ring = self.by_api[frame[_API_KEY_LOW_BYTE]]
         ring.entries.append(entry)
         ring.room -= len(entry.request) + len(entry.request_gaps) + _ENTRY_BYTES
         if ring.room < 0:
@@ -156,11 +163,13 @@ class RequestRecorder:
 
     def add_response(self, entry: Entry, chunks: Chunks) -> None:
         """Record a response that is about to be written."""
-        ring = self.by_api[entry.request[1]]
+        ring = self.by_api[entry.request[_API_KEY_LOW_BYTE]]
         if len(chunks) == 1 and len(chunks[0]) <= _WHOLE_RESPONSE_BYTES:
             entry.response = bytes(chunks[0])
         else:
-            entry.response, entry.response_gaps = _outliners()[1](chunks, ring is self.rings[ring_of(apis.FETCH)])
+            _, outline_response = _outliners()
+            is_fetch = ring is self.rings[ring_of(apis.FETCH)]
+            entry.response, entry.response_gaps = outline_response(chunks, is_fetch)
         entry.response_s = monotonic()
         ring.room -= len(entry.response) + len(entry.response_gaps)
         if ring.room < 0:

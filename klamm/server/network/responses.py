@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from itertools import compress, count
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from klamm.kproto import errors
 from klamm.kproto.codec import decode_in_steps, encode_in_steps
@@ -91,7 +91,8 @@ def decoded_response(response: Message | bytes, route: Route, version: int) -> W
         parts: list[RecordBytes] = []
         yield from encode_in_steps(response, parts, version)
         response = b"".join(parts)
-    return (yield from decode_in_steps(route.response, response, 0, version))[0]  # type: ignore[no-any-return]
+    decoded, _ = yield from decode_in_steps(route.response, response, 0, version)
+    return cast(Message, decoded)
 
 
 def _has_encoded_parts(response: Message) -> Work[bool]:

@@ -87,11 +87,13 @@ class Route:
         self.row = row
         self.is_forwarded = listener == apis.BROKER and row.responder is Responder.CONTROLLER
         self.is_pipelined = row.is_pipelined
-        self.direct_bytes = -1 if self.is_forwarded else SCRATCH_BYTES if self.is_pipelined else SMALL_FRAME_BYTES
+        self.direct_bytes = SCRATCH_BYTES if self.is_pipelined else SMALL_FRAME_BYTES
         """The maximum size of a request that can take the fast path, which bypasses `RequestCall`.
 
         The limit is higher for Produce, because most of its bytes are records, which need no decoding.
         """
+        if self.is_forwarded:
+            self.direct_bytes = -1
         self.has_short_responses = row.has_short_responses
         self.tagged_from = api.high + 1
         """The first version whose response header has tagged fields."""

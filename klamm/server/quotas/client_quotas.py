@@ -116,7 +116,8 @@ class MetadataQuotas:
         quota = limit_of(self._limits(), CONSUMER, context.principal.partition(":")[2], context.client_id or "")
         if quota is None or self._is_lenient:
             return math.inf
-        return quota[1] * max(self._windows.number - 1, 1) * self._windows.size_ms / 1000
+        _, bytes_per_second = quota
+        return bytes_per_second * max(self._windows.number - 1, 1) * self._windows.size_ms / 1000
 
     def _withhold(self, user: str, client_id: str, response: Any) -> None:
         """Remove the records from a throttled fetch response, and do not charge them to the quota.
@@ -124,7 +125,8 @@ class MetadataQuotas:
         Kafka does the same.
         """
         if (quota := limit_of(self._limits(), CONSUMER, user, client_id)) is not None:
-            self._rates[CONSUMER, quota[0]].take_back(_fetched_bytes(response))
+            shared_by, _ = quota
+            self._rates[CONSUMER, shared_by].take_back(_fetched_bytes(response))
         for topic in getattr(response, "responses", ()):
             for partition in topic.partitions:
                 partition.records = b""

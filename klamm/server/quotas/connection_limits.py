@@ -26,9 +26,10 @@ def connection_limits(settings: Settings, image: MetadataImage, listeners: Itera
         layers.integer("max.connections.per.ip"),
         connection_overrides(str(overrides or "")),
         {
-            canonical(entity[0][1] or ""): int(quotas["connection_creation_rate"])
+            canonical(name or ""): int(quotas["connection_creation_rate"])
             for entity, quotas in image.client_quotas.items()
-            if entity[0][0] == IP_ENTITY and "connection_creation_rate" in quotas
+            for kind, name in entity
+            if kind == IP_ENTITY and "connection_creation_rate" in quotas
         },
     )
 

@@ -127,7 +127,8 @@ class ConnectionQuotas:
             except (OSError, UnicodeError) as error:
                 log.warning("max.connections.per.ip.overrides: cannot resolve %s: %s", name, error)
             else:
-                self._overrides[canonical(str(addresses[0][4][0]))] = count
+                _, _, _, _, (host, *_) = addresses[0]
+                self._overrides[canonical(str(host))] = count
 
     # -- listeners --
 

@@ -6,6 +6,14 @@ import math
 from collections import deque
 
 
+class _Window:
+    __slots__ = ("amount", "start_ms")
+
+    def __init__(self, start_ms: float) -> None:
+        self.start_ms = start_ms
+        self.amount: float = 0
+
+
 class Rate:
     """A rate that is measured over sampling windows, like Kafka's Rate.
 
@@ -17,32 +25,32 @@ class Rate:
 
     def __init__(self, window_count: int, window_ms: float) -> None:
         self._window_count, self._window_ms = window_count, window_ms
-        self._windows: deque[list[float]] = deque()  # [start time, amount]
+        self._windows: deque[_Window] = deque()
 
     def add(self, now_ms: float, amount: float = 1) -> None:
         windows = self._windows
-        if not windows or now_ms - windows[-1][0] >= self._window_ms:
+        if not windows or now_ms - windows[-1].start_ms >= self._window_ms:
             self._expire(now_ms)
-            windows.append([now_ms, 0])
-        windows[-1][1] += amount
+            windows.append(_Window(now_ms))
+        windows[-1].amount += amount
 
     def take_back(self, amount: float = 1) -> None:
         """Undo the last `add`."""
-        self._windows[-1][1] -= amount
+        self._windows[-1].amount -= amount
 
     def clear(self) -> None:
         self._windows.clear()
 
     def is_over(self, now_ms: float) -> bool:
         """Return whether all windows have expired."""
-        return not self._windows or now_ms - self._windows[-1][0] >= self._window_count * self._window_ms
+        return not self._windows or now_ms - self._windows[-1].start_ms >= self._window_count * self._window_ms
 
     def per_second(self, now_ms: float) -> float:
         """Return the current rate."""
         self._expire(now_ms)
         if not self._windows:
             return 0.0
-        return sum(amount for _, amount in self._windows) * 1000 / self._elapsed_ms(now_ms)
+        return sum(window.amount for window in self._windows) * 1000 / self._elapsed_ms(now_ms)
 
     def excess_ms(self, now_ms: float, rate_max: float, wait_max_ms: float = math.inf) -> float:
         """Return how long to wait until the rate drops to `rate_max` per second."""
@@ -52,10 +60,10 @@ class Rate:
         return min((rate - rate_max) / max(rate_max, 1e-9) * self._elapsed_ms(now_ms), wait_max_ms)
 
     def _elapsed_ms(self, now_ms: float) -> float:
-        return max(now_ms - self._windows[0][0], (self._window_count - 1) * self._window_ms, self._window_ms)
+        return max(now_ms - self._windows[0].start_ms, (self._window_count - 1) * self._window_ms, self._window_ms)
 
     def _expire(self, now_ms: float) -> None:
-        while self._windows and now_ms - self._windows[0][0] >= self._window_count * self._window_ms:
+        while self._windows and now_ms - self._windows[0].start_ms >= self._window_count * self._window_ms:
             self._windows.popleft()
 
 

@@ -14,6 +14,7 @@ from klamm.kproto.messages.fetch import FetchResponse
 from klamm.log.disk.disk import Buffer, RealFile
 from klamm.server.replication import following
 from klamm.server.replication.following import State
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.runtime.reply import Reply
@@ -24,8 +25,15 @@ log = logging.getLogger(__name__)
 Key = tuple[bytes, int]
 """Topic id and partition."""
 Data = FetchResponse.FetchableTopicResponse.PartitionData
-Position = tuple[int, int, int, int]
-"""A fetch position: (leader epoch, fetch offset, last fetched epoch, log start offset)."""
+
+
+class Position(NamedTuple):
+    """What a Fetch request says about one partition."""
+
+    leader_epoch: int
+    fetch_offset: int
+    last_fetched_epoch: int
+    log_start_offset: int
 
 
 class FetchedPartition:
@@ -57,7 +65,7 @@ class FetchedPartition:
         state = self.state
         # The leader acknowledges DeleteRecords because of this offset, so it must survive a crash.
         log_start_offset = self.partition.log.synced_start_offset
-        return state.leader_epoch, state.fetch_offset, state.last_fetched_epoch, log_start_offset
+        return Position(state.leader_epoch, state.fetch_offset, state.last_fetched_epoch, log_start_offset)
 
     def pending(self) -> Reply[None] | None:
         """Return the write or fsync that must complete before `start` is called, or None if there is none."""
@@ -88,9 +96,9 @@ class FetchedPartition:
         assert self.sent is not None and data.records
         if data.log_start_offset == self.state.fetch_offset:
             self._drop_if_overlapping(data.records)
-        if native.IS_ON and native.c.append_fetched(self.partition.log, data.records, self.sent[0], RealFile):
+        if native.IS_ON and native.c.append_fetched(self.partition.log, data.records, self.sent.leader_epoch, RealFile):
             return None
-        appended = self.partition.log.append_as_follower(data.records, self.sent[0])
+        appended = self.partition.log.append_as_follower(data.records, self.sent.leader_epoch)
         return None if appended is None else appended.written
 
     def _drop_if_overlapping(self, batches: Buffer) -> None:

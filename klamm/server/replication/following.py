@@ -171,7 +171,8 @@ def fetch_version(metadata_version: int) -> int:
     for level, version in _FETCH_VERSIONS:
         if metadata_version >= level:
             return version
-    return _FETCH_VERSIONS[-1][1]
+    _, oldest_version = _FETCH_VERSIONS[-1]
+    return oldest_version
 
 
 _FETCH_VERSIONS: Final = ((27, 18), (21, 17), (19, 16), (10, 15))

@@ -237,7 +237,8 @@ class LogDirMoves:
         self._quota.record(copied)
         if future.next_offset < current.log_end_offset:
             return copied > 0
-        assigned_id = self._assigned(move.topic_id, key[1])
+        _, index = key
+        assigned_id = self._assigned(move.topic_id, index)
         if assigned_id == LOST_DIR:
             return False  # a report would let the replica lead before it has refetched its records
         if move.sync is None:
@@ -246,7 +247,7 @@ class LogDirMoves:
             return False
         if not move.is_reported:
             move.is_reported = True
-            self._assign(move.topic_id, key[1], move.target_id)
+            self._assign(move.topic_id, index, move.target_id)
         elif assigned_id == move.target_id:
             is_busy = current.has_pending_writes or future.has_pending_writes or future.jobs.running
             if is_busy and move.busy_checks < _BUSY_CHECKS_MAX:

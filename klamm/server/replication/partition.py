@@ -301,8 +301,12 @@ class Partition(Replica):
 
     def _acknowledge(self, high_watermark: int) -> None:
         acks, code = self._acks, self._acks_code()
-        while acks and acks[0][0] <= high_watermark:
-            heapq.heappop(acks)[2](code)
+        while acks:
+            end_offset, _, done = acks[0]
+            if end_offset > high_watermark:
+                break
+            heapq.heappop(acks)
+            done(code)
 
     def resign(self, code: int = errors.NOT_LEADER_OR_FOLLOWER) -> None:
         """Give up leadership, and fail all waiting requests with `code`."""
@@ -434,9 +438,9 @@ class Partition(Replica):
         if not self._low_waiters:
             return
         low = self.low_watermark
-        reached = [waiter for waiter in self._low_waiters if waiter[0] <= low]
-        self._low_waiters = [waiter for waiter in self._low_waiters if waiter[0] > low]
-        for _, done in reached:
+        reached = [done for offset, done in self._low_waiters if offset <= low]
+        self._low_waiters = [(offset, done) for offset, done in self._low_waiters if offset > low]
+        for done in reached:
             done(errors.NONE, low)
 
     @property

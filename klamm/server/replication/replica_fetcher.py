@@ -170,16 +170,18 @@ class ReplicaFetcher:
             if fetched.is_delayed or fetched.pending_writes or fetched.state.state is not State.FETCHING:
                 continue
             fetched.sent = position = fetched.position
-            topic = topics.get(key[0])
+            topic_id, index = key
+            topic = topics.get(topic_id)
             if topic is None:
-                topic = topics[key[0]] = FetchRequest.FetchTopic(topic_id=key[0], partitions=[])
-            topic.partitions.append(_fetch_partition(key[1], position, settings.partition_max_bytes))
+                topic = topics[topic_id] = FetchRequest.FetchTopic(topic_id=topic_id, partitions=[])
+            topic.partitions.append(_fetch_partition(index, position, settings.partition_max_bytes))
             self._forgotten.pop(key, None)
         if is_full and not topics:
             return
         forgotten: dict[bytes, list[int]] = {}
-        for topic_id, index in () if is_full else self._forgotten:
-            forgotten.setdefault(topic_id, []).append(index)
+        if not is_full:
+            for topic_id, index in self._forgotten:
+                forgotten.setdefault(topic_id, []).append(index)
         self._changed.clear()
         self._forgotten.clear()
         request = FetchRequest(
@@ -320,7 +322,8 @@ class ReplicaFetcher:
     def _apply_error(self, fetched: FetchedPartition, code: int) -> None:
         topic, index, sent = fetched.partition.topic, fetched.partition.index, fetched.sent
         log.info("%s: fetch of %s-%d failed: %s", self._client_id, topic, index, errors.name_of(code))
-        verdict = following.action_for_error(code, sent[0] if sent is not None else -1, fetched.state.leader_epoch)
+        sent_epoch = -1 if sent is None else sent.leader_epoch
+        verdict = following.action_for_error(code, sent_epoch, fetched.state.leader_epoch)
         if verdict is ErrorAction.FAIL:
             log.warning("stopped fetching %s-%d: its leader has a newer epoch than the metadata here", topic, index)
             fetched.state.state = State.FAILED

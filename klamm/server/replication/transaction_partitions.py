@@ -124,11 +124,13 @@ class TransactionPartitions:
             return _resolved(errors.COORDINATOR_NOT_AVAILABLE)
         queued = coordinator.unsent.get(transactional_id)
         if queued is not None and (queued.producer, queued.operation) != (producer, operation):
-            if queued.producer[1] > producer[1]:
+            _, queued_epoch = queued.producer
+            _, epoch = producer
+            if queued_epoch > epoch:
                 return _resolved(errors.INVALID_PRODUCER_EPOCH)
             # As in Kafka, the same epoch means that the producer is retrying, so the older query gets a retriable
             # error.
-            is_fenced = queued.producer[1] < producer[1]
+            is_fenced = queued_epoch < epoch
             queued.fail(errors.INVALID_PRODUCER_EPOCH if is_fenced else errors.NETWORK_EXCEPTION)
             queued = None
         if queued is None:

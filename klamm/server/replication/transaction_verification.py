@@ -248,8 +248,9 @@ class TransactionVerification:
 
     def _partition(self, key: _Key) -> Partition:
         """Look up the partition of a waiting batch again. Raises KafkaError."""
+        topic_id, index, _ = key
         try:
-            return self._replicas.by_id(key[0], key[1])
+            return self._replicas.by_id(topic_id, index)
         except KafkaError as error:
             if error.code == errors.UNKNOWN_TOPIC_ID:  # clients that use topic names do not know this error
                 raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION) from None

@@ -282,9 +282,9 @@ class Passwords:
         """Return the user's principal, or None for a wrong password or an unknown user."""
         credential = self.stored(name)
         digest = hmac.digest(self._secret, password.encode(), "sha256")
-        verified = self._verified.get(name)
-        is_known = credential is not None and verified is not None and verified[0] is credential
-        if is_known and verified is not None and hmac.compare_digest(verified[1], digest):
+        verified_credential, verified_digest = self._verified.get(name, (None, b""))
+        is_known = credential is not None and verified_credential is credential
+        if is_known and hmac.compare_digest(verified_digest, digest):
             return f"User:{name}"
         if not self._mechanisms:
             return None

@@ -89,11 +89,14 @@ def _translate(part: re.Match[str], has_unicode_classes: bool) -> str:
     if part["sign"]:
         name = part["property"] or part["letter"]
         if name in _POSIX and not has_unicode_classes:
-            return f"[{'^' * (part['sign'] == 'P')}[[:{name.lower()}:]&&\\p{{ASCII}}]]"
+            negation = "^" if part["sign"] == "P" else ""
+            return f"[{negation}[[:{name.lower()}:]&&\\p{{ASCII}}]]"
         return f"\\{part['sign']}{{{_OF_CHARACTER.get(name) or name.removeprefix('Is')}}}"
     if part[0].startswith("(?"):
         flags = re.sub("[dUu]", "", part[0][2:])
         return f"(?{flags or 'u'}"
     letter = part[0][1]
     members = (_SPACES if has_unicode_classes else _SPACES | _ASCII).get(letter.lower())
-    return _SPELLED.get(part[0], part[0]) if members is None else f"[{'^' * letter.isupper()}{members}]"
+    if members is None:
+        return _SPELLED.get(part[0], part[0])
+    return f"[^{members}]" if letter.isupper() else f"[{members}]"

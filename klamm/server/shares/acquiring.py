@@ -81,7 +81,8 @@ def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], li
     for batch in fetched:
         # Aborted records are not delivered. Their state need not be stored, because it follows from the log.
         if batch.is_aborted and chosen:
-            delivery.archive_available(batch.first, min(batch.last, chosen[-1][1]))
+            _, last_chosen = chosen[-1]
+            delivery.archive_available(batch.first, min(batch.last, last_chosen))
     acquired: list[Acquired] = []
     last: Span | None = None
     for span in (span for offsets in chosen for span in delivery.between(*offsets) if span.is_available):

@@ -40,7 +40,7 @@ def end_offsets(
     sent = []
     for leader_id, led in by_leader.items():
         if leader_id < 0:
-            results.update((key, _failed(key[1], errors.LEADER_NOT_AVAILABLE)) for key in led)
+            results.update(((name, index), _failed(index, errors.LEADER_NOT_AVAILABLE)) for name, index in led)
         else:
             channel = channels.open(leader_id, _CLIENT_ID, request_timeout_ms)
             sent.append((led, channel, channel.send(_request(led))))
@@ -48,7 +48,7 @@ def end_offsets(
         try:
             response = yield reply
         except KafkaError as error:
-            results.update((key, _failed(key[1], error.code)) for key in led)
+            results.update(((name, index), _failed(index, error.code)) for name, index in led)
         else:
             results.update(
                 ((topic.name, row.partition_index), row) for topic in response.topics for row in topic.partitions

@@ -86,8 +86,11 @@ def _segment_end(log: PartitionLog, offsets: range) -> int:
 
     This is needed because a share fetch reads only one segment, as a Fetch does.
     """
-    position = log.reader.position_of(offsets.start) if offsets else None
-    following = None if position is None else log.segments.after(position[0])
+    start = log.reader.position_of(offsets.start) if offsets else None
+    if start is None:
+        return offsets.stop
+    segment, _ = start
+    following = log.segments.after(segment)
     return offsets.stop if following is None else min(offsets.stop, following.base_offset)
 
 
@@ -138,4 +141,6 @@ def readable_bytes(log: PartitionLog, offsets: range) -> float:
     if start is None:
         return 0
     end = log.reader.position_of(offsets.stop) or (log.active_segment, log.active_segment.written_size)
-    return end[1] - start[1] if end[0] is start[0] else float("inf")
+    start_segment, start_position = start
+    end_segment, end_position = end
+    return end_position - start_position if end_segment is start_segment else float("inf")

@@ -86,7 +86,10 @@ class WaitingShareFetch:
             fetched = self._acquire(readable)
             # If there were only aborted records and gaps, keep waiting. But if more is readable already, respond and
             # let the next fetch get it.
-            is_done = is_last or bool(fetched or self._failed) or bool(self._readable(math.inf)[0])
+            is_done = is_last or bool(fetched or self._failed)
+            if not is_done:
+                still_readable, _ = self._readable(math.inf)
+                is_done = bool(still_readable)
         self._is_busy = False
         if is_done:
             self._finish({**self._failed, **fetched})
@@ -139,7 +142,8 @@ class WaitingShareFetch:
     def _fail(self, key: PartitionId, error: Exception) -> None:
         """Record a partition's error. The other partitions are still read."""
         if not isinstance(error, KafkaError):
-            log.error("share group %s cannot read partition %d", self._member.group_id, key[1], exc_info=error)
+            _, index = key
+            log.error("share group %s cannot read partition %d", self._member.group_id, index, exc_info=error)
             error = KafkaError(errors.UNKNOWN_SERVER_ERROR)
         self._failed[key] = error
 

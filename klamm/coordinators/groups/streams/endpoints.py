@@ -42,9 +42,10 @@ def _partitions(tasks: TaskSet, topology: Topology, topics: TopicsImage) -> Iter
     """
     for name, partitions in by_subtopology(tasks).items():
         part = topology.parts.get(name)
-        for topic in sources(part) if part is not None else ():
-            known = topics.by_name.get(topic)
-            if known is not None:
-                existing = [partition for partition in partitions if partition < len(known.partitions)]
-                if existing:
-                    yield TopicPartition(topic=topic, partitions=existing)
+        if part is not None:
+            for topic in sources(part):
+                known = topics.by_name.get(topic)
+                if known is not None:
+                    existing = [partition for partition in partitions if partition < len(known.partitions)]
+                    if existing:
+                        yield TopicPartition(topic=topic, partitions=existing)

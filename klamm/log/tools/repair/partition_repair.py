@@ -141,9 +141,10 @@ def _planned_edits(actions: Actions, plan: PartitionPlan) -> list[Edit]:
             continue
         if edit.is_log_end:
             # The leader has other batches at these offsets, and this replica would never notice the difference.
-            for ending in edit.endings if plan.may_lead else ():
-                advice = "this replica must catch up with another one before it leads"
-                actions.leave(plan.directory, f"the outcome of {_transaction_text(ending)} is removed: {advice}")
+            if plan.may_lead:
+                for ending in edit.endings:
+                    advice = "this replica must catch up with another one before it leads"
+                    actions.leave(plan.directory, f"the outcome of {_transaction_text(ending)} is removed: {advice}")
             edit.endings.clear()
         kept.append(edit)
     return kept

@@ -95,10 +95,11 @@ def listeners_for(advertised: str) -> str:
 def _entries(text: str) -> list[_Entry | None]:
     """Split a listener list into entries. Invalid entries become None, and are rejected by later validation."""
     entries: list[_Entry | None] = []
-    for part in text.split(",") if text.strip() else ():
-        name, scheme, address = part.strip().partition("://")
-        host, colon, port = address.rpartition(":")
-        entries.append(_Entry(name, host.strip("[]"), port) if scheme and colon else None)
+    if text.strip():
+        for part in text.split(","):
+            name, scheme, address = part.strip().partition("://")
+            host, colon, port = address.rpartition(":")
+            entries.append(_Entry(name, host.strip("[]"), port) if scheme and colon else None)
     return entries
 
 

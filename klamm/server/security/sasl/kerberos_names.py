@@ -47,7 +47,11 @@ class KerberosRule(NamedTuple):
             return None
         if self.pattern is not None:
             name = self.pattern.replace(name, self.replacement, is_repeated=self.is_repeated)
-        return name.lower() if self.case == "L" else name.upper() if self.case == "U" else name
+        if self.case == "L":
+            return name.lower()
+        if self.case == "U":
+            return name.upper()
+        return name
 
 
 def parse_kerberos_rules(rules: Sequence[str]) -> list[KerberosRule]:

@@ -134,7 +134,9 @@ class TokenRules(NamedTuple):
 def _strings(claims: Mapping[str, Any], name: str) -> list[str]:
     """Return a claim that is a string or a list of strings as a list. Other types give an empty list."""
     value = claims.get(name)
-    values = value if isinstance(value, list) else [value] if isinstance(value, str) else []
+    if isinstance(value, str):
+        return [value]
+    values = value if isinstance(value, list) else []
     if not all(isinstance(each, str) for each in values):
         raise _wrong(claims, name, "strings")
     return values

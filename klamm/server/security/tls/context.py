@@ -144,7 +144,7 @@ class CurrentTls:
     def with_stores_of(self, texts: Mapping[str, str]) -> StoreSettings:
         """Return the current TLS settings, but with this listener's key store and trust store settings from `texts`."""
         assert self._following is not None
-        old = self._following[1]
+        _, old = self._following
         new = old._replace(texts=texts)
         return self._settings._replace(
             get=lambda key: (new if key.startswith(STORE_KEYS) else old).get(key),
@@ -153,8 +153,8 @@ class CurrentTls:
 
     def _update(self) -> None:
         now_ms = self._clock.monotonic_ms()
-        if self._following is not None and (dynamic := self._following[0].metadata.image.configs) is not self._dynamic:
-            broker = self._following[0]
+        broker, _ = self._following or (None, None)
+        if broker is not None and (dynamic := broker.metadata.image.configs) is not self._dynamic:
             self._dynamic, self._settings = dynamic, self.with_stores_of(broker.setting_texts())
         elif now_ms - self._checked_ms < _CHECK_MS:
             return

@@ -51,7 +51,11 @@ class MappingRule(NamedTuple):
         if not self.pattern.matches(subject):
             return None
         name = self.pattern.replace(subject, self.replacement)
-        return name.lower() if self.case == "L" else name.upper() if self.case == "U" else name
+        if self.case == "L":
+            return name.lower()
+        if self.case == "U":
+            return name.upper()
+        return name
 
 
 def parse_rules(text: str) -> list[MappingRule]:
