@@ -169,6 +169,7 @@ def test_a_marker_is_in_the_log_and_in_the_index_or_in_neither(harness: Any, ope
     key, value = records.control_key(records.CONTROL_ABORT), struct.pack(">hi", 0, 0)
     row = records.Record(0, harness.clock.time_ms(), key, value)
     marker = records.build_batch([row], producer_id=1, producer_epoch=0, transactional=True, control=True)
+    log.active_segment.txn_index._entries = None  # unread, as after a restart
     fault = disk.fail(operation, errno.EMFILE, times=times)
     while log.producers.has_open_transaction(1, 0):
         try:
@@ -186,6 +187,7 @@ def test_a_truncation_without_a_descriptor_is_done_whole_or_not_at_all(harness: 
     for _ in range(5):
         harness.append(log)
     log.flush()
+    log.active_segment.txn_index._entries = None  # unread, as after a restart
     disk.fail(operation, errno.EMFILE, path=path)
     with pytest.raises(TooManyOpenFiles):
         log.truncate_to(2)
