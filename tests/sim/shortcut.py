@@ -13,25 +13,17 @@ import argparse
 import asyncio
 import ctypes
 import errno
-import importlib.util
 import logging
-import os
 import random
 import struct
-import subprocess
 import sys
 import tempfile
 from collections import Counter
 from contextlib import asynccontextmanager, suppress
-from pathlib import Path
 from types import SimpleNamespace
 from typing import ClassVar
 from unittest import mock
 from weakref import WeakSet
-
-if _MODULE := os.environ.get("KLAMM_SANITIZED_MODULE"):  # before klamm looks for its own
-    _spec = importlib.util.spec_from_file_location("klamm.native._native", _MODULE)
-    sys.modules[_spec.name] = importlib.util.module_from_spec(_spec)
 
 from compat.harness.counts import at_least_one
 from klamm import native
@@ -53,6 +45,7 @@ from klamm.system.calls import SYSTEM
 from tests.server.replication import replication_harness
 from tests.server.replication.replication_harness import TOPIC, TOPIC_ID, LabBroker, ReplicationHarness
 from tests.sim.machines.callbacks import raising_callbacks
+from tests.sim.sanitizers import run_sanitized
 
 NOW_MS = 1_790_000_000_000
 OTHER, OTHER_ID = "n" * 200, b"o" * 16
@@ -596,22 +589,6 @@ async def _run(seed: int, steps: int) -> None:
         await Run(seed).run(steps, None if seed % 3 else folder)
 
 
-def run_sanitized(arguments: list[str]) -> subprocess.CompletedProcess[str]:
-    """This program in a process with the sanitizers. A warning of the compiler is an error, too."""
-    import hatch_build
-
-    with tempfile.TemporaryDirectory() as folder:
-        module = Path(folder, Path(hatch_build.EXTENSION).name)
-        options = ["-g", "-O1", "-Wall", "-Wextra", "-Werror", "-fsanitize=address,undefined", "-fno-sanitize-recover"]
-        if reason := hatch_build.build(hatch_build.SOURCES, module, options):
-            raise AssertionError(reason)
-        library = subprocess.check_output([*hatch_build.compilers()[0], "-print-file-name=libasan.so"], text=True)
-        variables = {"LD_PRELOAD": library.strip(), "ASAN_OPTIONS": "detect_leaks=0", "PYTHONMALLOC": "malloc"}
-        variables |= {"KLAMM_SANITIZED_MODULE": str(module), "KLAMM_PURE_PYTHON": ""}
-        command = [sys.executable, "-m", "tests.sim.shortcut", *arguments]
-        return subprocess.run(command, env=os.environ | variables, stdout=subprocess.PIPE, text=True, check=False)
-
-
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--seeds", type=at_least_one, default=100)
@@ -619,10 +596,10 @@ def main() -> int:
     parser.add_argument("--sanitize", action="store_true")
     options = parser.parse_args()
     if options.sanitize:
-        done = run_sanitized(["--seeds", str(options.seeds), "--from", str(options.first)])
+        done = run_sanitized("tests.sim.shortcut", ["--seeds", str(options.seeds), "--from", str(options.first)])
         print(done.stdout, end="")
         return done.returncode
-    assert native.IS_ON and (_MODULE or native.c.__file__) == native.c.__file__, "klamm has no native part"
+    assert native.IS_ON, "klamm has no native part"
     logging.disable(logging.CRITICAL)
     totals = run(range(options.first, options.first + options.seeds))
     print(f"{options.seeds} seeds are alike; native code: {dict(totals)}")

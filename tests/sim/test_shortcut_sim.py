@@ -21,6 +21,7 @@ from klamm.server.replication.isr import Replication
 from klamm.server.replication.transaction_partitions import TransactionPartitions
 from tests.server.replication.replication_harness import TOPIC, TOPIC_ID
 from tests.sim import shortcut
+from tests.sim.sanitizers import run_sanitized
 from tests.sim.shortcut import NOW_MS
 
 SEED = int(os.environ.get("KLAMM_SIM_SEED", "0"))
@@ -402,7 +403,7 @@ def test_both_give_the_same_responses_and_files():
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it preloads the sanitizer of GCC")
 def test_the_sanitizers_and_the_compiler_find_nothing():
-    done = shortcut.run_sanitized(["--seeds", "12", "--from", str(SEED + 100)])
+    done = run_sanitized("tests.sim.shortcut", ["--seeds", "12", "--from", str(SEED + 100)])
     assert done.returncode == 0 and done.stdout.startswith("12 seeds are alike")
 
 
