@@ -129,6 +129,12 @@ def batches(buffer: RecordBytes) -> Iterator[Batch]:
         position = after
 
 
+def first_batch_size(buffer: RecordBytes) -> int:
+    """Return the size that the first batch in `buffer` declares. `buffer` needs only its first LOG_OVERHEAD bytes."""
+    length: int = _INT32.unpack_from(buffer, BATCH_LENGTH_AT)[0]
+    return LOG_OVERHEAD + length
+
+
 def validate_batch(view: RecordBytes) -> Batch:
     """Check the size, magic and CRC of `view`, which must be exactly one batch. Raises CorruptBatch.
 
@@ -386,6 +392,26 @@ def build_marker(type_id: int, coordinator_epoch: int, timestamp: int, producer_
     checked = _CHECKED.pack(attributes, 0, timestamp, timestamp, producer_id, producer_epoch, NO_SEQUENCE, 1)
     # The lengths of the record, key and value are 16, 4 and 6, as varints.
     return _framed(0, NO_PARTITION_LEADER_EPOCH, checked, _MARKER.pack(0x20, 0x08, type_id, 0x0C, coordinator_epoch))
+
+
+def rebuild_batch(
+    batch: Batch, body: bytes, *, count: int, attributes: int, base_timestamp: int, max_timestamp: int
+) -> bytes:
+    """Build a batch with the offsets, leader epoch, producer and sequence numbers of `batch`, and other records.
+
+    `body` holds the `count` encoded records, compressed with the codec that `attributes` names.
+    """
+    checked = _CHECKED.pack(
+        attributes,
+        batch.last_offset_delta,
+        base_timestamp,
+        max_timestamp,
+        batch.producer_id,
+        batch.producer_epoch,
+        batch.base_sequence,
+        count,
+    )
+    return _framed(batch.base_offset, batch.partition_leader_epoch, checked, body)
 
 
 def _framed(base_offset: int, leader_epoch: int, checked: bytes, body: bytes) -> bytes:

@@ -22,7 +22,9 @@ _FORMS: tuple[bytes, ...] = tuple(bytes((n,)) for n in range(128))
 def read_varint(data: RecordBytes, position: int) -> tuple[int, int]:
     """Read a 32-bit number of at most five bytes. Like Kafka's reader, it ignores extra high bits."""
     value = data[position]
-    if value > 127 and (byte := data[position + 1]) < 128:  # fast path for two bytes, the most common case
+    if value < 128:
+        return ONE_BYTE[value], position + 1
+    if (byte := data[position + 1]) < 128:  # two bytes
         value += (byte << 7) - 128
         return (value >> 1) ^ -(value & 1), position + 2
     value = shift = 0
@@ -41,7 +43,9 @@ def read_varint(data: RecordBytes, position: int) -> tuple[int, int]:
 def read_varlong(data: RecordBytes, position: int) -> tuple[int, int]:
     """Read a 64-bit number of at most ten bytes. Ignores extra high bits."""
     value = data[position]
-    if value > 127 and (byte := data[position + 1]) < 128:
+    if value < 128:
+        return ONE_BYTE[value], position + 1
+    if (byte := data[position + 1]) < 128:
         value += (byte << 7) - 128
         return (value >> 1) ^ -(value & 1), position + 2
     value = shift = 0

@@ -13,6 +13,8 @@ Set KLAMM_PURE_PYTHON=1 to disable the extension.
 | `fetch.c` | Reads up to 60 KB for a reader that has caught up. | `server/handlers/fetch.py`, `server/fetching/` |
 | `request_log.c` | Records requests and responses. | `server/network/request_log.py`, `produce.c` |
 | `record_walk.c`, `crc32c.c` | Check records and checksums. | `kproto/` |
+| `record_compaction.c` | Reads a batch's keys, and copies its kept records. | `kproto/record_compaction.py` |
+| `offset_table.c` | Stores and looks up a batch's keys for compaction. | `log/cleaner/offset_table.py` |
 
 The C code declines all errors, abort markers, a producer's first batch in a partition, segment rolls, required syncs,
 and requests to which a quota, fault rule or observer applies. Fetch sessions and waiting stay in Python. Produce calls
@@ -29,7 +31,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Final
 
-FORM: Final = 17
+FORM: Final = 18
 """The version of the C extension. A build with a different version is ignored.
 
 Increase it here and in `module.c` whenever the C code changes.

@@ -1,3 +1,4 @@
+from mmap import mmap
 from typing import TypeVar
 
 from klamm.kproto.record_walk import Walked
@@ -56,6 +57,12 @@ def produce_outline(frame: memoryview, /) -> tuple[bytes, bytes] | None:
 def batch_headers(records: RecordBytes, count_max: int, /) -> tuple[bytes, bytes]:
     """Return an outline that keeps only the headers of the first batches."""
 
+def scan_keys(data: bytes, count: int, base_offset: int, /) -> tuple[list[int], list[bytes | None], list[bool]]: ...
+def copy_records(
+    data: bytes, is_kept: list[bool], base_timestamp: int, log_append_time: int | None, delete_horizon_ms: int | None, /
+) -> tuple[bytes, int, int]: ...
+def put_offsets(entries: mmap, keys: list[bytes | None], offsets: list[int], /) -> int: ...
+def get_offsets(entries: mmap, keys: list[bytes | None], /) -> list[int]: ...
 def walk(
     data: RecordBytes,
     position: int,

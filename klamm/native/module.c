@@ -1,13 +1,14 @@
 /* The module `klamm.native._native`. `_native.pyi` has the signatures. */
 #include "native.h"
 
-#define FORM 17 /* as in __init__.py */
+#define FORM 18 /* as in __init__.py */
 #define FUNCTION(name) {#name, (PyCFunction)(void (*)(void))native_##name, METH_FASTCALL, NULL}
 
 static PyMethodDef methods[] = {
     FUNCTION(walk), FUNCTION(crc32c), FUNCTION(append), FUNCTION(append_fetched), FUNCTION(serve_produce),
     FUNCTION(fetch_small), FUNCTION(log_requests), FUNCTION(log_response), FUNCTION(produce_outline),
     FUNCTION(batch_headers),
+    FUNCTION(scan_keys), FUNCTION(copy_records), FUNCTION(put_offsets), FUNCTION(get_offsets),
     {NULL, NULL, 0, NULL},
 };
 

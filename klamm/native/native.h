@@ -24,6 +24,55 @@ typedef struct {
     const uint8_t *at, *end;
 } Reader;
 
+/* Reads a zigzag varint of at most `bits` bits. Returns 1 on success, 0 at the buffer's end, -1 if it is too long. */
+static inline int read_long_number(Reader *reader, int bits, int64_t *number) {
+    uint64_t value = 0;
+    for (int shift = 0; shift < bits; shift += 7) {
+        if (reader->at == reader->end)
+            return 0;
+        uint8_t byte = *reader->at++;
+        value |= (uint64_t)(byte & 127) << shift;
+        if (byte < 128) {
+            if (bits == 32)
+                value &= 0xFFFFFFFF;
+            *number = (int64_t)(value >> 1) ^ -(int64_t)(value & 1);
+            return 1;
+        }
+    }
+    return -1;
+}
+
+static inline int read_number(Reader *reader, int bits, int64_t *number) {
+    if (reader->end - reader->at >= 2) { /* most numbers take one byte or two */
+        uint32_t low = reader->at[0], high = reader->at[1];
+        if (low < 128) {
+            reader->at++;
+        } else if (high < 128) {
+            reader->at += 2;
+            low = (low & 127) | high << 7;
+        } else {
+            return read_long_number(reader, bits, number);
+        }
+        *number = (int64_t)(low >> 1) ^ -(int64_t)(low & 1);
+        return 1;
+    }
+    return read_long_number(reader, bits, number);
+}
+
+/* Skips a length-prefixed byte string. A negative length means null. */
+static inline int skip_bytes(Reader *reader, int64_t *length) {
+    if (read_number(reader, 32, length) != 1 || *length > reader->end - reader->at)
+        return 0;
+    if (*length > 0)
+        reader->at += *length;
+    return 1;
+}
+
+/* Adds as Java does, where an overflow wraps around. */
+static inline int64_t wrapping_add(int64_t one, int64_t other) {
+    return (int64_t)((uint64_t)one + (uint64_t)other);
+}
+
 /* record_walk.c. The verdicts have the same names as in kproto/record_walk.py. */
 enum { SOUND, OUT_OF_ORDER, WITHOUT_KEY, OUT_OF_TIME, BROKEN, OVERLONG, TOO_LONG };
 
@@ -39,6 +88,12 @@ typedef struct {
 
 Found walk_records(Reader *reader, const Asked *asked);
 PyObject *native_walk(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+
+/* record_compaction.c and offset_table.c */
+PyObject *native_scan_keys(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+PyObject *native_copy_records(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+PyObject *native_put_offsets(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+PyObject *native_get_offsets(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 
 /* crc32c.c. `prepare_crc32c` returns whether the CPU has a CRC-32C instruction. */
 int prepare_crc32c(void);

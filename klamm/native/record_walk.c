@@ -5,50 +5,6 @@
  */
 #include "native.h"
 
-/* Reads a zigzag varint of at most `bits` bits. Returns 1 on success, 0 at the buffer's end, -1 if it is too long. */
-static int read_long_number(Reader *reader, int bits, int64_t *number) {
-    uint64_t value = 0;
-    for (int shift = 0; shift < bits; shift += 7) {
-        if (reader->at == reader->end)
-            return 0;
-        uint8_t byte = *reader->at++;
-        value |= (uint64_t)(byte & 127) << shift;
-        if (byte < 128) {
-            if (bits == 32)
-                value &= 0xFFFFFFFF;
-            *number = (int64_t)(value >> 1) ^ -(int64_t)(value & 1);
-            return 1;
-        }
-    }
-    return -1;
-}
-
-static inline int read_number(Reader *reader, int bits, int64_t *number) {
-    if (reader->end - reader->at >= 2) { /* most numbers take one byte or two */
-        uint32_t low = reader->at[0], high = reader->at[1];
-        if (low < 128) {
-            reader->at++;
-        } else if (high < 128) {
-            reader->at += 2;
-            low = (low & 127) | high << 7;
-        } else {
-            return read_long_number(reader, bits, number);
-        }
-        *number = (int64_t)(low >> 1) ^ -(int64_t)(low & 1);
-        return 1;
-    }
-    return read_long_number(reader, bits, number);
-}
-
-/* Skips a length-prefixed byte string. A negative length means null. */
-static inline int skip_bytes(Reader *reader, int64_t *length) {
-    if (read_number(reader, 32, length) != 1 || *length > reader->end - reader->at)
-        return 0;
-    if (*length > 0)
-        reader->at += *length;
-    return 1;
-}
-
 static int skip_headers(Reader *reader) {
     int64_t count, length;
     if (read_number(reader, 32, &count) != 1 || count < 0)
@@ -86,7 +42,7 @@ Found walk_records(Reader *reader, const Asked *asked) {
             reader->at = record;
             return (Found){BROKEN, i, -1, -1};
         }
-        int64_t timestamp = (int64_t)((uint64_t)asked->base_timestamp + (uint64_t)timestamp_delta);
+        int64_t timestamp = wrapping_add(asked->base_timestamp, timestamp_delta);
         if (key < 0 && asked->needs_keys)
             return (Found){WITHOUT_KEY, i, timestamp, offset_delta};
         if (timestamp != -1 && (timestamp < asked->earliest || timestamp > asked->latest))

@@ -41,7 +41,6 @@ class CleanedSegment:
 
     __slots__ = (
         "_buffer",
-        "_buffered_bytes",
         "_bytes_since_entry",
         "_disk",
         "_file",
@@ -66,8 +65,8 @@ class CleanedSegment:
         self._bytes_since_entry = 0
         self._max_timestamp = NO_TIMESTAMP
         self._max_timestamp_offset = base_offset
-        self._buffer: list[bytes] = []
-        self._buffered_bytes = self._written_bytes = 0
+        self._buffer = bytearray()
+        self._written_bytes = 0
         self._names: list[str] = []
         self.base_offset = base_offset
         self.size = 0
@@ -78,35 +77,27 @@ class CleanedSegment:
     def _path(self, suffix: str) -> str:
         return self._stem + suffix + CLEANED_SUFFIX
 
-    def note(self, size: int, last_offset: int, max_timestamp: int) -> None:
-        """Account for the next batch in the segment's size and indexes. Pass the batch's bytes to `write` separately.
-
-        Raises CleanedTooLarge.
-        """
+    def append(self, batch: bytes | memoryview, last_offset: int, max_timestamp: int) -> None:
+        """Add a batch to the segment and its indexes. Raises CleanedTooLarge."""
         if max_timestamp > self._max_timestamp:
             self._max_timestamp, self._max_timestamp_offset = max_timestamp, last_offset
         if self._bytes_since_entry > self._interval_bytes:
             self._offset_index.append(last_offset, self.size)
             self._time_index.maybe_append(self._max_timestamp, self._max_timestamp_offset)
             self._bytes_since_entry = 0
-        self._bytes_since_entry += size
-        self.size += size
+        self._bytes_since_entry += len(batch)
+        self.size += len(batch)
         if self.size > SIZE_BYTES_MAX:
             raise CleanedTooLarge(f"{self._stem}: the cleaned segment exceeds {SIZE_BYTES_MAX} bytes")
-
-    def write(self, data: bytes) -> None:
-        """Write the bytes of batches that were passed to `note`."""
-        self._buffer.append(data)
-        self._buffered_bytes += len(data)
-        if self._buffered_bytes >= _WRITE_BYTES:
+        self._buffer += batch
+        if len(self._buffer) >= _WRITE_BYTES:
             self._flush()
 
     def _flush(self) -> None:
         if self._buffer:
-            self._file.pwrite(b"".join(self._buffer), self._written_bytes)
-            self._written_bytes += self._buffered_bytes
-            self._buffer.clear()
-            self._buffered_bytes = 0
+            self._file.pwrite(self._buffer, self._written_bytes)
+            self._written_bytes += len(self._buffer)
+            self._buffer = bytearray()
 
     def finish(self, aborted: list[AbortedTxn], modified_ms: int) -> list[str]:
         """Write the indexes and sync all files. Return the suffixes of the segment's files, without `.cleaned`."""

@@ -2,45 +2,28 @@
 `log.cleaner.dedupe.buffer.size` bytes.
 
 The map holds as many keys as Kafka's map, which uses 24 bytes per key and fills up to
-`log.cleaner.io.buffer.load.factor`. klamm's map starts as a dict, which is fast but needs about ten times as much
-memory per key. When the dict reaches half of the buffer size, it is replaced by a slower hash table. That table needs
-20 bytes per key, so it never exceeds the buffer.
+`log.cleaner.io.buffer.load.factor`. The keys are stored in an `OffsetTable`, which fits into the buffer.
+
+Without the C extension, that table is slow. The map then starts as a dict, which needs about ten times as much memory
+per key, and moves to the table before the dict exceeds half of the buffer.
 """
 
 from __future__ import annotations
 
-from array import array
-from collections.abc import Callable
-from hashlib import blake2b
 from typing import Final
-from zlib import crc32
 
+from klamm.log.cleaner import offset_table
+from klamm.log.cleaner.offset_table import NO_OFFSET, OffsetTable
 from klamm.log.cleaner.plan import ENTRY_BYTES, check_map_size
 
-_DICT_ENTRY_BYTES: Final = 240
-"""The estimated memory use of one dict entry.
-
-The estimate assumes a key of 64 bytes, and a dict that has just been resized.
-"""
-KEY_BYTES_MAX: Final = 63
-"""The maximum length of a key that is stored unchanged. Longer keys are stored as a digest of 64 bytes."""
-_SCATTERED_PROBES: Final = 64
-
-
-def long_key(key: bytes) -> bytes:
-    """Return the digest that is stored for a key longer than KEY_BYTES_MAX."""
-    return blake2b(key).digest()
-
-
-def map_key(key: bytes) -> bytes:
-    """Return the form in which the map stores `key`: the key itself, or its digest if it is long."""
-    return key if len(key) <= KEY_BYTES_MAX else long_key(key)
+_DICT_ENTRY_BYTES: Final = 176
+"""The estimated memory use of one entry in a dict that has just been resized, without the bytes of its key."""
 
 
 class OffsetMap:
-    """Maps keys to offsets, for one cleaner thread. Callers pass keys as returned by `map_key`."""
+    """Maps keys to their latest offsets, for one cleaner thread. Each call takes all keys of a batch."""
 
-    __slots__ = ("_table", "capacity", "latest_offset", "offsets", "slots")
+    __slots__ = ("_dict", "_key_bytes_max", "_keys_max", "_table", "capacity", "key_count", "latest_offset", "slots")
 
     def __init__(self, buffer_bytes: int, load_factor: float) -> None:
         """Create an empty map. Raises ValueError if the buffer is too small for a single key."""
@@ -53,115 +36,60 @@ class OffsetMap:
 
         The keys of all earlier records in the dirty range are in the map.
         """
-        self.offsets: dict[bytes, int] = {}
-        """Key -> latest offset.
-
-        The entries are kept in this dict until `room` reaches 0. After that, they are kept in the more compact hash
-        table.
-        """
-        self._table: _Table | None = None
-
-    def __len__(self) -> int:
-        return len(self.offsets) if self._table is None else self._table.count
-
-    @property
-    def room(self) -> int:
-        """The number of keys that a caller may still insert directly into the `offsets` dict."""
-        if self._table is not None:
-            return 0
-        return min(self.capacity, self.slots * ENTRY_BYTES // 2 // _DICT_ENTRY_BYTES) - len(self.offsets)
+        self.key_count = 0
+        self._keys_max = self.capacity
+        self._dict: dict[bytes | None, int] = {}
+        self._key_bytes_max = 0  # the length of the longest key in the dict
+        self._table: OffsetTable | None = None
 
     @property
     def utilization(self) -> float:
         """The fraction of the slots that is in use."""
-        return len(self) / self.slots
+        return self.key_count / self.slots
 
-    @property
-    def lookup(self) -> Callable[[bytes, int], int]:
-        """The function `lookup(key, default)`, which returns the latest offset of a key."""
-        return self.offsets.get if self._table is None else self._table.get
-
-    def put(self, key: bytes, offset: int) -> bool:
-        """Set the offset of a key, and return whether that succeeded.
-
-        As in Kafka, it fails if the map is full, even if the key is already in the map.
-        """
-        if len(self) >= self.capacity:
-            return False
-        if self._table is None:
-            if key in self.offsets or self.room > 0:
-                self.offsets[key] = offset
-                return True
-            self._table = _Table(self.slots)
-            while self.offsets:
-                moved = dict(self.offsets.popitem() for _ in range(min(len(self.offsets), 1000)))
-                self._table.put_all(moved)
-            self.offsets = {}
-        self._table.put_all({key: offset})
-        return True
-
-    def put_all(self, found: dict[bytes, int]) -> None:
-        """Set the offsets of several keys. The map must have space for all of them, even if all are new."""
-        if self._table is None and self.room >= len(found):
-            self.offsets.update(found)
-        elif self._table is None:
-            for key, offset in found.items():
-                self.put(key, offset)
-        else:
-            self._table.put_all(found)
-
-    def clear(self) -> None:
-        self.offsets = {}
+    def clear(self, records_max: int | None = None) -> None:
+        """Empty the map. If at most `records_max` records will be added, the map uses a smaller, faster table."""
+        self._keys_max = self.capacity if records_max is None else min(self.capacity, records_max)
+        self._dict = {}
+        self._key_bytes_max = 0
         self._table = None
+        self.key_count = 0
         self.latest_offset = -1
 
+    def has_room_for(self, key_count: int) -> bool:
+        """Return whether that many keys fit. As in Kafka, a key needs room even if it is already in the map."""
+        return self.key_count + key_count <= self._keys_max
 
-class _Table:
-    """An open-addressing hash table that does not store the keys themselves.
+    def put_all(self, keys: list[bytes | None], offsets: list[int]) -> None:
+        """Set the offset of each key that is not None. The caller has checked `has_room_for`."""
+        if self._table is None and not offset_table.is_native() and self._reserve_in_dict(keys):
+            self._dict.update(zip(keys, offsets, strict=True))
+            self._dict.pop(None, None)
+            self.key_count = len(self._dict)
+            return
+        if self._table is None:
+            self._table = self._move_to_table()
+        self.key_count += self._table.put_all(keys, offsets)
 
-    For each key, three arrays hold Python's keyed 64-bit hash, the CRC, and the offset. Two keys with the same hash and
-    CRC (96 bits) would be treated as one key. If each pass has five million keys, this happens once in 10^16 passes.
-    """
+    def get_all(self, keys: list[bytes | None]) -> list[int]:
+        """Return the latest offset of each key, or NO_OFFSET if the key is None or not in the map."""
+        if self._table is None:
+            return [self._dict.get(key, NO_OFFSET) for key in keys]
+        return self._table.get_all(keys)
 
-    __slots__ = ("_crcs", "_hashes", "_offsets", "_slots", "count")
+    def _reserve_in_dict(self, keys: list[bytes | None]) -> bool:
+        """Account for the lengths of `keys`, and return whether the dict stays within half of the buffer with them."""
+        for key in keys:
+            if key is not None and len(key) > self._key_bytes_max:
+                self._key_bytes_max = len(key)
+        dict_bytes = (len(self._dict) + len(keys)) * (_DICT_ENTRY_BYTES + self._key_bytes_max)
+        return dict_bytes <= self.slots * ENTRY_BYTES // 2
 
-    def __init__(self, slots: int) -> None:
-        self._slots = slots
-        self._hashes = array("q", bytes(slots * 8))
-        self._crcs = array("I", bytes(slots * 4))
-        self._offsets = array("q", bytes(slots * 8))  # offset + 1; 0 if the slot is free
-        self.count = 0
-
-    def put_all(self, found: dict[bytes, int]) -> None:
-        slots, hashes, crcs, offsets = self._slots, self._hashes, self._crcs, self._offsets
-        count = self.count
-        for key, offset in found.items():
-            code, crc = hash(key), crc32(key)
-            slot = code % slots
-            if offsets[slot] and (hashes[slot] != code or crcs[slot] != crc):
-                slot = self._find(code, crc)
-            if not offsets[slot]:
-                hashes[slot], crcs[slot] = code, crc
-                count += 1
-            offsets[slot] = offset + 1
-        self.count = count
-
-    def _find(self, code: int, crc: int) -> int:
-        """Probe for a key after a collision. Return its slot, or a free slot for it, or -1 if the table is full."""
-        slots, hashes, crcs, offsets = self._slots, self._hashes, self._crcs, self._offsets
-        slot, step = code % slots, (code >> 20) % slots or 1
-        for probe in range(slots + _SCATTERED_PROBES):
-            # After the scattered probes, fall back to linear probing, which reaches every slot.
-            slot = (slot + (step if probe < _SCATTERED_PROBES else 1)) % slots
-            if not offsets[slot] or (hashes[slot] == code and crcs[slot] == crc):
-                return slot
-        return -1
-
-    def get(self, key: bytes, default: int) -> int:
-        code, crc = hash(key), crc32(key)
-        slot = code % self._slots
-        offset = self._offsets[slot]
-        if offset and (self._hashes[slot] != code or self._crcs[slot] != crc):
-            slot = self._find(code, crc)
-            offset = self._offsets[slot] if slot >= 0 else 0
-        return offset - 1 if offset else default
+    def _move_to_table(self) -> OffsetTable:
+        """Create the table, and move the dict's keys into it."""
+        # Linear probing is fast if a third of the entries is free. In the whole buffer, at least a sixth stays free.
+        entries_in_buffer = self.slots * ENTRY_BYTES // offset_table.ENTRY.size
+        table = OffsetTable(min(self._keys_max * 3 // 2, entries_in_buffer) + 1)
+        table.put_all(list(self._dict), list(self._dict.values()))
+        self._dict = {}
+        return table

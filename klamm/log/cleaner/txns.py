@@ -9,7 +9,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from klamm.kproto import records
+
 if TYPE_CHECKING:
+    from klamm.kproto.records import Batch
     from klamm.log.segment.txn_index import AbortedTxn
 
 
@@ -43,7 +46,19 @@ class CleanedTransactions:
         self._ongoing[producer_id] = ongoing[0], True
         return True
 
-    def end_abort(self, producer_id: int, last_offset: int) -> bool:
+    def apply_marker(self, batch: Batch) -> bool:
+        """Record a control batch, and return whether it is obsolete: empty, or its transaction has no batches left."""
+        if batch.count == 0:
+            return True
+        marker = next(records.iter_records(batch))
+        control_type = records.control_type(marker.key)
+        if control_type == records.CONTROL_ABORT:
+            return self._end_abort(batch.producer_id, batch.last_offset)
+        if control_type == records.CONTROL_COMMIT:
+            return self._end_commit(batch.producer_id, batch.last_offset)
+        return False
+
+    def _end_abort(self, producer_id: int, last_offset: int) -> bool:
         """Apply an abort marker; returns whether its transaction has no batches left."""
         self._begin_up_to(last_offset)
         txn, has_batches = self._ongoing.pop(producer_id, (None, False))
@@ -52,7 +67,7 @@ class CleanedTransactions:
             return False
         return True
 
-    def end_commit(self, producer_id: int, last_offset: int) -> bool:
+    def _end_commit(self, producer_id: int, last_offset: int) -> bool:
         """Apply a commit marker; returns whether its transaction has no batches left."""
         self._begin_up_to(last_offset)
         if producer_id in self._committed:

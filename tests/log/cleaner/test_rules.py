@@ -216,6 +216,14 @@ def test_a_tombstone_gets_a_horizon_then_goes() -> None:
     assert late.batches[0].delete_horizon_ms == NOW + RETENTION
 
 
+def test_the_longest_retention_keeps_a_tombstone_forever() -> None:
+    forever = (1 << 63) - 1
+    cleaner = Cleaner([batch((0, "a", "1"), (1, "a", None))])
+    assert cleaner.clean(delete_retention_ms=forever).batches[0].delete_horizon_ms == forever
+    later = cleaner.clean(2 * NOW, delete_retention_ms=forever)
+    assert list(records.iter_records(later.batches[0])) == [Record(1, NOW - 49, b"a", None)]
+
+
 def test_a_tombstone_behind_the_map_gets_its_horizon_too() -> None:
     # Space for two keys only: the third record is not in the map and stays, with the batch's new horizon.
     result = clean(batch((0, "a", "1")), batch((1, "b", "1")), batch((2, "c", None)), buffer_bytes=72)
@@ -400,7 +408,7 @@ def test_a_batch_larger_than_the_chunk() -> None:
 # -- formats 0 and 1 --
 
 
-def _legacy(offset: int, key: bytes | None, value: bytes | None, magic: int = 1) -> bytes:
+def legacy_message(offset: int, key: bytes | None, value: bytes | None, magic: int = 1) -> bytes:
     def field(data: bytes | None) -> bytes:
         return struct.pack(">i", -1) if data is None else struct.pack(">i", len(data)) + data
 
@@ -410,7 +418,11 @@ def _legacy(offset: int, key: bytes | None, value: bytes | None, magic: int = 1)
 
 @pytest.mark.parametrize("magic", [0, 1])
 def test_old_messages(magic: int) -> None:
-    old = [_legacy(0, b"a", b"1", magic), _legacy(1, b"b", None, magic), _legacy(2, b"c", b"1", magic)]
+    old = [
+        legacy_message(0, b"a", b"1", magic),
+        legacy_message(1, b"b", None, magic),
+        legacy_message(2, b"c", b"1", magic),
+    ]
     cleaner = Cleaner(old, [batch((3, "a", "2"))])
     assert [b.base_offset for b in cleaner.clean(segment_bytes=1).batches] == [1, 2, 3]
     # Their tombstones stay while the segment is younger than the last clean one minus the retention time.
