@@ -134,6 +134,7 @@ soak-seeds: $(STAMP)
 	for name in transactions groups shares registrations; do \
 		$(BIN)/python -m tests.sim.$$name --seeds 50 --from $(SEED) || exit; done
 	$(BIN)/python -m tests.sim.shortcut --seeds 1000 --from $(SEED) --sanitize
+	$(BIN)/python -m tests.sim.twins --seeds 1000 --from $(SEED) --sanitize
 	$(BIN)/python -m tests.sim.controls --seeds 1000 --from $(SEED)
 	$(BIN)/python -m tests.sim.applications --seeds 500 --from $(SEED)
 	$(BIN)/python -m tests.sim.resets --seeds 1000 --from $(SEED)
@@ -142,7 +143,7 @@ soak-seeds: $(STAMP)
 	$(BIN)/python -m compat.differential.sequences --count 100 --seed $(SEED) --restarts
 
 soak-mutants: $(STAMP)
-	for subject in transactions shares acls log; do $(BIN)/python -m tests.mutants $$subject || exit; done
+	for subject in transactions shares acls log cleaner; do $(BIN)/python -m tests.mutants $$subject || exit; done
 
 soak-compat: $(STAMP) $(VENV)/.kerberos-installed
 	PATH="$$PATH:/usr/sbin" $(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider \
