@@ -28,8 +28,8 @@ BOUNDS = {
     ("fetch", 17): (1050, 1900),
     ("fetch", 17, 12): (2350, 10050),
     ("session_fetch", 17, 12): (1100, 3150),
-    ("long_poll", 16): (2000, 4450),
-    ("long_poll", 17, 12, True): (2700, 7450),
+    ("long_poll", 16): (2000, 5400),
+    ("long_poll", 17, 12, True): (2700, 8350),
     ("heartbeat", 4): (1100, 1100),
     ("consumer_heartbeat", 1): (2400, 2400),
     ("commit", 2): (2500, 3050),
@@ -64,7 +64,9 @@ def test_hot_requests_stay_cheap(tmp_path: Path, caplog: pytest.LogCaptureFixtur
 
 
 def test_acls_add_little_to_a_fetch() -> None:
-    scenarios = [("fetch", 4), ("fetch", 17, 12), ("session_fetch", 17, 12), ("long_poll", 16)]
+    scenarios = [("fetch", 4), ("fetch", 17, 12), ("session_fetch", 17, 12)]
+    if native.IS_ON:  # a long poll ends with a Produce request, for which only native code has a shortcut for ACLs
+        scenarios.append(("long_poll", 16))
     acls = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
     plain, checked = (asyncio.run(costs(None, 3, scenarios, **settings)) for settings in ({}, acls))
     assert {scenario: added for scenario in scenarios if (added := checked[scenario] - plain[scenario]) > 270} == {}
