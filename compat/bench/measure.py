@@ -19,6 +19,16 @@ def cpu_s(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)
 
 
+def cpu_with_children_s(pid: int) -> float:
+    """Return the CPU time of a process and its children, such as the log cleaner's."""
+    ended_ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
+    total = cpu_s(pid) + sum(map(int, ended_ticks)) / os.sysconf("SC_CLK_TCK")
+    for children in Path(f"/proc/{pid}/task").glob("*/children"):
+        with suppress(OSError):  # the thread or its child has just ended
+            total += sum(cpu_s(int(child)) for child in children.read_text().split())
+    return total
+
+
 def compiler_cpu_s(pid: int) -> float:
     """The part of `cpu_s` that the compiler threads of a JVM have used."""
     used_ns = 0

@@ -15,7 +15,6 @@ import sys
 import time
 import tomllib
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -33,16 +32,6 @@ class Row(NamedTuple):
     seconds: dict[str, float]
 
 
-def _cpu_s(pid: int) -> float:
-    """Return the CPU time of a process and its children, such as the log cleaner's."""
-    ended_ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
-    total = measure.cpu_s(pid) + sum(map(int, ended_ticks)) / os.sysconf("SC_CLK_TCK")
-    for children in Path(f"/proc/{pid}/task").glob("*/children"):
-        with suppress(OSError):  # the thread or its child has just ended
-            total += sum(measure.cpu_s(int(child)) for child in children.read_text().split())
-    return total
-
-
 def _restart_s(target: ProcessTarget, history: histories.History, killed: Path, rounds: int) -> float:
     """Return the median cost of a startup. Each round begins with a copy of the directory `killed`."""
     costs = []
@@ -50,7 +39,7 @@ def _restart_s(target: ProcessTarget, history: histories.History, killed: Path, 
         subprocess.run(["cp", "-a", killed, target.data_dir], check=True)  # unlike shutil, it keeps indexes sparse
         target.start()
         history.use(target.bootstrap)
-        costs.append(_cpu_s(target.pid))
+        costs.append(measure.cpu_with_children_s(target.pid))
         target.kill()
         shutil.rmtree(target.data_dir)
     return statistics.median(costs)
@@ -60,11 +49,14 @@ def _write(target: ProcessTarget, history: histories.History, size: int, idle_s:
     """Start a broker, write the history, and kill the broker. Return the CPU time for writing and for idling."""
     target.start()
     histories.prepare(target.bootstrap)
-    begun_s = _cpu_s(target.pid)
+    begun_s = measure.cpu_with_children_s(target.pid)
     history.write(target.bootstrap, size)
-    written_s = _cpu_s(target.pid)
+    written_s = measure.cpu_with_children_s(target.pid)
     time.sleep(idle_s if size else 0)
-    seconds = {f"{target.name} write": written_s - begun_s, f"{target.name} idle": _cpu_s(target.pid) - written_s}
+    seconds = {
+        f"{target.name} write": written_s - begun_s,
+        f"{target.name} idle": measure.cpu_with_children_s(target.pid) - written_s,
+    }
     target.kill()
     return seconds
 
