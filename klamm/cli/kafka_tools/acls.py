@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Iterable, Sequence
-from itertools import groupby
+from itertools import groupby, product
 from typing import Final
 
 from klamm.cli.commands.acls import CLUSTER, RESOURCES, operation_named, operations_for, resources_of
@@ -43,7 +43,12 @@ def run(name: str, arguments: Sequence[str]) -> int:
     try:
         acls = _requested(parser, args)
         with connect(name, args.bootstrap_server, args.command_config) as client:
-            (_add if args.add else _remove if args.remove else _list)(client, args, acls)
+            if args.add:
+                _add(client, acls)
+            elif args.remove:
+                _remove(client, acls, is_forced=args.force)
+            else:
+                _list(client, acls, args.principal)
         return 0
     except InvalidArgument as error:
         print(error, file=sys.stderr)
@@ -54,7 +59,29 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
 def _requested(parser: ToolParser, args: argparse.Namespace) -> dict[Acl, list[Acl]]:
     """Validate the options, and return a dict from each selected resource to its requested ACLs."""
-    if args.add + args.remove + args.list != 1:
+    _check_combination(parser, args)
+    resources = _resources(parser, args)
+    if args.add and not (args.allow_principal or args.deny_principal):
+        parser.error("You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
+    named_operations = _named_operations(args)
+    acls = {}
+    for resource in resources:
+        try:
+            operations = operations_for(resource.resource_type, args, named_operations)
+        except ValueError as error:
+            parser.error(str(error))
+        if resource == CLUSTER and args.idempotent:
+            operations = ["IDEMPOTENT_WRITE"]
+        if operations:
+            allowed = _acls(resource, "ALLOW", args.allow_principal, args.allow_host, operations)
+            denied = _acls(resource, "DENY", args.deny_principal, args.deny_host, operations)
+            acls[resource] = allowed + denied
+    return acls
+
+
+def _check_combination(parser: ToolParser, args: argparse.Namespace) -> None:
+    """Exit with Kafka's message if the options do not go together."""
+    if [args.add, args.remove, args.list].count(True) != 1:
         parser.error("Command must include exactly one action: --list, --add, --remove. ")
     parser.exclude(args, "list", _ENTRY_OPTIONS)
     for role in ("producer", "consumer"):
@@ -65,48 +92,58 @@ def _requested(parser: ToolParser, args: argparse.Namespace) -> dict[Acl, list[A
         parser.error("With --producer you must specify a --topic")
     if args.idempotent and not args.producer:
         parser.error("The --idempotent option is only available if --producer is set")
-    if args.consumer and not (
-        args.topic and args.group and (args.producer or not (args.cluster or args.transactional_id))
-    ):
+    if args.consumer and not _suits_consumer(args):
         parser.error(
             "With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option "
             "should be specified."
         )
+
+
+def _suits_consumer(args: argparse.Namespace) -> bool:
+    """Return whether the selected resources are valid with `--consumer`."""
+    if not args.topic or not args.group:
+        return False
+    has_producer_resources = args.cluster or args.transactional_id
+    return bool(args.producer) or not has_producer_resources
+
+
+def _resources(parser: ToolParser, args: argparse.Namespace) -> list[Acl]:
+    """Return the selected resources, each as an `Acl` that has only its resource fields set."""
     pattern_type = (args.resource_pattern_type or "literal").upper()
-    if pattern_type not in PATTERN_TYPES[1:]:
+    if pattern_type not in PATTERN_TYPES or pattern_type == "UNKNOWN":
         parser.error(f"Cannot parse argument '{args.resource_pattern_type}' of option resource-pattern-type")
     if args.add and pattern_type in ("ANY", "MATCH"):
         parser.error(f"A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls.")
-    resources = resources_of(args, pattern_type) + [CLUSTER] * args.idempotent
+    resources = resources_of(args, pattern_type)
+    if args.idempotent:
+        resources = [*resources, CLUSTER]
     if not resources and not args.list:
         parser.error(
             "You must provide at least one resource: --topic <topic> or --cluster or --group <group> or "
             "--delegation-token <Delegation Token ID>"
         )
-    if args.add and not (args.allow_principal or args.deny_principal):
-        parser.error("You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
-    has_role = args.producer or args.consumer
-    named = [] if has_role else [operation_named(word) for word in args.operation or ["All"]]
-    acls = {}
-    for resource in resources:
-        try:
-            operations = operations_for(resource.resource_type, args, named)
-        except ValueError as error:
-            parser.error(str(error))
-        if resource == CLUSTER and args.idempotent:
-            operations = ["IDEMPOTENT_WRITE"]
-        if operations:
-            acls[resource] = [
-                resource._replace(principal=principal(name), host=host.strip(), operation=one, permission=side.upper())
-                for side in ("allow", "deny")
-                for name in getattr(args, f"{side}_principal")
-                for host in getattr(args, f"{side}_host") or ["*"]
-                for one in operations
-            ]
-    return acls
+    return resources
 
 
-def _add(client: Client, args: argparse.Namespace, requested: dict[Acl, list[Acl]]) -> None:
+def _named_operations(args: argparse.Namespace) -> list[str]:
+    """Return the operations of `--operation`. There are none with a role, which implies its own."""
+    if args.producer or args.consumer:
+        return []
+    words = args.operation or ["All"]
+    return [operation_named(word) for word in words]
+
+
+def _acls(
+    resource: Acl, permission: str, principals: Sequence[str], hosts: Sequence[str], operations: Sequence[str]
+) -> list[Acl]:
+    """Return one ACL for each combination of principal, host and operation."""
+    return [
+        resource._replace(principal=principal(name), host=host.strip(), operation=operation, permission=permission)
+        for name, host, operation in product(principals, hosts or ["*"], operations)
+    ]
+
+
+def _add(client: Client, requested: dict[Acl, list[Acl]]) -> None:
     for resource, acls in requested.items():
         present = client.run(list_acls([resource]))
         for acl in sorted(set(acls) & set(present)):
@@ -116,26 +153,41 @@ def _add(client: Client, args: argparse.Namespace, requested: dict[Acl, list[Acl
             client.run(create_acls(new))
 
 
-def _remove(client: Client, args: argparse.Namespace, requested: dict[Acl, list[Acl]]) -> None:
+def _remove(client: Client, requested: dict[Acl, list[Acl]], *, is_forced: bool) -> None:
     for resource, acls in requested.items():
-        what = f"remove ACLs: \n {_entries(acls)}\n from" if acls else "delete all ACLs for"
-        if not args.force:
-            print(f"Are you sure you want to {what} resource filter `{_pattern(resource)}`? (y/n)", flush=True)
-            answer = read_line(sys.stdin.buffer)
-            if not answer:
-                raise ValueError("there is no answer on the standard input: use --force")
-            if answer.strip().lower() != b"y":
-                continue
-        client.run(delete_acls(acls or [resource]))
+        if acls:
+            action = f"remove ACLs: \n {_entries(acls)}\n from"
+            filters = acls
+        else:
+            action = "delete all ACLs for"
+            filters = [resource]
+        if is_forced or _is_confirmed(f"Are you sure you want to {action} resource filter `{_pattern(resource)}`?"):
+            client.run(delete_acls(filters))
 
 
-def _list(client: Client, args: argparse.Namespace, requested: dict[Acl, list[Acl]]) -> None:
-    acls = client.run(list_acls(requested or [Acl()]))
-    for name in dict.fromkeys(map(principal, args.principal)) or [None]:
-        if name is not None:
-            print(f"ACLs for principal `{name}`")
-        for pattern, entries in groupby((acl for acl in acls if name in (None, acl.principal)), _pattern):
-            print(f"Current ACLs for resource `{pattern}`:\n{_entries(entries)}\n")
+def _is_confirmed(question: str) -> bool:
+    print(f"{question} (y/n)", flush=True)
+    answer = read_line(sys.stdin.buffer)
+    if not answer:
+        raise ValueError("there is no answer on the standard input: use --force")
+    return answer.strip().lower() == b"y"
+
+
+def _list(client: Client, requested: dict[Acl, list[Acl]], principals: Sequence[str]) -> None:
+    match_all = Acl()
+    acls = client.run(list_acls(requested or [match_all]))
+    if not principals:
+        _print_by_resource(acls)
+        return
+    distinct_principals = dict.fromkeys(principal(name) for name in principals)
+    for name in distinct_principals:
+        print(f"ACLs for principal `{name}`")
+        _print_by_resource(acl for acl in acls if acl.principal == name)
+
+
+def _print_by_resource(acls: Iterable[Acl]) -> None:
+    for pattern, entries in groupby(acls, _pattern):
+        print(f"Current ACLs for resource `{pattern}`:\n{_entries(entries)}\n")
 
 
 def _pattern(acl: Acl) -> str:
