@@ -15,12 +15,11 @@ from klamm.kproto.apis import Api
 from klamm.kproto.catalog import message_class
 from klamm.kproto.schema import Field, Message, Struct
 
-_SYNONYMS: Final = (
-    ("name", "topic", "topic_name"),
-    ("partition_index", "partition", "index", "partition_id"),
-    ("group_id", "group", "key"),
-    ("user", "name"),
-)
+_TOPIC_FIELDS: Final = ("name", "topic", "topic_name")
+_PARTITION_FIELDS: Final = ("partition_index", "partition", "index", "partition_id")
+_GROUP_FIELDS: Final = ("group_id", "group", "key")
+_USER_FIELDS: Final = ("user", "name")
+_SYNONYMS: Final = (_TOPIC_FIELDS, _PARTITION_FIELDS, _GROUP_FIELDS, _USER_FIELDS)
 """Groups of field names that mean the same thing in requests and responses."""
 
 ERROR_FIELDS: Final = ("error_code", "partition_error_code")
@@ -102,72 +101,107 @@ class _Builder:
         self.version, self.code, self.at = version, code, at
         self.errors_set = 0
 
-    def build(self, cls: type[Struct], source: Any, *, is_top: bool = False) -> Struct:
+    def build(self, cls: type[Struct], source: object, *, is_top: bool = False) -> Struct:
         """Build one struct of the response. `source` is its counterpart in the request, a struct or a plain value."""
         fields = [field for field in cls.__schema__.fields if self._exists(field)]
-        values: dict[str, Any] = {}
-        set_before = self.errors_set
         error_field = next((field.name for field in fields if field.name in ERROR_FIELDS), None)
-        has_items = is_top or error_field is None
+        # A nested struct with its own error field fails as a whole, and so lists no items.
+        lists_items = is_top or error_field is None
+        unset = _UNSET.get(cls.__name__, {})
+        errors_before = self.errors_set
+        values: dict[str, object] = {}
         for field in fields:
-            if field.name in _UNSET.get(cls.__name__, ()):
-                values[field.name] = _UNSET[cls.__name__][field.name]
+            if field.name in unset:
+                values[field.name] = unset[field.name]
             elif field.struct is None and not field.array:
                 if (value := _value_for(field, source, is_top)) is not None:
                     values[field.name] = value
-            elif field.array and field.struct and (has_items or (self.at == "topics" and field.name == "topics")):
-                values[field.name] = self._items(field, source)
-        is_in_items = self.errors_set > set_before and self.at != "request"
-        if error_field is not None and not is_in_items:
+            elif field.struct is not None and field.array:
+                holds_failing_topics = self.at == "topics" and field.name == "topics"
+                if lists_items or holds_failing_topics:
+                    values[field.name] = self._items(field, source)
+
+        is_error_in_items = self.errors_set > errors_before and self.at != "request"
+        if error_field is not None and not is_error_in_items:
             self.errors_set += 1
             values[error_field] = self.code
-            if any(field.name == "error_message" for field in fields):
-                values["error_message"] = errors.info(self.code).message
-            if getattr(source, "acknowledgement_batches", None) and "acknowledge_error_code" in cls.__slots__:
-                values["acknowledge_error_code"] = self.code
+            values.update(self._error_details(cls, fields, source))
         return cls(**values)
+
+    def _error_details(self, cls: type[Struct], fields: list[Field], source: object) -> dict[str, object]:
+        """Return the values that accompany the error code: its message, and the error of acknowledgements."""
+        details: dict[str, object] = {}
+        if any(field.name == "error_message" for field in fields):
+            details["error_message"] = errors.info(self.code).message
+        has_acknowledgements = bool(getattr(source, "acknowledgement_batches", None))
+        if has_acknowledgements and "acknowledge_error_code" in cls.__slots__:
+            details["acknowledge_error_code"] = self.code
+        return details
 
     def _exists(self, field: Field) -> bool:
         return field.exists_in(self.version) or field.tagged_in(self.version)
 
-    def _items(self, field: Field, source: Any) -> list[Struct]:
+    def _items(self, field: Field, source: object) -> list[Struct]:
         assert field.struct is not None
         if not isinstance(source, Struct):
             return []
-        if not has_error_field(field.struct, self.version):
-            same = getattr(source, field.name, None)
-            return [self.build(field.struct, item) for item in same or ()] if isinstance(same, list) else []
-        return [self.build(field.struct, item) for item in self._counterparts(field, source)]
+        if has_error_field(field.struct, self.version):
+            return [self.build(field.struct, item) for item in self._counterparts(field, source)]
+        namesake = getattr(source, field.name, None)
+        if not isinstance(namesake, list):
+            return []
+        return [self.build(field.struct, item) for item in namesake]
 
-    def _counterparts(self, field: Field, source: Struct) -> list[Any]:
+    def _counterparts(self, field: Field, source: Struct) -> list[object]:
         """Return the request items that correspond to the response's array `field`."""
-        arrays = [
-            other
-            for other in source.__schema__.fields
-            if other.array and self._exists(other) and getattr(source, other.name)
-        ]
-        matching = [other for other in arrays if other.name == field.name] or [
-            other for other in arrays if other.struct is not None or other.type in ("string", "int32")
-        ]
+        names = self._matching_arrays(field, source)
+        if not names:
+            return []
         if field.struct is not None and field.struct.__name__ == "AlterUserScramCredentialsResult":
-            return [item for other in matching for item in getattr(source, other.name)]
-        if matching and matching[0].name == "dirs":  # AlterReplicaLogDirs responses have no directory level
-            return [topic for directory in getattr(source, matching[0].name) for topic in directory.topics]
-        return list(getattr(source, matching[0].name)) if matching else []
+            return [item for name in names for item in getattr(source, name)]  # deletions, then upsertions
+        items = getattr(source, names[0])
+        if names[0] == "dirs":  # AlterReplicaLogDirs responses have no directory level
+            return [topic for directory in items for topic in directory.topics]
+        return list(items)
+
+    def _matching_arrays(self, field: Field, source: Struct) -> list[str]:
+        """Return the names of the request's non-empty arrays that the response's array `field` may answer."""
+        arrays = [other for other in source.__schema__.fields if other.array and self._exists(other)]
+        filled = [array for array in arrays if getattr(source, array.name)]
+        if any(array.name == field.name for array in filled):
+            return [field.name]
+        return [array.name for array in filled if array.struct is not None or array.type in ("string", "int32")]
 
 
-def _value_for(field: Field, source: Any, is_top: bool) -> Any:
+def _value_for(field: Field, source: object, is_top: bool) -> object:
     """Return the request's value for a response field, or None if it has none."""
     if not isinstance(source, Struct):
-        is_name = field.type == "string" and field.name in (*_SYNONYMS[0], *_SYNONYMS[2], "transactional_id")
-        is_number = field.type == "int32" and field.name in _SYNONYMS[1]
-        return source if (is_name and isinstance(source, str)) or (is_number and isinstance(source, int)) else None
-    names = (field.name,) if is_top else next((same for same in _SYNONYMS if field.name in same), (field.name,))
-    for name in (field.name, *names):
+        return source if _holds_plain_item(field, source) else None
+    names = [field.name]
+    if not is_top:
+        names += _synonyms_of(field.name)
+    wanted_type = str if field.default is None else type(field.new_default())
+    for name in names:
         value = getattr(source, name, None)
-        if value is not None and type(value) is type(field.new_default() if field.default is not None else ""):
+        if value is not None and type(value) is wanted_type:
             return value
     return None
+
+
+def _holds_plain_item(field: Field, item: object) -> bool:
+    """Return whether a response field repeats an item that the request has as a plain name or partition index."""
+    if field.type == "string":
+        return isinstance(item, str) and field.name in (*_TOPIC_FIELDS, *_GROUP_FIELDS, "transactional_id")
+    if field.type == "int32":
+        return isinstance(item, int) and field.name in _PARTITION_FIELDS
+    return False
+
+
+def _synonyms_of(name: str) -> tuple[str, ...]:
+    for synonyms in _SYNONYMS:
+        if name in synonyms:
+            return synonyms
+    return ()
 
 
 def inject_error(response: Struct, code: int) -> int:
@@ -181,7 +215,10 @@ def inject_error(response: Struct, code: int) -> int:
         elif field.type == "RecordBytes" and value is not None:
             setattr(response, field.name, b"")
     error_field = next((name for name in ERROR_FIELDS if name in fields), None)
-    if error_field is not None and not (code in ITEM_ERRORS and (count or _has_offsets(response))):
+    if error_field is None:
+        return count
+    belongs_to_items = code in ITEM_ERRORS and (count > 0 or _has_offsets(response))
+    if not belongs_to_items:
         setattr(response, error_field, code)
         count += 1
     return count

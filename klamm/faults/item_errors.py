@@ -49,22 +49,32 @@ _IDS: Final = ("group_id", "transactional_id", "key", "producer_id", "resource_t
 
 def failing_items(rule: Rule, request: Message, version: int, items: Sequence[Item]) -> frozenset[Item] | None:
     """Return the items that get the rule's error, or None if the whole request fails."""
-    key, is_wide = request.__schema__.key, rule.error in _WIDE_ERRORS
-    fields = [field for field in _response_class(key).__schema__.fields if field.exists_in(version)]
-    if (
-        rule.fails_whole
-        or key == apis.DESCRIBE_LOG_DIRS  # its errors belong to directories
-        or not item_arrays(request)
-        or not any(field.array and field.struct and has_error_field(field.struct, version) for field in fields)
-        or (is_wide and any(field.name in ERROR_FIELDS for field in fields))
-    ):
+    if _fails_as_a_whole(rule, request, version):
         return None
-    failing = frozenset(filter(rule.matches_item, items))
-    if is_wide and key in WITH_GROUP_ERRORS:
+    key = request.__schema__.key
+    failing = frozenset(item for item in items if rule.matches_item(item))
+    if rule.error in _WIDE_ERRORS and key in WITH_GROUP_ERRORS:
         groups = {item.group for item in failing}
         return frozenset(item for item in items if item.group in groups)
     is_for_items = rule.names_topics or (key in SENT_WITHOUT_ITEMS and rule.error in ITEM_ERRORS)
-    return failing if is_for_items or not failing.issuperset(items) else None
+    if not is_for_items and failing.issuperset(items):
+        return None
+    return failing
+
+
+def _fails_as_a_whole(rule: Rule, request: Message, version: int) -> bool:
+    """Return whether the rule's error fails the whole request, whichever items the rule selects."""
+    key = request.__schema__.key
+    if rule.fails_whole or not item_arrays(request):
+        return True
+    if key == apis.DESCRIBE_LOG_DIRS:  # its errors belong to directories
+        return True
+    fields = [field for field in _response_class(key).__schema__.fields if field.exists_in(version)]
+    item_classes = [field.struct for field in fields if field.array and field.struct]
+    if not any(has_error_field(cls, version) for cls in item_classes):
+        return True
+    has_top_level_error = any(field.name in ERROR_FIELDS for field in fields)
+    return rule.error in _WIDE_ERRORS and has_top_level_error
 
 
 class ItemErrors:
@@ -116,25 +126,32 @@ class ItemErrors:
                 self._merge(rule, response, failed, self._order)
         return response
 
-    def _merge(self, rule: Rule, into: Struct, failed: Any, order: Any) -> None:
+    def _merge(self, rule: Rule, into: Struct, failed: Struct | None, order: Struct | None) -> None:
         """Merge the entries of `failed` into `into`.
 
-        Entries keep the request's order, because some clients rely on it.
+        Entries keep the request's order, which `order` has, because some clients rely on it.
         """
         for field in into.__schema__.fields:
-            if not (field.array and field.struct and getattr(failed, field.name, None)):
+            if not field.array or not field.struct:
+                continue
+            failed_rows = getattr(failed, field.name, None)
+            if not failed_rows:
                 continue
             rows = {self._identity(row): row for row in getattr(into, field.name) or ()}
             ordered = {self._identity(row): row for row in getattr(order, field.name, ())}
-            for row in getattr(failed, field.name):
+            for row in failed_rows:
                 key = self._identity(row)
-                if key in rows and not any(getattr(row, name, 0) for name in ERROR_FIELDS):
+                has_own_error = any(getattr(row, name, 0) for name in ERROR_FIELDS)
+                if key not in rows:
+                    rows[key] = row
+                elif not has_own_error:  # the error is further down, as in a topic's partitions
                     self._merge(rule, rows[key], row, ordered.get(key))
-                elif key in rows and rule.is_forwarded:
+                elif rule.is_forwarded:
                     inject_error(rows[key], rule.error)
                 else:
                     rows[key] = row
-            setattr(into, field.name, [rows[key] for key in {**ordered, **rows} if key in rows])
+            keys_in_order = dict.fromkeys([*ordered, *rows])
+            setattr(into, field.name, [rows[key] for key in keys_in_order if key in rows])
 
     def _identity(self, row: Struct) -> tuple[Any, ...]:
         return topic_of(row, self._names), partition_of(row), *(getattr(row, name, None) for name in _IDS)

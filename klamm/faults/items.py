@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from klamm.kproto.message_summary import TopicLookup
 
 S = TypeVar("S", bound=Struct)
+E = TypeVar("E")
 
 _ARRAYS: Final = {
     **dict.fromkeys(("topics", "topic_data", "topic_names", "topic_partitions", "v3_and_below_topics"), "topic"),
@@ -46,7 +47,12 @@ class Item(NamedTuple):
 def items_of(request: Struct, names: TopicLookup) -> list[Item]:
     """Return the request's items. There is at least one, because a request without arrays counts as a single item."""
     items: list[Item] = []
-    part_of(request, names, lambda item: bool(items.append(item)))  # type: ignore[func-returns-value]
+
+    def collect(item: Item) -> bool:
+        items.append(item)
+        return False
+
+    part_of(request, names, collect)
     return items
 
 
@@ -54,8 +60,10 @@ def part_of(request: S, names: TopicLookup, is_kept: Callable[[Item], bool]) -> 
     """Return a copy of the request with only the items that `is_kept` accepts, or None if it accepts no item."""
     key_kind = _KEY_TYPES.get(getattr(request, "key_type", -1), "")
 
-    def part(element: Any, kind: str, outer: Item) -> Any:
-        item = _item(element, key_kind if kind == "key" else kind, outer, names)
+    def part(element: E, kind: str, outer: Item) -> E | None:
+        if kind == "key":
+            kind = key_kind
+        item = _item(element, kind, outer, names)
         arrays = item_arrays(element)
         if not arrays:
             return element if is_kept(item) else None
@@ -63,20 +71,20 @@ def part_of(request: S, names: TopicLookup, is_kept: Callable[[Item], bool]) -> 
         for name in arrays:
             parts = (part(each, _ARRAYS[name], item) for each in getattr(element, name))
             setattr(kept, name, [each for each in parts if each is not None])
-        return kept if any(getattr(kept, name) for name in arrays) else None
+        has_items = any(getattr(kept, name) for name in arrays)
+        return kept if has_items else None
 
-    key = getattr(request, "key", "")
-    kept: S | None = part(request, "", _item(key, key_kind, Item(), names) if key else Item())
-    return kept
+    outermost = Item()
+    if key := getattr(request, "key", ""):  # an old FindCoordinator request has one key instead of an array
+        outermost = _item(key, key_kind, outermost, names)
+    return part(request, "", outermost)
 
 
-def item_arrays(element: Any) -> list[str]:
+def item_arrays(element: object) -> list[str]:
     """Return the names of the non-empty arrays in `element` that hold items, such as topics or partitions."""
-    return (
-        [name for name in _arrays_of(element.__schema__) if getattr(element, name)]
-        if isinstance(element, Struct)
-        else []
-    )
+    if not isinstance(element, Struct):
+        return []
+    return [name for name in _arrays_of(element.__schema__) if getattr(element, name)]
 
 
 @cache

@@ -13,7 +13,7 @@ from klamm.kproto import apis
 from klamm.kproto.catalog import message_class
 
 if TYPE_CHECKING:
-    from klamm.faults.rules import Rule
+    from klamm.faults.rules import Ranges, Rule
     from klamm.kproto.schema import Struct
 
 _KINDS: Final = ({"key_type": 0, "resource_type": 2}, {"key_type": 1, "resource_type": 32})
@@ -30,23 +30,36 @@ class _AnyTopic:
 
 def never_matches(rule: Rule) -> str:
     """Return why no request can match a rule, or an empty string if one can."""
-    chosen = [apis.APIS[key] for key in sorted(apis.APIS if rule.api_keys is None else rule.api_keys)]
-    subject = "request" if rule.api_keys is None else f"{' or '.join(api.name for api in chosen[:5])} request"
-    if (versions := rule.versions) is not None:
-        # Clients send ApiVersions in their own newest version, and old clients send versions that Kafka has dropped.
-        chosen = [
-            api
-            for api in chosen
-            if api.key == apis.API_VERSIONS or any(map(versions.__contains__, range(api.high + 1)))
-        ]
+    api_keys = apis.APIS if rule.api_keys is None else rule.api_keys
+    chosen = [apis.APIS[key] for key in sorted(api_keys)]
+    subject = "request"
+    if rule.api_keys is not None:
+        subject = " or ".join(api.name for api in chosen[:5]) + " request"
+    if rule.versions is not None:
+        chosen = [api for api in chosen if _can_have_version(api, rule.versions)]
         if not chosen:
             return f"no {subject} has such a high version"
-    wanted = Item(rule.group, rule.transactional_id, rule.topic, None if rule.partitions is None else 0)
-    keys = _keys_of(wanted)
-    if keys and not any(keys <= named for api in chosen for named in _named_by(api.name)):
-        hint = "; use client_id to select a consumer or producer" if keys & {"group", "transactional_id"} else ""
-        return f"no {subject} names a {' and a '.join(key for key in Item._fields if key in keys)}{hint}"
-    return ""
+
+    any_partition = None if rule.partitions is None else 0
+    keys = _keys_of(Item(rule.group, rule.transactional_id, rule.topic, any_partition))
+    if not keys or any(_can_name(api, keys) for api in chosen):
+        return ""
+    reason = f"no {subject} names a " + " and a ".join(key for key in Item._fields if key in keys)
+    if keys & {"group", "transactional_id"}:
+        reason += "; use client_id to select a consumer or producer"
+    return reason
+
+
+def _can_have_version(api: apis.Api, versions: Ranges) -> bool:
+    if api.key == apis.API_VERSIONS:
+        return True  # clients send it in their own newest version
+    # Begin at 0, because old clients send versions that Kafka has dropped.
+    return any(version in versions for version in range(api.high + 1))
+
+
+def _can_name(api: apis.Api, keys: frozenset[str]) -> bool:
+    """Return whether a single item of a request can have all these fields of `Item`."""
+    return any(keys <= named for named in _named_by(api.name))
 
 
 def names_group(api_name: str) -> bool:

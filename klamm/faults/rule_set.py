@@ -89,8 +89,10 @@ def decide(candidates: Iterable[Candidate], describe: Callable[[], str] = str) -
 
 def request_text(api_key: int, version: int, client_id: str | None, node_id: int, items: Iterable[Item] = ()) -> str:
     """Describe a request, as in `Produce v12 from billing at node 1: orders[0]`."""
-    name, named = apis.APIS[api_key].name if api_key in apis.APIS else f"API {api_key}", items_text(items)
-    return f"{name} v{version} from {client_id} at node {node_id}{named and ': '}{named}"
+    name = apis.APIS[api_key].name if api_key in apis.APIS else f"API {api_key}"
+    header = f"{name} v{version} from {client_id} at node {node_id}"
+    named = items_text(items)
+    return f"{header}: {named}" if named else header
 
 
 class RuleSet:
@@ -117,8 +119,9 @@ class RuleSet:
         header = key, version, request.client_id, connection_id, node_id, follower_id
         matching = [rule for rule in self.rules if rule.matches_header(*header)]
         is_repaired = key == apis.SHARE_FETCH and connection_id in self.sessions.left_out
-        has_body = any(rule.needs_body or (rule.do == rules.ERROR and key in SENT_WITHOUT_ITEMS) for rule in matching)
-        message = request.decoded_request() if has_body or is_repaired else None
+        has_error_rule = any(rule.do == rules.ERROR for rule in matching)
+        needs_body = any(rule.needs_body for rule in matching) or (has_error_rule and key in SENT_WITHOUT_ITEMS)
+        message = request.decoded_request() if needs_body or is_repaired else None
         if message is None:
             plain = [Candidate(rule, None) for rule in matching if not rule.needs_body]
             return RuleMatch(plain, [], None, None, [], is_repaired=False)
@@ -127,11 +130,12 @@ class RuleSet:
         whole = self.sessions.whole(connection_id, message)
         match = RuleMatch([], [], message, whole, items_of(whole, self._names), is_repaired)
         for rule in matching:
-            if any(map(rule.matches_item, match.items)):
-                items = failing_items(rule, whole, version, match.items) if rule.do == rules.ERROR else None
-                match.candidates.append(Candidate(rule, items))
-            else:
+            if not any(map(rule.matches_item, match.items)):
                 match.missed.append(rule)
+            elif rule.do == rules.ERROR:
+                match.candidates.append(Candidate(rule, failing_items(rule, whole, version, match.items)))
+            else:
+                match.candidates.append(Candidate(rule, None))
         return match
 
     def describe(self, request: MatchedRequest, node_id: int, match: RuleMatch) -> str:

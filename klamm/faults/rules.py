@@ -343,20 +343,26 @@ def _error_code(value: Any) -> int:
 
 def read_rules(text: str, *, is_json: bool) -> list[Rule]:
     """Parse a rule file: TOML with `[[rule]]` tables, or JSON with a list or {"rule": [...]}. Raises RuleError."""
-    from klamm.system.nesting import parse_json, parse_toml
-
-    try:
-        content = parse_json(text) if is_json else parse_toml(text)
-    except ValueError as error:
-        raise RuleError(f"invalid {'JSON' if is_json else 'TOML'}: {error}") from None
+    content = _parsed(text, is_json=is_json)
     if isinstance(content, dict):
         if unknown := sorted(content.keys() - {"rule"}):
             raise RuleError(f"unknown key {', '.join(unknown)}: each rule must be below a line [[rule]]")
         content = content.get("rule", [])
-    rows = [content] if isinstance(content, dict) else content
+    is_single_rule = isinstance(content, dict)
+    rows = [content] if is_single_rule else content
     if not isinstance(rows, list) or not all(isinstance(row, dict) for row in rows):
         raise RuleError("rules must be tables in TOML, or a list of objects in JSON")
     return [Rule(row) for row in rows]
+
+
+def _parsed(text: str, *, is_json: bool) -> object:
+    from klamm.system.nesting import parse_json, parse_toml
+
+    language, parse = ("JSON", parse_json) if is_json else ("TOML", parse_toml)
+    try:
+        return parse(text)
+    except ValueError as error:
+        raise RuleError(f"invalid {language}: {error}") from None
 
 
 def parse_rule(text: str) -> Rule:
@@ -434,19 +440,43 @@ def checked_rule(settings: Mapping[str, Any]) -> Rule:
     """
     settings = _with_milliseconds(settings)
     for key, value in settings.items():
-        kinds: Any = bool | str if key in ("forward", "optional", "whole") else str if key == "name" else object
-        if not isinstance(value, kinds) or (kinds is object and isinstance(value, bool)) or value in ("", [], ()):
+        if not _has_valid_type(key, value) or value in ("", [], ()):
             raise RuleError(f"{key} cannot be {value!r:.80}")
-    rule, do = Rule(settings), settings["do"]
+    rule = Rule(settings)
     _check_for_broker(rule)
-    used = {_REQUIRED.get(rule.do), "forward" if rule.do == ERROR else None if rule.do == COUNT else "side"}
-    if unused := sorted((settings.keys() & {*_REQUIRED.values(), "forward", "side"}) - used):
-        raise RuleError(f"{unused[0]} has no effect with do={do}")
-    if "whole" in settings and not (rule.do == ERROR and rule.needs_body):
+    _check_keys_have_effect(rule, settings)
+    _choice(settings, "forward", (*_TRUE, *_FALSE), "false")
+    _check_numbers(rule, settings)
+    if not rule.is_optional and (reason := never_matches(rule)):
+        raise RuleError(f"the rule can never match: {reason}")
+    return rule
+
+
+def _has_valid_type(key: str, value: object) -> bool:
+    if key in ("forward", "optional", "whole"):
+        return isinstance(value, bool | str)
+    if key == "name":
+        return isinstance(value, str)
+    return not isinstance(value, bool)
+
+
+def _check_keys_have_effect(rule: Rule, settings: Mapping[str, object]) -> None:
+    action_keys = {*_REQUIRED.values(), "forward", "side"}
+    used_keys = {_REQUIRED.get(rule.do)}
+    if rule.do == ERROR:
+        used_keys.add("forward")
+    elif rule.do != COUNT:
+        used_keys.add("side")
+    if unused := sorted((settings.keys() & action_keys) - used_keys):
+        raise RuleError(f"{unused[0]} has no effect with do={settings['do']}")
+    fails_items = rule.do == ERROR and rule.needs_body
+    if "whole" in settings and not fails_items:
         raise RuleError("whole has no effect without do=error and one of topic, partition, group, transactional_id")
     if "seed" in settings and "probability" not in settings:
         raise RuleError("seed has no effect without probability")
-    _choice(settings, "forward", (*_TRUE, *_FALSE), "false")
+
+
+def _check_numbers(rule: Rule, settings: Mapping[str, object]) -> None:
     if not 0 < rule.probability <= 1:
         raise RuleError(f"probability must be above 0 and at most 1, not {rule.probability:g}")
     if rule.do == ERROR and rule.error == errors.NONE:
@@ -459,9 +489,6 @@ def checked_rule(settings: Mapping[str, Any]) -> Rule:
             raise RuleError(f"{key} must have a number from {lowest} on, not {settings[key]!r}")
     if rule.followers is not None and not rule.followers.reaches(0):
         raise RuleError(f"follower must be a broker id or *, not {settings['follower']!r}")
-    if not rule.is_optional and (reason := never_matches(rule)):
-        raise RuleError(f"the rule can never match: {reason}")
-    return rule
 
 
 def warn_if_unmatchable(rules: Iterable[Rule]) -> None:

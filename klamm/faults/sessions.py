@@ -67,12 +67,15 @@ def _epoch(request: Any) -> int:
 
 
 def _keys(topics: Iterable[Any]) -> list[Key]:
-    return [
-        (topic.topic_id if topic.topic_id != ZERO_UUID else getattr(topic, "topic", ""), index)
-        for topic in topics
-        for each in topic.partitions
-        if (index := each if isinstance(each, int) else partition_of(each)) is not None
-    ]
+    keys: list[Key] = []
+    for topic in topics:
+        name_or_id = getattr(topic, "topic", "") if topic.topic_id == ZERO_UUID else topic.topic_id
+        for partition in topic.partitions:
+            # A forgotten topic lists plain indexes, and a fetched topic lists structs.
+            index = partition if isinstance(partition, int) else partition_of(partition)
+            if index is not None:
+                keys.append((name_or_id, index))
+    return keys
 
 
 def _with_partitions(request: Any, keys: Iterable[Key]) -> Any:

@@ -15,6 +15,7 @@ from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.metadata import features
 from klamm.system.addresses import split_address
+from klamm.system.humanize import noun_for
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -70,7 +71,11 @@ def software_of(client: Client, state: ClusterState, timeout_s: float) -> dict[i
 def _by_loggers(node_id: int, kafka: Software) -> Operation[Software]:
     described = yield from configs.describe_configs(configs.BROKER_LOGGER, [str(node_id)])
     packages = {row.name.partition(".")[0] for row in described.get(str(node_id), ())}
-    return EARLIER_KLAMM if "klamm" in packages else kafka if "kafka" in packages else Software(OTHER, "unknown")
+    if "klamm" in packages:
+        return EARLIER_KLAMM
+    if "kafka" in packages:
+        return kafka
+    return Software(OTHER, "unknown")
 
 
 def _software(response: ApiVersionsResponse) -> Software:
@@ -145,8 +150,11 @@ def remainder(state: ClusterState) -> Operation[Remainder | None]:
 def nodes_text(node_ids: Iterable[int], software: Mapping[int, Software] | None = None) -> str:
     """Format node ids for a message, such as "node 1" or "nodes 4, 5, 6 (Kafka 4.4)"."""
     ids = sorted(node_ids)
-    names = sorted({software[node_id].name for node_id in ids if node_id in software}) if software else []
-    return f"node{'s' * (len(ids) != 1)} {', '.join(map(str, ids))}" + (f" ({', '.join(names)})" if names else "")
+    text = f"{noun_for(len(ids), 'node')} {', '.join(map(str, ids))}"
+    known = software or {}
+    if names := {known[node_id].name for node_id in ids if node_id in known}:
+        text += f" ({', '.join(sorted(names))})"
+    return text
 
 
 def host_of(address: str) -> str:
@@ -155,7 +163,7 @@ def host_of(address: str) -> str:
 
 
 def counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'s' * (count != 1)}"
+    return f"{count:,} {noun_for(count, noun)}"
 
 
 def serving_brokers(state: ClusterState) -> list[int]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from klamm.client.cluster import BROKER
 from klamm.handover import cordons, members, new_nodes
@@ -18,35 +18,62 @@ from klamm.system.humanize import duration_text, size_text
 
 
 def overview(plan: Plan, options: HandOverOptions, rate: int) -> Iterator[str]:
-    level, engine = plan.levels.get(features.METADATA_VERSION, 0), ENGINE_NAMES[options.engine]
-    yield f"Cluster {plan.state.cluster_id} goes to {engine}{f' {options.release}' if options.release else ''}."
+    engine = ENGINE_NAMES[options.engine]
+    if options.release:
+        engine += f" {options.release}"
+    yield f"Cluster {plan.state.cluster_id} goes to {engine}."
     if not plan.staying:
         return
+    lacking = bytes_to_copy(plan.moves.targets, plan.sizes)
+    yield ""
+    yield from _old_cluster(plan, options)
+    yield from _new_nodes(plan, lacking)
+    yield ""
+    yield from _steps(plan, options, sum(lacking.values()), rate)
+
+
+def _old_cluster(plan: Plan, options: HandOverOptions) -> Iterator[str]:
+    level = plan.levels.get(features.METADATA_VERSION, 0)
     needs = f" (Kafka {members.release_of(level)} or newer)" if options.engine == KAFKA else ""
     others = [f"{name} {used}" for name, used in sorted(plan.levels.items()) if name != features.METADATA_VERSION]
+    yield f"  feature levels   metadata.version {features.level_name(level)}{needs}, {', '.join(others)}"
     counts = Counter(partition.topic for partition in plan.state.partitions)
     internal = [f"{name} ({counts[name]})" for name in (*INTERNAL_TOPICS, SCHEMAS_TOPIC) if name in counts]
-    yield ""
-    yield f"  feature levels   metadata.version {features.level_name(level)}{needs}, {', '.join(others)}"
     yield f"  internal topics  {', '.join(internal) or 'none yet'}"
     yield f"  leaving          {nodes_text(plan.old, plan.software)}"
-    lacking = bytes_to_copy(plan.moves.targets, plan.sizes)
-    places = {one.node_id: one.address for one in plan.state.nodes} | {one.node_id: one.address for one in plan.nodes}
+
+
+def _new_nodes(plan: Plan, lacking: Mapping[int, int]) -> Iterator[str]:
+    addresses = {node.node_id: node.address for node in plan.state.nodes}
+    addresses |= {node.node_id: node.address for node in plan.nodes}
     for node_id in sorted(plan.staying):
-        roles = [BROKER] * (node_id in plan.racks) + ["controller"] * (node_id in plan.controllers)
-        more = f" at {places[node_id]}, gets {size_text(lacking.get(node_id, 0))}" if node_id in plan.racks else ""
-        yield f"  new node {node_id:<8}{' and '.join(roles)}{more}"
-    senders = max(min(len(plan.old & plan.sizes.keys()), len(plan.racks)), 1)
-    size = sum(lacking.values())
-    pace = f", {duration_text(size / rate / senders)} or more at {size_text(rate)}/s for each broker" if rate else ""
-    voting, joining = members.voter_ids(plan.state), f"the command {'starts' if options.is_local else 'waits for'} them"
-    yield ""
-    yield f"  1. join          {f'the nodes get their files in {options.directory}; ' * bool(plan.nodes)}{joining}"
+        roles, details = [], ""
+        if node_id in plan.racks:
+            roles.append(BROKER)
+            details = f" at {addresses[node_id]}, gets {size_text(lacking.get(node_id, 0))}"
+        if node_id in plan.controllers:
+            roles.append("controller")
+        yield f"  new node {node_id:<8}{' and '.join(roles)}{details}"
+
+
+def _steps(plan: Plan, options: HandOverOptions, size: int, rate: int) -> Iterator[str]:
+    files = f"the nodes get their files in {options.directory}; " if plan.nodes else ""
+    action = "starts" if options.is_local else "waits for"
+    yield f"  1. join          {files}the command {action} them"
+
+    pace = ""
+    if rate:
+        senders = max(min(len(plan.old & plan.sizes.keys()), len(plan.racks)), 1)
+        pace = f", {duration_text(size / rate / senders)} or more at {size_text(rate)}/s for each broker"
     yield f"  2. replicas      {counted(len(plan.moves.targets), 'partition')} with {size_text(size)} move{pace}"
     yield "                   The old nodes delete what has moved: from here on, the way back is another hand-over."
-    added, removed = len(plan.controllers.keys() - voting), len(plan.old & voting)
+
+    voters = members.voter_ids(plan.state)
+    added, removed = len(plan.controllers.keys() - voters), len(plan.old & voters)
     yield f"  3. controllers   the quorum gains {counted(added, 'voter')}, and loses {removed}"
-    yield f"  4. leave         {'klamm ends by itself' if options.engine == KAFKA else 'you stop the old nodes'}"
+
+    leaving = "klamm ends by itself" if options.engine == KAFKA else "you stop the old nodes"
+    yield f"  4. leave         {leaving}"
 
 
 def starting(plan: Plan, options: HandOverOptions) -> list[str]:

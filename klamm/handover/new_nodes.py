@@ -108,22 +108,26 @@ def _nodes(
     placed: Mapping[int, Settings], hosts: Mapping[int, str], options: HandOverOptions, target: TargetCluster
 ) -> list[NewNode]:
     """Apply overrides and bootstrap servers to the settings, validate them and return the nodes. Raises ValueError."""
-    for node_id in sorted({int(name.partition(":")[0]) for name in options.overrides if ":" in name} - placed.keys()):
+    overridden_ids = {int(name.partition(":")[0]) for name in options.overrides if ":" in name}
+    for node_id in sorted(overridden_ids - placed.keys()):
         target.refuse(f"--override names node {node_id}, but the new nodes are {', '.join(map(str, placed))}")
-    registries = {host: itertools.count(options.registry_port or 0) for host in hosts.values()}
+    registry_ports = {host: itertools.count(options.registry_port or 0) for host in hosts.values()}
     nodes = []
     for node_id, settings in placed.items():
         settings.update(options.overrides_of(node_id))
         admit_nodes(settings)
         name_handlers(settings)
-        port = (
-            next(registries[hosts[node_id]]) if options.registry_port and BROKER in settings["process.roles"] else None
-        )
-        if port is not None and options.is_local and not (port <= PORT_MAX and is_free(DEFAULT_HOST, port)):
-            target.refuse(f"port {port} is not free for the registry of node {node_id}: choose another --registry PORT")
+        port = None
+        if options.registry_port and BROKER in settings["process.roles"]:
+            port = next(registry_ports[hosts[node_id]])
+            if options.is_local and not _is_usable(DEFAULT_HOST, port):
+                target.refuse(
+                    f"port {port} is not free for the registry of node {node_id}: choose another --registry PORT"
+                )
         nodes.append(node_of(node_id, settings, options, target.client_listener, port))
     # Nodes join through the old controllers, and find the new ones after these have left.
-    new = [address_text(*node.controller_listener[1:]) for node in nodes if node.controller_listener]
+    listeners = [node.controller_listener for node in nodes if node.controller_listener]
+    new = [address_text(host, port) for _, host, port in listeners]
     for node_id, settings in placed.items():
         settings.setdefault(BOOTSTRAP, ",".join([*new, *target.old_controllers]))
         if not target.obstacles:
@@ -137,7 +141,7 @@ def _client_listener(broker: NodeState, settings: Settings) -> str:
     bound = addresses_in(settings.get(LISTENERS, ""))
     names = [name for name in bound if name not in split_list(settings[CONTROLLER_NAMES].upper())] or ["PLAINTEXT"]
     addresses = bound | addresses_in(settings.get(ADVERTISED, ""))
-    port = split_address(broker.address)[1]
+    _, port = split_address(broker.address)
     return next((name for name in names if name in addresses and addresses[name].port == port), names[0])
 
 
@@ -146,10 +150,23 @@ def _roles(
 ) -> dict[int, list[str]]:
     """Return the roles of each new node by node id. `brokers` and `controllers` are the old cluster's counts."""
     brokers = options.brokers or brokers
-    separate = controllers * has_separate if options.controllers is None else options.controllers
-    combined = 0 if separate else brokers if options.brokers else controllers
+    if options.controllers is not None:
+        separate = options.controllers
+    elif has_separate:
+        separate = controllers
+    else:
+        separate = 0
+
+    if separate:
+        combined = 0
+    elif options.brokers:
+        combined = brokers
+    else:
+        combined = controllers
+
     roles = [[BROKER, CONTROLLER] if index < combined else [BROKER] for index in range(brokers)]
-    return dict(enumerate(roles + [[CONTROLLER]] * separate, first_id))
+    roles += [[CONTROLLER] for _ in range(separate)]
+    return dict(enumerate(roles, first_id))
 
 
 def _hosts(broker: NodeState, count: int, options: HandOverOptions) -> list[str]:
@@ -185,39 +202,87 @@ def _place(
     target: TargetCluster,
 ) -> dict[int, Settings]:
     """Return each new node's settings: a copy of an old broker's, with its own id, listeners and log directories."""
-    ports = {host: _ports(host, options, target) for host in hosts}
-    local = _ports(next((host for host in hosts if _is_here(host)), ""), options, target)
-    ports |= {host: local for host in hosts if _is_here(host)}
+    ports = _ports_by_host(hosts, options, target)
     nodes = list(zip(roles, hosts, itertools.cycle(models), strict=False))
     # Allocate the client ports first, so that they are consecutive.
-    first = {node_id: next(ports[host]) for node_id, host, _ in nodes}
+    first_ports = {node_id: next(ports[host]) for node_id, host, _ in nodes}
     placed = {}
     for node_id, host, model in nodes:
         old = addresses_in(model.get(LISTENERS, "PLAINTEXT://:9092"))
-        for_controllers = split_list(model[CONTROLLER_NAMES].upper())
-        names = [name for name in old if name not in for_controllers] if BROKER in roles[node_id] else []
-        names.sort(key=lambda name: name != target.client_listener)
-        names += for_controllers if CONTROLLER in roles[node_id] else ()
-        new = {name: Address(host, next(ports[host]) if index else first[node_id]) for index, name in enumerate(names)}
-        # Keep loopback and wildcard bind addresses, unless --hosts needs the listener to be reachable from outside.
-        moved = names if not all(map(_is_here, hosts)) else [target.client_listener] if options.hosts else []
-        bound = {
-            name: Address(old[name].host, port)
-            for name, (_, port) in new.items()
-            if name in old and (old[name].host in ANY_HOST or (old[name].host in LOOPBACK_HOSTS and name not in moved))
-        }
-        advertised = new | {name: address for name, address in bound.items() if address.host in LOOPBACK_HOSTS}
-        count = len(split_list(model.get("log.dirs", ""))) if BROKER in roles[node_id] else 1
-        folders = ["data"] if count < 2 else [f"data-{number + 1}" for number in range(count)]
+        names = _listener_names(old, roles[node_id], model, target)
+        node_ports = itertools.chain([first_ports[node_id]], ports[host])
+        new = {name: Address(host, next(node_ports)) for name in names}
+        bound = _kept_bind_addresses(old, new, _public_listeners(names, hosts, options, target))
+        on_loopback = {name: address for name, address in bound.items() if address.host in LOOPBACK_HOSTS}
+        folders = _log_folders(roles[node_id], model)
         placed[node_id] = {
             "process.roles": ",".join(roles[node_id]),
             "node.id": str(node_id),
             LISTENERS: _listed(new | bound),
-            ADVERTISED: _listed(advertised),
+            ADVERTISED: _listed(new | on_loopback),
             "log.dirs": ",".join(str(folder_of(options, node_id) / name) for name in folders),
             **{name: text for name, text in model.items() if name not in NODE_IDENTITY},
         }
     return placed
+
+
+def _ports_by_host(hosts: Sequence[str], options: HandOverOptions, target: TargetCluster) -> dict[str, Iterator[int]]:
+    """Return the source of ports for each host. All names of this machine share one source."""
+    ports = {host: _ports(host, options, target) for host in hosts}
+    local_hosts = [host for host in hosts if _is_here(host)]
+    for host in local_hosts:
+        ports[host] = ports[local_hosts[0]]
+    return ports
+
+
+def _listener_names(old: Collection[str], roles: list[str], model: Settings, target: TargetCluster) -> list[str]:
+    """Return the listeners that a node with these roles has. The one for clients comes first."""
+    for_controllers = split_list(model[CONTROLLER_NAMES].upper())
+    names = []
+    if BROKER in roles:
+        names = [name for name in old if name not in for_controllers]
+        names.sort(key=lambda name: name != target.client_listener)
+    if CONTROLLER in roles:
+        names += for_controllers
+    return names
+
+
+def _public_listeners(
+    names: list[str], hosts: Sequence[str], options: HandOverOptions, target: TargetCluster
+) -> list[str]:
+    """Return the listeners that other machines must be able to reach."""
+    if not all(_is_here(host) for host in hosts):
+        return names
+    if options.hosts:
+        return [target.client_listener]
+    return []
+
+
+def _kept_bind_addresses(
+    old: Mapping[str, Address], new: Mapping[str, Address], public: Collection[str]
+) -> dict[str, Address]:
+    """Return the listeners that keep their old wildcard or loopback host. A public one cannot stay on loopback."""
+    kept = {}
+    for name, address in new.items():
+        if name not in old:
+            continue
+        host = old[name].host
+        stays_on_loopback = host in LOOPBACK_HOSTS and name not in public
+        if host in ANY_HOST or stays_on_loopback:
+            kept[name] = Address(host, address.port)
+    return kept
+
+
+def _log_folders(roles: list[str], model: Settings) -> list[str]:
+    """Return the names of a node's log directories. A broker gets as many as its model has."""
+    count = len(split_list(model.get("log.dirs", "")))
+    if BROKER not in roles or count < 2:
+        return ["data"]
+    return [f"data-{number}" for number in range(1, count + 1)]
+
+
+def _is_usable(host: str, port: int) -> bool:
+    return port <= PORT_MAX and is_free(host, port)
 
 
 def _listed(addresses: Mapping[str, Address]) -> str:
@@ -238,7 +303,7 @@ def _ports(host: str, options: HandOverOptions, target: TargetCluster) -> Iterat
         yield from (port for port in range(start, PORT_MAX) if is_free(host, port))
     is_checked = is_here
     for port in itertools.count(options.port or DEFAULT_PORT):
-        if is_checked and not (port <= PORT_MAX and is_free(host, port)):
+        if is_checked and not _is_usable(host, port):
             is_checked = False  # report only the first occupied port
             target.refuse(f"port {port} of {host} is not free: choose another --port")
         yield min(port, PORT_MAX)
@@ -253,7 +318,9 @@ def _describe_replicas(placed: Mapping[int, Settings], options: HandOverOptions,
     brokers = sum(BROKER in settings["process.roles"] for settings in placed.values())
     lowered, single = set(), set()
     for name, default in _REPLICA_COUNTS.items():
-        for settings in placed.values() if name not in options.overrides else ():
+        if name in options.overrides:
+            continue
+        for settings in placed.values():
             count = int(settings.get(name, default))
             if (factor := options.replication_factor) is not None:
                 settings[name] = str(factor if name.endswith("factor") else min(max(count, default), factor))

@@ -79,8 +79,9 @@ def inherited(
         result[node_id] = dict(sorted(_with_absolute_paths(settings, options, target).items()))
     _compare(result, options, target)
     first = next(iter(result.values()))
-    for sentence in no_effect.warnings(first) if options.engine == KLAMM else ():
-        target.note(f"in klamm, {sentence}")
+    if options.engine == KLAMM:
+        for sentence in no_effect.warnings(first):
+            target.note(f"in klamm, {sentence}")
     if options.engine == KAFKA and options.overrides.get(_DELAY, first.get(_DELAY)) == "0":
         target.note(f"groups still start without Kafka's delay of 3 s ({_DELAY}=0), as in the test profile")
         target.note("Kafka has no klamm.lenient: clients must retry their first request for a new topic or group")
@@ -122,22 +123,37 @@ def _is_wanted(name: str, text: str | None, options: HandOverOptions, target: Ta
     """Return whether the new nodes inherit this setting. If not, add a note with the reason."""
     if name in NODE_IDENTITY:
         return True
-    key, reason = prefixed_key(name), ""
-    if name in definitions(BROKER_QUOTA):
-        reason = "it can only be set dynamically"
-    elif key is None and third_party.warning_for(name) != "":
-        if options.engine == KLAMM or name not in options.old_settings:
-            reason = f"it is not a setting of Kafka {KAFKA_RELEASE}"
-    elif options.engine == KAFKA and (since := first_release(name, text)) is not None:
-        if options.release is None:
-            target.note(f"{name} needs Kafka {since} or later; --kafka-release names the release of the new nodes")
-        elif numbers_of(options.release) < numbers_of(since):
-            reason = f"it needs Kafka {since} or later"
-    if not reason and options.engine == KAFKA and name != CLASS_NAME and _names_plugin(name, text or ""):
-        reason = f"Kafka does not start without the class {text}; if it has the class, use --override"
+    reason = _why_unsupported(name, text, options, target) or _why_plugin_stays(name, text, options)
     if reason and name not in options.overrides:
         target.note(f"{name} stays behind: {reason}")
     return not reason
+
+
+def _why_unsupported(name: str, text: str | None, options: HandOverOptions, target: TargetCluster) -> str:
+    """Return why the new nodes cannot have this setting in their files, or "" if they can."""
+    if name in definitions(BROKER_QUOTA):
+        return "it can only be set dynamically"
+    is_third_party = prefixed_key(name) is None and third_party.warning_for(name) != ""
+    if is_third_party:
+        if options.engine == KLAMM or name not in options.old_settings:
+            return f"it is not a setting of Kafka {KAFKA_RELEASE}"
+        return ""
+    if options.engine != KAFKA:
+        return ""
+    since = first_release(name, text)
+    if since is None:
+        return ""
+    if options.release is None:
+        target.note(f"{name} needs Kafka {since} or later; --kafka-release names the release of the new nodes")
+    elif numbers_of(options.release) < numbers_of(since):
+        return f"it needs Kafka {since} or later"
+    return ""
+
+
+def _why_plugin_stays(name: str, text: str | None, options: HandOverOptions) -> str:
+    if options.engine == KAFKA and name != CLASS_NAME and _names_plugin(name, text or ""):
+        return f"Kafka does not start without the class {text}; if it has the class, use --override"
+    return ""
 
 
 def _names_plugin(name: str, text: str) -> bool:

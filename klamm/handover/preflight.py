@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from klamm.client import configs, topics
 from klamm.client.cluster import BROKER, ClusterState
@@ -19,13 +19,14 @@ from klamm.handover.options import KLAMM, HandOverOptions
 from klamm.handover.plan import Plan, bytes_to_copy, settings_of
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
+from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
 from klamm.launch.ports import is_free
 from klamm.log.log_config import is_true
 from klamm.metadata import features
 from klamm.server.config.sources.local_cluster import AUTO_JOIN
 from klamm.system.humanize import size_text
 from klamm.system.trees import disk_space
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
@@ -144,16 +145,32 @@ def _replicas(plan: Plan, options: HandOverOptions, settings: Mapping[str, Mappi
     brokers, factor = len(plan.racks), options.replication_factor
     if factor is not None and factor > brokers:
         yield f"--replication-factor {factor} needs as many new brokers, not {brokers}: use --brokers {factor}"
-    fewer = {key[0]: len(ids) for key, ids in plan.moves.targets.items() if len(ids) < len(plan.moves.assigned[key])}
+    fewer = _topics_with_fewer_replicas(plan)
     if fewer and factor is None:
         yield (
             f"{counted(brokers, 'new broker')} cannot hold all replicas of {_some(list(fewer))}: use more with "
             f"--brokers, or accept fewer replicas with --replication-factor {brokers}"
         )
-    if strict := [name for name, count in fewer.items() if int(settings.get(name, {}).get(_MIN_IN_SYNC) or 1) > count]:
+    strict = [name for name, count in fewer.items() if count < _min_in_sync(settings.get(name, {}))]
+    if strict:
         yield f"{_some(strict)} would have fewer replicas than {_MIN_IN_SYNC}: lower that setting with kafka-configs"
-    if options.engine == KLAMM and (tiered := [name for name, each in settings.items() if is_true(each.get(_TIERED))]):
-        yield f"klamm has no tiered storage, and could not read the older records of {_some(tiered)}"
+    if options.engine == KLAMM:
+        tiered = [name for name, topic_settings in settings.items() if is_true(topic_settings.get(_TIERED))]
+        if tiered:
+            yield f"klamm has no tiered storage, and could not read the older records of {_some(tiered)}"
+
+
+def _topics_with_fewer_replicas(plan: Plan) -> dict[str, int]:
+    """Return the new number of replicas of each topic that loses some."""
+    counts = {}
+    for (topic, index), replicas in plan.moves.targets.items():
+        if len(replicas) < len(plan.moves.assigned[topic, index]):
+            counts[topic] = len(replicas)
+    return counts
+
+
+def _min_in_sync(topic_settings: Mapping[str, str]) -> int:
+    return int(topic_settings.get(_MIN_IN_SYNC) or 1)
 
 
 def _local_disks(plan: Plan, options: HandOverOptions) -> Iterator[str]:
@@ -204,33 +221,65 @@ def after_joining(plan: Plan, state: ClusterState, lacking: Mapping[int, int]) -
     """
     obstacles: list[str] = []
     model = next((node_id for node_id in members.serving_brokers(state) if node_id in plan.old), None)
-    old = {} if model is None else (yield from settings_of(model))
-    counts, files = Counter(one.topic for one in state.partitions), {one.node_id: one.settings for one in plan.nodes}
-    disks: dict[tuple[str, int], tuple[int, list[int]]] = {}
-    for node in (node for node in state.nodes if node.node_id in plan.racks and BROKER in node.roles):
-        new, name = (yield from settings_of(node.node_id)), f"broker {node.node_id}"
-        for key in _SAFETY_SETTINGS if old else ():
-            written = files.get(node.node_id, {}).get(key, old.get(key, "")).replace(" ", "")
-            if new.get(key, "") not in (old.get(key, ""), written):
-                values = f"{new.get(key) or 'no value'}, and the old ones have {old.get(key) or 'no value'}"
-                obstacles.append(f"for {key}, {name} has {values}: set it in its server.properties, and restart it")
-        for topic, key in INTERNAL_TOPICS.items():
-            if topic in counts and new.get(key) != str(counts[topic]):
-                obstacles.append(
-                    f"{topic} has {counted(counts[topic], 'partition')}, but {name} has {key}={new.get(key)}, so it "
-                    f"would look for the wrong coordinators: set it to {counts[topic]}, and restart the broker"
-                )
+    old: Mapping[str, str] = {}
+    if model is not None:
+        old = yield from settings_of(model)
+    partition_counts = Counter(partition.topic for partition in state.partitions)
+    files = {node.node_id: node.settings for node in plan.nodes}
+    disks: dict[tuple[str, int], _Disk] = {}
+    new_brokers = [node for node in state.nodes if node.node_id in plan.racks and BROKER in node.roles]
+    for node in new_brokers:
+        name = f"broker {node.node_id}"
+        new = yield from settings_of(node.node_id)
+        if old:
+            obstacles += _changed_safety_settings(name, old, new, written=files.get(node.node_id, {}))
+        obstacles += _wrong_partition_counts(name, new, partition_counts)
         if new.get(CORDONED) == "*" and node.node_id not in plan.own_cordons:
             obstacles.append(f"{name} accepts no partitions: delete its {CORDONED} with kafka-configs")
-        response: Any = yield Send(node.node_id, DescribeLogDirsRequest(topics=[]))
-        check(response)
-        volumes = {row.total_bytes: row.usable_bytes for row in response.results if row.usable_bytes >= 0}
-        if volumes:  # volumes of equal size on one host are assumed to be the same disk
-            disk = members.host_of(node.address), sum(volumes)
-            disks.setdefault(disk, (sum(volumes.values()), []))[1].append(node.node_id)
-    for (host, _), (usable, node_ids) in disks.items():
-        obstacles += _space(node_ids, lacking, usable, f"the disk on {host}")
+        usable_by_size = yield from _volumes(node.node_id)
+        if usable_by_size:  # volumes of equal size on one host are assumed to be the same disk
+            host, total_bytes = members.host_of(node.address), sum(usable_by_size.keys())
+            disk = disks.setdefault((host, total_bytes), _Disk(host, sum(usable_by_size.values()), []))
+            disk.node_ids.append(node.node_id)
+    for disk in disks.values():
+        obstacles += _space(disk.node_ids, lacking, disk.usable_bytes, f"the disk on {disk.host}")
     return obstacles
+
+
+class _Disk(NamedTuple):
+    """A disk, and the new brokers that share it."""
+
+    host: str
+    usable_bytes: int
+    node_ids: list[int]
+
+
+def _changed_safety_settings(
+    broker: str, old: Mapping[str, str], new: Mapping[str, str], written: Mapping[str, str]
+) -> Iterator[str]:
+    """Yield an obstacle for each safety setting that has neither its old value, nor the one in the node's file."""
+    for key in _SAFETY_SETTINGS:
+        old_value, new_value = old.get(key, ""), new.get(key, "")
+        written_value = written.get(key, old_value).replace(" ", "")
+        if new_value not in (old_value, written_value):
+            values = f"{new_value or 'no value'}, and the old ones have {old_value or 'no value'}"
+            yield f"for {key}, {broker} has {values}: set it in its server.properties, and restart it"
+
+
+def _wrong_partition_counts(broker: str, settings: Mapping[str, str], counts: Mapping[str, int]) -> Iterator[str]:
+    for topic, key in INTERNAL_TOPICS.items():
+        if topic in counts and settings.get(key) != str(counts[topic]):
+            yield (
+                f"{topic} has {counted(counts[topic], 'partition')}, but {broker} has {key}={settings.get(key)}, so it "
+                f"would look for the wrong coordinators: set it to {counts[topic]}, and restart the broker"
+            )
+
+
+def _volumes(node_id: int) -> Operation[dict[int, int]]:
+    """Return the usable bytes of each of a broker's volumes, by the volume's total size."""
+    response: DescribeLogDirsResponse = yield Send(node_id, DescribeLogDirsRequest(topics=[]))
+    check(response)
+    return {row.total_bytes: row.usable_bytes for row in response.results if row.usable_bytes >= 0}
 
 
 def _some(names: list[str]) -> str:

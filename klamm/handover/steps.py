@@ -251,21 +251,28 @@ class HandOver:
         targets = self._targets = {
             key: ids if key in moving else self._targets.get(key, ids) for key, ids in targets.items()
         }
-        starting = [key for key in self._due(targets) if key not in moving][: max(MOVING_MAX - len(moving), 0)]
-        if is_throttled and (names := {topic for topic, _ in (*moving, *starting)} - self._throttled):
-            self.client.run(throttle.apply_to(sorted(names)))
-            self._throttled |= names
+        room = max(MOVING_MAX - len(moving), 0)
+        starting = [key for key in self._due(targets) if key not in moving][:room]
+        if is_throttled:
+            self._throttle({topic for topic, _ in (*moving, *starting)})
         if starting:
             request = topics.reassign({key: targets[key] for key in starting}, keeps_count=factor is None)
             for (topic, index), error in self.client.run(request).items():
                 if error.code not in _STALE_METADATA_ERRORS:
                     raise KafkaError(error.code, f"{topic}-{index} cannot move: {error.message}")
                 del targets[topic, index]
-        needed = self.plan.racks.keys() | {node_id for one in left if one.is_offline for node_id in one.replicas}
+        with_offline_data = {node_id for partition in left if partition.is_offline for node_id in partition.replicas}
+        needed = self.plan.racks.keys() | with_offline_data
         if down := needed - set(serving_brokers(state)):
             text = f"waiting for {nodes_text(down)}: {counted(len(left), 'partition')} cannot move otherwise"
             raise Waiting(text, nodes=sorted(down))
-        raise self._progress(len(left), sum(bytes_to_copy(targets, self.client.run(replica_sizes(state))).values()))
+        lacking = bytes_to_copy(targets, self.client.run(replica_sizes(state)))
+        raise self._progress(len(left), sum(lacking.values()))
+
+    def _throttle(self, names: set[str]) -> None:
+        if unthrottled := names - self._throttled:
+            self.client.run(throttle.apply_to(sorted(unthrottled)))
+            self._throttled |= unthrottled
 
     def _due(self, left: Collection[TopicPartition]) -> Collection[TopicPartition]:
         """Return the partitions that may move now.
@@ -387,9 +394,10 @@ class HandOver:
         """Retry `attempt` like `_until`, passing it a fresh cluster state each time."""
 
         def with_state() -> R:
-            for node in self.plan.nodes if self._options.is_local else ():
-                if cause := new_nodes.failure(node):
-                    raise Stopped(f"node {node.node_id} has ended: {cause}")
+            if self._options.is_local:
+                for node in self.plan.nodes:
+                    if cause := new_nodes.failure(node):
+                        raise Stopped(f"node {node.node_id} has ended: {cause}")
             self.client.metadata()  # a node can come back at another address
             return attempt(self.client.run(describe_cluster()))
 

@@ -168,8 +168,12 @@ def _write(value: Any, add: Callable[[str], None], comma: str, colon: str) -> No
             _write(item, add, comma, colon)
             before = comma
         add("]" if value else "[]")
+    elif value is None:
+        add("null")
+    elif isinstance(value, bool):
+        add("true" if value else "false")
     else:
-        add("null" if value is None else "true" if value is True else "false" if value is False else repr(value))
+        add(repr(value))
 
 
 def json_bytes(text: str) -> bytes:

@@ -106,17 +106,27 @@ def write_json(value: Any, *, is_sorted: bool = False) -> str:
 
 def double_text(value: float) -> str:
     """Format a number like Java's `Double.toString`."""
-    if isnan(value) or isinf(value):
-        return '"NaN"' if isnan(value) else '"Infinity"' if value > 0 else '"-Infinity"'
-    if value == 0 or 1e-3 <= abs(value) < 1e7:
-        text = repr(value)
-        if "e" not in text:
-            return text
-    mantissa, _, exponent = f"{value!r}".partition("e")
-    sign = "-" if mantissa.startswith("-") else ""
-    whole, _, fraction = mantissa.lstrip("-").partition(".")
-    if not exponent:
-        shift = len(whole) - 1 if whole != "0" else len(fraction.lstrip("0")) - len(fraction) - 1
-        digits = (whole + fraction).strip("0") or "0"
-        return f"{sign}{digits[0]}.{digits[1:] or '0'}E{shift}"
-    return f"{sign}{whole}.{fraction or '0'}E{int(exponent)}"
+    if isnan(value):
+        return '"NaN"'
+    if isinf(value):
+        return '"Infinity"' if value > 0 else '"-Infinity"'
+    is_plain_in_java = value == 0 or 1e-3 <= abs(value) < 1e7
+    if is_plain_in_java:
+        return repr(value)
+    sign = "-" if value < 0 else ""
+    return sign + _scientific(abs(value))
+
+
+def _scientific(value: float) -> str:
+    """Format a positive number with one digit before the point and at least one after it, such as 1.0E7."""
+    mantissa, _, exponent = repr(value).partition("e")
+    whole, _, fraction = mantissa.partition(".")
+    if exponent:
+        return f"{whole}.{fraction or '0'}E{int(exponent)}"
+    if whole == "0":
+        leading_zeros = len(fraction) - len(fraction.lstrip("0"))
+        power = -leading_zeros - 1
+    else:
+        power = len(whole) - 1
+    digits = (whole + fraction).strip("0")
+    return f"{digits[0]}.{digits[1:] or '0'}E{power}"

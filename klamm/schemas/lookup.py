@@ -42,8 +42,12 @@ _QUICK_ITEMS: Final = 1000
 A value that turns out to have more items is converted on a worker thread.
 """
 _STEP_ITEMS: Final = 100
-_PREFIX_BYTES: Final = {0: 5, 1: 17}
+_ID_MAGIC: Final = 0
+_GUID_MAGIC: Final = 1
+_PREFIX_BYTES: Final = {_ID_MAGIC: 5, _GUID_MAGIC: 17}
 _CACHED_MAX: Final = 500
+_NO_SUBJECT_RANK: Final = 3
+"""Worse than any result of `_subject_rank`."""
 _CACHED_LENGTH_MAX: Final = 4_000_000
 
 
@@ -69,14 +73,32 @@ class Schema(NamedTuple):
 
     def form(self, message: str = "") -> Form:
         """Return the `Form` for writing the named Protobuf message, by default the first one. Raises ValueError."""
-        named = [indexes for indexes, codec in self.codecs.items() if codec.name == message or not indexes]
-        named = named or [indexes for indexes, codec in self.codecs.items() if codec.name.endswith(f".{message}")]
-        if not self.codecs or (message and len(named) != 1):
+        matching = self._messages_named(message)
+        if not self.codecs or (message and len(matching) != 1):
             known = ", ".join(codec.name for codec in self.codecs.values())[:500] or "none"
             raise ValueError(f"schema {self.id} has no message {message[:100] or 'to write'}; it has {known}")
-        indexes = named[0] if message else min(self.codecs)
-        counted = b"\0" if indexes == (0,) else b"".join(map(write_varint, (len(indexes), *indexes) if indexes else ()))
-        return Form(self, self.codecs[indexes], b"\0" + self.id.to_bytes(4, "big") + counted)
+        indexes = matching[0] if message else min(self.codecs)
+        prefix = b"\0" + self.id.to_bytes(4, "big") + _encoded_indexes(indexes)
+        return Form(self, self.codecs[indexes], prefix)
+
+    def _messages_named(self, name: str) -> list[tuple[int, ...]]:
+        """Return the indexes of the messages with this full name, or else of those whose name ends with it.
+
+        The single codec of an Avro or JSON schema has no indexes, and matches any name.
+        """
+        exact = [indexes for indexes, codec in self.codecs.items() if codec.name == name or not indexes]
+        if exact:
+            return exact
+        return [indexes for indexes, codec in self.codecs.items() if codec.name.endswith(f".{name}")]
+
+
+def _encoded_indexes(indexes: tuple[int, ...]) -> bytes:
+    """Encode a Protobuf message's indexes, which follow the schema id in Confluent's wire format."""
+    if not indexes:
+        return b""
+    if indexes == (0,):  # the first message has a short form
+        return b"\0"
+    return b"".join(write_varint(number) for number in (len(indexes), *indexes))
 
 
 class Form(NamedTuple):
@@ -150,12 +172,16 @@ class Schemas:
         """Return the `Form` of a record's key or value, or None if it has no known schema id. Raises ValueError."""
         header = naming_header(part, headers)
         start = header or data
-        if self._registry is None or data is None or not start or start[0] > bool(header):
+        if self._registry is None or data is None or not start:
             return None
-        if len(start) < (end := _PREFIX_BYTES[start[0]]):
+        magic = start[0]
+        has_guid = magic == _GUID_MAGIC and bool(header)  # only a header can hold a GUID
+        if magic != _ID_MAGIC and not has_guid:
+            return None
+        if len(start) < (end := _PREFIX_BYTES[magic]):
             return None
         try:
-            if start[0]:
+            if has_guid:
                 first, *_ = yield from self.ask(f"/schemas/guids/{UUID(bytes=start[1:end])}/ids")
                 schema = yield from self.with_id(first["id"], f":{first['context']}:")
             else:
@@ -220,10 +246,12 @@ class Schemas:
         """
         if self._registry is None:
             raise NoSchemaError("the Schema Registry is off; start the broker with --registry or --http", 503)
-        key = path, b"" if body is None else json.dumps(body).encode()
+        payload = b"" if body is None else json.dumps(body).encode()
+        key = path, payload
         if key not in self._responses:
             target, _, query = path.partition("?")
-            request = Request("POST" if key[1] else "GET", target, query, {"content-type": "application/json"}, key[1])
+            method = "POST" if payload else "GET"
+            request = Request(method, target, query, {"content-type": "application/json"}, payload)
             response = yield from waited(self._registry(request))
             if len(self._responses) >= _CACHED_MAX:
                 self._responses.clear()
@@ -286,14 +314,17 @@ class Schemas:
             contexts = [context_prefix(f":{name}:") for name in (yield from self.ask("/contexts"))]
         except NoSchemaError:  # not every registry supports contexts
             return ""
-        ranks, of_topic = [(3, "")], f"{subject.rpartition('-')[0]}-"
-        for context in contexts if len(contexts) > 1 else ():
+        if len(contexts) <= 1:
+            return ""
+        ranks = [(_NO_SUBJECT_RANK, "")]
+        for context in contexts:
             with suppress(NoSchemaError):
                 path = f"/schemas/ids/{schema_id}/subjects?deleted=true{_in_context(context, '&')}"
                 names = [name.removeprefix(context) for name in (yield from self.ask(path))]
-                ranks += [(0 if name == subject else 1 if name.startswith(of_topic) else 2, context) for name in names]
+                ranks += [(_subject_rank(name, subject), context) for name in names]
             yield
-        return min(ranks)[1]
+        _, best = min(ranks)
+        return best
 
     def _referenced(self, content: dict[str, Any], context: str) -> Work[dict[str, str]]:
         """Return the texts of all transitive references by name, in dependency order.
@@ -329,7 +360,16 @@ def _kind(content: dict[str, Any]) -> str:
 
 
 def _length(texts: _Texts) -> int:
-    return len(texts[1]) + sum(len(text) for _, text in texts[2])
+    _, text, references = texts
+    return len(text) + sum(len(referenced) for _, referenced in references)
+
+
+def _subject_rank(name: str, wanted: str) -> int:
+    """Rank a subject: the wanted one comes first, then those of the same topic, then all others."""
+    if name == wanted:
+        return 0
+    topic, _, _ = wanted.rpartition("-")
+    return 1 if name.startswith(f"{topic}-") else 2
 
 
 def _in_context(context: str, separator: str) -> str:

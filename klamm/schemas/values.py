@@ -75,9 +75,18 @@ class MismatchError(ValueError):
         return MismatchError(self.reason, (f"[{step}]" if isinstance(step, int) else f".{step[:100]}") + self.path)
 
 
-def expected(wanted: str, value: Any) -> MismatchError:
-    actual = "an object" if isinstance(value, dict) else "a list" if isinstance(value, list) else reprlib.repr(value)
-    return MismatchError(f"expected {wanted[:200]}, not {'null' if value is None else actual}")
+def expected(wanted: str, value: object) -> MismatchError:
+    return MismatchError(f"expected {wanted[:200]}, not {_described(value)}")
+
+
+def _described(value: object) -> str:
+    if value is None:
+        return "null"
+    if isinstance(value, dict):
+        return "an object"
+    if isinstance(value, list):
+        return "a list"
+    return reprlib.repr(value)
 
 
 def whole_number(value: Any) -> int | None:
@@ -119,9 +128,13 @@ def shown_real(number: float, *, is_single: bool) -> float | str:
 
     A 32-bit float gets the fewest digits that identify it, for example 0.1 instead of 0.10000000149011612.
     """
-    if not math.isfinite(number):
-        return "NaN" if math.isnan(number) else "Infinity" if number > 0 else "-Infinity"
-    for digits in range(6, 10) if is_single else ():
+    if math.isnan(number):
+        return "NaN"
+    if math.isinf(number):
+        return "Infinity" if number > 0 else "-Infinity"
+    if not is_single:
+        return number
+    for digits in range(6, 10):
         short = float(f"{number:.{digits}g}")
         if abs(short) <= 3.4028235e38 and _FLOAT.pack(short) == _FLOAT.pack(number):
             return short

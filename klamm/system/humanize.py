@@ -1,6 +1,16 @@
-"""Formats sizes and durations for humans."""
+"""Formats counts, sizes and durations for humans."""
 
 from __future__ import annotations
+
+
+def counted(count: int, noun: str) -> str:
+    """Format a count with its noun, such as "1 topic" or "2 topics"."""
+    return f"{count} {noun_for(count, noun)}"
+
+
+def noun_for(count: int, noun: str) -> str:
+    """Return the noun in the singular if `count` is 1, and otherwise in the plural."""
+    return noun if count == 1 else f"{noun}s"
 
 
 def size_text(size: int) -> str:

@@ -196,7 +196,11 @@ def _scalar(schema: AvroSchema, value: Any, decimals: Decimals, *, is_lenient: b
     if meaning == "decimal":
         return logical.decimal_bytes(schema, value)
     if kind in _BITS:
-        number = value if type(value) is int else whole_number(value) if is_lenient or repr(value) == "-0" else None
+        number = None
+        if type(value) is int:
+            number = value
+        elif is_lenient or repr(value) == "-0":
+            number = whole_number(value)
         if number is not None and -(1 << _BITS[kind]) <= number < 1 << _BITS[kind]:
             return number
     elif kind in REALS:

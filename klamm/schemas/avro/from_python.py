@@ -36,10 +36,10 @@ class FromPython(FromJson):
         if schema.type_name == "union":
             reading, _ = self.choice(schema, value)
             if isinstance(value, dict) and (other := self._rival(schema, value, reading)):
-                names = reading.branch.full_name, other.full_name
+                ours, theirs = reading.branch.full_name, other.full_name
                 yield (
-                    f"{path}: the object fits both {names[0]} and {names[1]}. klamm writes the first, and Confluent's "
-                    f'serializer the second; name the branch, as in ("{names[1]}", {{...}})'
+                    f"{path}: the object fits both {ours} and {theirs}. klamm writes the first, and Confluent's "
+                    f'serializer the second; name the branch, as in ("{theirs}", {{...}})'
                 )
             yield from self.doubts(reading.branch, reading.value, path)
         elif schema.is_record or schema.of is not None:
@@ -51,12 +51,22 @@ class FromPython(FromJson):
     def _rival(self, union: AvroSchema, value: dict[str, Any], chosen: Reading) -> AvroSchema | None:
         """Return the branch that Confluent's serializer would give an object, if that is not the chosen one."""
         is_wrapped = chosen.value is not value
-        if not is_wrapped and sum(branch.is_record or branch.type_name == "map" for branch in union.branches) < 2:
+        object_branches = [branch for branch in union.branches if branch.is_record or branch.type_name == "map"]
+        if not is_wrapped and len(object_branches) < 2:
             return None
-        branches = [reading.branch for reading in self._native_readings(union, value)]
-        maps = [branch for branch in branches if branch.type_name == "map"]  # fastavro prefers a map to any record
-        rivals = maps or branches or [each for each in union.branches if self._fits_with_nulls(each, value)]
-        return rivals[0] if rivals and (is_wrapped or rivals[0] is not chosen.branch) else None
+        theirs = self._fastavro_branch(union, value)
+        if theirs is chosen.branch and not is_wrapped:
+            return None
+        return theirs
+
+    def _fastavro_branch(self, union: AvroSchema, value: dict[str, Any]) -> AvroSchema | None:
+        """Return the branch that fastavro, which Confluent's serializer uses, chooses for an object."""
+        native = [reading.branch for reading in self._native_readings(union, value)]
+        for branch in native:
+            if branch.type_name == "map":  # fastavro prefers a map to any record
+                return branch
+        fitting_branches = native or [branch for branch in union.branches if self._fits_with_nulls(branch, value)]
+        return fitting_branches[0] if fitting_branches else None
 
     def _fits_with_nulls(self, schema: AvroSchema, value: dict[str, Any]) -> bool:
         """Return whether an object is native to a record if its missing fields are null, as fastavro assumes."""
@@ -160,7 +170,8 @@ def tuple_reading(union: AvroSchema, value: Any) -> Reading | None:
     """Read fastavro's way to name a branch, such as `("shop.Paid", {...})`. Returns None for any other value."""
     if not isinstance(value, FromTuple) or len(value) != 2:
         return None
-    return next((Reading(branch, value[1]) for branch in union.branches if branch.full_name == value[0]), None)
+    name, content = value
+    return next((Reading(branch, content) for branch in union.branches if branch.full_name == name), None)
 
 
 def has_type_of(schema: AvroSchema, value: Any) -> bool:

@@ -126,7 +126,12 @@ class _Parser:
             raise AvroError(f"No name in schema: {write_json(tree)}")
         head, dot, last = name.rpartition(".")
         schema.name = _valid_name(last)
-        schema.space = (head if dot else own_space if own_space is not None else space) or None
+        if dot:
+            schema.space = head or None
+        elif own_space is not None:
+            schema.space = own_space or None
+        else:
+            schema.space = space or None
         if len(schema.full_name) > NAME_LENGTH_MAX:
             raise AvroError(f"the full name of a type can have up to {NAME_LENGTH_MAX} characters")
         schema.doc = _text(tree, "doc")

@@ -202,15 +202,31 @@ def _shown_branch(union: AvroSchema, branch: AvroSchema, is_alone: bool, record:
 def _example(schema: AvroSchema, outer: tuple[AvroSchema, ...]) -> Any:
     """Build an example value. `outer` holds the enclosing records; optional parts that would recurse are omitted."""
     spend()
-    kind, meaning = schema.type_name, logical.logical_type(schema)
-    if kind == "union":
-        ranked = sorted(schema.branches, key=lambda each: 2 if _ends(each, outer) else each.type_name == "null")
-        return _shown_branch(schema, ranked[0], False, {BRANCH: _example(ranked[0], outer)}) if ranked else None
+    if schema.type_name == "union":
+        if not schema.branches:
+            return None
+        branch = min(schema.branches, key=lambda each: _example_rank(each, outer))
+        return _shown_branch(schema, branch, False, {BRANCH: _example(branch, outer)})
     if schema.of is not None:
-        items = [] if _ends(schema.of, outer) else [_example(schema.of, outer)]
-        return items if kind == "array" else dict(zip(["key"], items, strict=False))
+        is_array = schema.type_name == "array"
+        if _ends(schema.of, outer):
+            return [] if is_array else {}
+        item = _example(schema.of, outer)
+        return [item] if is_array else {"key": item}
     if schema.is_record:
         return {field.name: _example(field.schema, (*outer, schema)) for field in schema.fields}
+    return _scalar_example(schema)
+
+
+def _example_rank(branch: AvroSchema, outer: tuple[AvroSchema, ...]) -> int:
+    """Rank a union's branch: one with content is the best example, then null, then one that would recurse."""
+    if _ends(branch, outer):
+        return 2
+    return 1 if branch.type_name == "null" else 0
+
+
+def _scalar_example(schema: AvroSchema) -> object:
+    kind, meaning = schema.type_name, logical.logical_type(schema)
     if kind in ("bytes", "fixed"):
         spend(schema.size // CHARACTERS_PER_ITEM)
         return _to_json(schema, True)(bytes(schema.size))

@@ -92,8 +92,12 @@ def check_new(tree: Any, documents: Documents) -> None:
             waiting += _inner(path, {name: item for name, item in schema.items() if name not in _DEFINITIONS})
 
 
-def _items(value: Any) -> Iterable[Any]:
-    return value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+def _items(value: object) -> Iterable[Any]:
+    if isinstance(value, dict):
+        return value.values()
+    if isinstance(value, list):
+        return value
+    return ()
 
 
 def _check_kinds(path: _Path, schema: dict[str, Any], draft: int) -> None:
@@ -145,35 +149,51 @@ def _inner(path: _Path, schema: dict[str, Any]) -> Iterator[tuple[_Path, Any]]:
 
 
 def _check_values(path: _Path, schema: dict[str, Any]) -> None:
-    types = schema.get("type", [])
-    for name in types if isinstance(types, list) else [types]:
+    _check_type_names(path, schema.get("type", []))
+    _check_limits(path, schema)
+    required = schema.get("required", [])
+    is_list_of_names = isinstance(required, list) and _are_strings(required)
+    if not is_list_of_names and not isinstance(required, bool):  # draft 3 has a boolean
+        raise _invalid((path, "required"), "must be an array of names")
+    if "enum" in schema and not isinstance(schema["enum"], list):
+        raise _invalid((path, "enum"), "must be an array")
+    for keyword in ("dependencies", "dependentRequired"):
+        _check_dependencies(path, keyword, schema.get(keyword, {}))
+    if "pattern" in schema:
+        _check_pattern((path, "pattern"), schema["pattern"])
+    for pattern in schema.get("patternProperties", {}):
+        _check_pattern((path, "patternProperties"), pattern)
+
+
+def _check_type_names(path: _Path, declared: object) -> None:
+    names = declared if isinstance(declared, list) else [declared]
+    for name in names:
         if not isinstance(name, str) or name not in _TYPES:
             raise _invalid((path, "type"), f"must be one of {', '.join(sorted(_TYPES))}")
+
+
+def _check_limits(path: _Path, schema: dict[str, Any]) -> None:
     for name in _NUMBERS & schema.keys():
-        if not _is_number(schema[name]) or (name == "multipleOf" and schema[name] <= 0):
-            raise _invalid((path, name), "must be a number" if name != "multipleOf" else "must be more than 0")
+        if name == "multipleOf":
+            if not _is_number(schema[name]) or schema[name] <= 0:
+                raise _invalid((path, name), "must be more than 0")
+        elif not _is_number(schema[name]):
+            raise _invalid((path, name), "must be a number")
     for name in _COUNTS & schema.keys():
         if not _is_number(schema[name]) or schema[name] < 0:
             raise _invalid((path, name), "must be a number from 0 on")
     for name in ("exclusiveMaximum", "exclusiveMinimum"):
         if name in schema and not isinstance(schema[name], bool | int | float):
             raise _invalid((path, name), "must be a number or a boolean")
-    required = schema.get("required", [])
-    if not isinstance(required, list | bool) or (isinstance(required, list) and not _are_strings(required)):
-        raise _invalid((path, "required"), "must be an array of names")
-    if "enum" in schema and not isinstance(schema["enum"], list):
-        raise _invalid((path, "enum"), "must be an array")
-    for name in ("dependencies", "dependentRequired"):
-        dependencies = schema.get(name, {})
-        if not isinstance(dependencies, dict):
-            raise _invalid((path, name), "must be an object")
-        for key, names in dependencies.items():
-            if (name == "dependentRequired" or isinstance(names, list)) and not _are_strings(names):
-                raise _invalid((path, f"{name}/{key}"), "must be an array of names")
-    if "pattern" in schema:
-        _check_pattern((path, "pattern"), schema["pattern"])
-    for pattern in schema.get("patternProperties", {}):
-        _check_pattern((path, "patternProperties"), pattern)
+
+
+def _check_dependencies(path: _Path, keyword: str, dependencies: object) -> None:
+    if not isinstance(dependencies, dict):
+        raise _invalid((path, keyword), "must be an object")
+    for name, dependency in dependencies.items():
+        is_schema = keyword == "dependencies" and not isinstance(dependency, list)
+        if not is_schema and not _are_strings(dependency):
+            raise _invalid((path, f"{keyword}/{name}"), "must be an array of names")
 
 
 def _check_pattern(path: _Path, pattern: Any) -> None:

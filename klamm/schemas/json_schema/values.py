@@ -235,7 +235,9 @@ def _pattern(validator: Any, pattern: str, value: Any, schema: Any) -> _Errors:
 
 
 def _pattern_properties(validator: Any, patterns: Any, value: Any, schema: Any) -> _Errors:
-    for name, item in value.items() if isinstance(value, dict) else ():
+    if not isinstance(value, dict):
+        return
+    for name, item in value.items():
         spend(len(patterns))
         for pattern, inner in patterns.items():
             if _is_found(pattern, name):
@@ -243,8 +245,10 @@ def _pattern_properties(validator: Any, patterns: Any, value: Any, schema: Any) 
 
 
 def _additional_properties(validator: Any, inner: Any, value: Any, schema: Any) -> _Errors:
+    if not isinstance(value, dict):
+        return
     known, patterns = schema.get("properties", ()), schema.get("patternProperties", ())
-    for name, item in value.items() if isinstance(value, dict) else ():
+    for name, item in value.items():
         spend(len(patterns))
         if name not in known and all(_is_found(pattern, name) is False for pattern in patterns):
             if inner is False:
@@ -263,7 +267,11 @@ def _hashable(value: Any) -> object:
         return frozenset((name, _hashable(item)) for name, item in value.items())
     if isinstance(value, list):
         return tuple(map(_hashable, value))
-    return repr(value).encode() if isinstance(value, bool) else value if isinstance(value, str) else decimal_of(value)
+    if isinstance(value, bool):
+        return repr(value).encode()  # in Python, True would equal 1
+    if isinstance(value, str):
+        return value
+    return decimal_of(value)
 
 
 def _multiple_of(validator: Any, unit: Any, value: Any, schema: Any) -> _Errors:

@@ -144,8 +144,9 @@ def _set(message: Any, name: str, value: Value) -> None:
     is_repeated = hasattr(target, "append")
     if field.message_type is not None:
         inner = target.add() if is_repeated else target
-        for key, item in value.items() if isinstance(value, dict) else ():
-            _set(inner, key, item)
+        if isinstance(value, dict):
+            for key, item in value.items():
+                _set(inner, key, item)
     elif isinstance(value, str):
         with suppress(KeyError, TypeError, ValueError):
             scalar = _scalar(field, value)

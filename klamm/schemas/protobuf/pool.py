@@ -106,7 +106,9 @@ class _Loader:
         """Load all built-in types if the schema uses `google.protobuf.Any`, because an Any can hold a type that no
         field mentions.
         """
-        for prefix in PATHS if self.has_any else ():
+        if not self.has_any:
+            return
+        for prefix in PATHS:
             for name in built_in_types(prefix):
                 resolved = self.root.find(f".{name}", "")
                 if resolved is not None:
@@ -162,7 +164,8 @@ class _Writer:
             names = {joined(place, name) for name in values}
             if names & self._loader.symbols:  # enum values share their enum's scope, so two enums can clash
                 holder = messages.add(name=self._loader.unique(place, enum.name))
-                target = holder.enum_type.add(name=enum.name + "_" * (enum.name in values))
+                enum_name = f"{enum.name}_" if enum.name in values else enum.name
+                target = holder.enum_type.add(name=enum_name)
                 self._loader.moved[id(enum)] = f"{joined(place, holder.name)}.{target.name}"
             else:
                 target = enums.add(name=enum.name)
@@ -260,7 +263,9 @@ class _Writer:
 
     def _extends(self, extends: Sequence[Extend], targets: Any, scope: str) -> None:
         """Add extension fields. Custom options are skipped, because they never occur in values."""
-        for extend in () if self._is_proto3 else extends:
+        if self._is_proto3:
+            return
+        for extend in extends:
             resolved = self._find(extend.name, scope)
             if resolved is None or isinstance(resolved.type, Enum) or resolved.file.syntax == "proto3":
                 continue
@@ -269,11 +274,12 @@ class _Writer:
             ranges = [item for statement in resolved.type.extensions for item in statement.ranges]
             numbers = {member.number for member in resolved.type.members()}
             for field in extend.fields:
-                key = self._use(resolved), field.number
+                extendee = self._use(resolved)
+                key = extendee, field.number
                 is_allowed = field.type != "map" and any(item.start <= field.number <= item.end for item in ranges)
                 if is_allowed and field.number not in numbers and key not in self._loader.extensions:
                     self._loader.extensions.add(key)
-                    target = targets.add(extendee=key[0])
+                    target = targets.add(extendee=extendee)
                     self._fill(field, target, scope)
                     target.name = self._loader.unique(self._place(scope, self._file), field.name)
                     target.ClearField("json_name")
@@ -304,21 +310,35 @@ def _default(value: str, kind: str, resolved: ResolvedType | None) -> str | None
     """Convert a default to its descriptor form, or return None if it does not fit the type."""
     word = without_quotes(value)
     if resolved is not None:
-        return (
-            word
-            if isinstance(resolved.type, Enum) and any(item.name == word for item in resolved.type.values)
-            else None
-        )
-    if kind in ("string", "bytes"):
-        return unescaped(value) if kind == "string" else word
+        is_symbol = isinstance(resolved.type, Enum) and any(item.name == word for item in resolved.type.values)
+        return word if is_symbol else None
+    if kind == "string":
+        return unescaped(value)
+    if kind == "bytes":
+        return word
     if kind == "bool":
         return word if word in ("true", "false") else None
+    is_hexadecimal = "x" in word.lower()
     try:
-        if kind in ("float", "double") and "x" not in word.lower():
-            return repr(float(word if word.endswith("inf") else word.rstrip("fF")))
-        number = int(word, 8 if re.fullmatch(r"[-+]?0\d+", word) else 0)
+        if kind in ("float", "double") and not is_hexadecimal:
+            return _real_default(word)
+        return _integer_default(word, kind)
     except ValueError:
         return None
+
+
+def _real_default(word: str) -> str:
+    if not word.endswith("inf"):
+        word = word.rstrip("fF")  # as in 1.5f
+    return repr(float(word))
+
+
+def _integer_default(word: str, kind: str) -> str | None:
+    is_octal = re.fullmatch(r"[-+]?0\d+", word) is not None
+    number = int(word, 8 if is_octal else 0)
     bits = 32 if kind.endswith("32") else 64
-    low = 0 if kind.startswith(("u", "fixed")) else -(1 << bits - 1)
-    return str(number) if kind in SCALARS and low <= number < low + (1 << bits) else None
+    is_unsigned = kind.startswith(("u", "fixed"))
+    lowest = 0 if is_unsigned else -(2 ** (bits - 1))
+    if kind in SCALARS and lowest <= number < lowest + 2**bits:
+        return str(number)
+    return None

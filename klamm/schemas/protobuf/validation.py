@@ -17,8 +17,9 @@ def check(names: TypeResolver) -> None:
     file = names.file
     if file.fault:
         raise InvalidSchemaError(file.fault)
-    for part in file.package.split(".") if file.package else ():
-        _checked(part, "the package")
+    if file.package:
+        for part in file.package.split("."):
+            _checked(part, "the package")
     _check_distinct(top_names(file), file.package or "the file")
     _check_distinct((service.name for service in file.services), file.package or "the file")
     _check_extends(file.extends, names, file.package)

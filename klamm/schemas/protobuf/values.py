@@ -27,6 +27,7 @@ from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
 from klamm.schemas.exact_json import FromObject, Number, decimal_of, write_exact
 from klamm.schemas.json_matching import json_matches
 from klamm.schemas.values import MismatchError, expected, is_same_scalar, real_number, shown_real, whole_number
+from klamm.tuples import NamedTuple
 
 _ANY, _VALUE, _STRUCT, _LIST = (f"google.protobuf.{name}" for name in ("Any", "Value", "Struct", "ListValue"))
 _NULL: Final = "google.protobuf.NullValue"
@@ -92,10 +93,19 @@ def _is_repeated(field: Any) -> bool:
     return bool(field.is_repeated if hasattr(field, "is_repeated") else field.label == field.LABEL_REPEATED)
 
 
-def _entry_of(field: Any) -> Any:
-    """Return a map entry's fields by number (1: key, 2: value), or None if the field is not a map."""
+class _MapEntry(NamedTuple):
+    """The field descriptors of a map's keys and values."""
+
+    key: Any
+    value: Any
+
+
+def _entry_of(field: Any) -> _MapEntry | None:
+    """Return the fields of a map's entries, or None if the field is not a map."""
     entry = field.message_type
-    return entry.fields_by_number if entry is not None and entry.GetOptions().map_entry else None
+    if entry is None or not entry.GetOptions().map_entry:
+        return None
+    return _MapEntry(key=entry.fields_by_number[1], value=entry.fields_by_number[2])
 
 
 def _inner_type(outer: Descriptor, url: str) -> Descriptor | None:
@@ -153,7 +163,7 @@ def _shown_fields(message: Any, is_readable: bool) -> dict[str, Any]:
         spend(len(name) // CHARACTERS_PER_ITEM)
         if entry := _entry_of(field):
             keys = {str(key).lower() if isinstance(key, bool) else str(key): key for key in sorted(value)}
-            shown[name] = {text: _shown_item(entry[2], value[key], is_readable) for text, key in keys.items()}
+            shown[name] = {text: _shown_item(entry.value, value[key], is_readable) for text, key in keys.items()}
         elif _is_repeated(field):
             shown[name] = [_shown_item(field, item, is_readable) for item in value]
         else:
@@ -348,10 +358,10 @@ def _set(message: Any, field: Any, value: Any) -> None:
                 target.append(_scalar(field, item))
             elif not entry:
                 _fill(target.add(), item)
-            elif entry[2].message_type is None:
-                target[_map_key(entry[1], step)] = _scalar(entry[2], item)
+            elif entry.value.message_type is None:
+                target[_map_key(entry.key, step)] = _scalar(entry.value, item)
             else:
-                _fill(target[_map_key(entry[1], step)], item)
+                _fill(target[_map_key(entry.key, step)], item)
         except MismatchError as error:
             raise error.at(step) from None
 
@@ -391,16 +401,26 @@ def _scalar(field: Any, value: Any) -> Any:
     raise expected(FieldDescriptorProto.Type.Name(field.type).removeprefix("TYPE_").lower(), value)
 
 
-def _enum_number(enum: Any, value: Any) -> int:
+def _enum_number(enum: Any, value: object) -> int:
+    """Return the number of an enum value, which JSON gives as a name, a number, or a string of digits."""
     if value is None and enum.full_name == _NULL:
         return 0
     if isinstance(value, str) and value.isascii() and value in enum.values_by_name:
         return int(enum.values_by_name[value].number)
-    number = whole_number(Number(value) if isinstance(value, str) and re.fullmatch("-?[0-9]+", value) else value)
-    is_int32 = number is not None and number in _INTEGERS[FieldDescriptor.CPPTYPE_INT32]
-    if number is not None and is_int32 and (not enum.is_closed or number in enum.values_by_number):
+    if isinstance(value, str) and re.fullmatch("-?[0-9]+", value):
+        number = whole_number(Number(value))
+    else:
+        number = whole_number(value)
+    if number is not None and _has_number(enum, number):
         return number
     raise expected(f"one of {', '.join(symbol.name for symbol in list(enum.values)[:50])}", value)
+
+
+def _has_number(enum: Any, number: int) -> bool:
+    """Return whether an enum accepts a number. An open enum accepts any int32."""
+    if number not in _INTEGERS[FieldDescriptor.CPPTYPE_INT32]:
+        return False
+    return not enum.is_closed or number in enum.values_by_number
 
 
 # -- matching
@@ -446,8 +466,8 @@ def _field_matches(message: Any, field: Any, wanted: Any) -> bool:
     if entry := _entry_of(field):
         if not isinstance(wanted, dict):
             raise expected("an object", wanted)
-        items = {_map_key(entry[1], key): item for key, item in wanted.items()}
-        return all(key in stored and _item_matches(entry[2], stored[key], item) for key, item in items.items())
+        items = {_map_key(entry.key, key): item for key, item in wanted.items()}
+        return all(key in stored and _item_matches(entry.value, stored[key], item) for key, item in items.items())
     if _is_repeated(field):
         if not isinstance(wanted, list):
             raise expected("a list", wanted)
@@ -472,21 +492,35 @@ def _example(descriptor: Any, outer: tuple[Descriptor, ...]) -> Any:
         return _example_item(descriptor.fields[0], outer)
     if descriptor.full_name in _EXAMPLES:
         return _EXAMPLES[descriptor.full_name]
-    example, one_ofs, outer = {}, set(), (*outer, descriptor)
+    outer = (*outer, descriptor)
+    example = {}
+    filled_one_ofs = set()
     for field in sorted(descriptor.fields, key=_NUMBER):
         spend()
-        entry = _entry_of(field)
-        inner = (entry[2] if entry else field).message_type
-        is_required = field.is_required if hasattr(field, "is_required") else field.label == field.LABEL_REQUIRED
-        is_deep = inner is not None and (inner in outer or len(outer) >= _EXAMPLE_LEVELS)
-        if (is_deep and not is_required) or field.containing_oneof in one_ofs:
+        if field.containing_oneof in filled_one_ofs or _is_left_out(field, outer):
             continue
-        one_ofs |= {field.containing_oneof} - {None}
-        item = _example_item(entry[2] if entry else field, outer)
-        if entry:
-            item = {str(_example_item(entry[1], outer)).lower(): item}
-        example[field.name] = [item] if _is_repeated(field) and not entry else item
+        if field.containing_oneof is not None:
+            filled_one_ofs.add(field.containing_oneof)
+        example[field.name] = _example_field(field, outer)
     return example
+
+
+def _is_left_out(field: Any, outer: tuple[Descriptor, ...]) -> bool:
+    """Return whether a field is an optional message that would make an example recursive or too deep."""
+    entry = _entry_of(field)
+    inner = entry.value.message_type if entry else field.message_type
+    is_required = field.is_required if hasattr(field, "is_required") else field.label == field.LABEL_REQUIRED
+    if inner is None or is_required:
+        return False
+    return inner in outer or len(outer) >= _EXAMPLE_LEVELS
+
+
+def _example_field(field: Any, outer: tuple[Descriptor, ...]) -> object:
+    if entry := _entry_of(field):
+        value = _example_item(entry.value, outer)
+        return {str(_example_item(entry.key, outer)).lower(): value}
+    item = _example_item(field, outer)
+    return [item] if _is_repeated(field) else item
 
 
 def _example_item(field: Any, outer: tuple[Descriptor, ...]) -> Any:
