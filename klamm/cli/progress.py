@@ -28,7 +28,9 @@ def progress_bar(
     if not (is_enabled and sys.stderr.isatty()):
         yield None
         return
-    shown_s = time.monotonic() + _DELAY_S * is_delayed
+    shown_s = time.monotonic()
+    if is_delayed:
+        shown_s += _DELAY_S
     bar, done = None, 0
 
     def advance(count: int) -> None:

@@ -284,7 +284,9 @@ def _watcher(args: argparse.Namespace, clock: Clock, names: TopicNames, record: 
     if args.show != NONE:
         write = _Output(_print, "printing stopped")
         watchers.append(Printer(write, clock, names, form=args.show, is_json=args.json))
-    return None if not watchers else watchers[0] if len(watchers) == 1 else Watchers(*watchers)
+    if not watchers:
+        return None
+    return watchers[0] if len(watchers) == 1 else Watchers(*watchers)
 
 
 def _print(text: str) -> None:

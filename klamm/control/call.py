@@ -198,8 +198,9 @@ class ControlledCluster:
         self.down.setdefault(node.serving.node_id, asyncio.get_running_loop().create_future())
         try:
             async with asyncio.timeout(_SAVE_S):
-                for save in list(self.before_end.values()) if node.serving.is_broker else ():
-                    await save(node)
+                if node.serving.is_broker:
+                    for save in list(self.before_end.values()):
+                        await save(node)
         except (KafkaError, TimeoutError):  # the node has exited, or hangs
             self.unsaved_ms = self.clock.time_ms()
 

@@ -104,9 +104,10 @@ class FaultProxy:
         self._faults.pause(api_keys)
 
     def rule_misses(self, rule_ids: Sequence[int]) -> list[RuleMisses]:
-        pending = Counter(each.rule for link in self._links.values() for each in link.pending)
+        exchanges = [exchange for link in self._links.values() for exchange in link.pending]
+        pending = Counter(each.rule for each in exchanges if each.rule and each.rule.side == rules.RESPONSE)
         return [
-            RuleMisses(rule.id, pending[rule] * (rule.side == rules.RESPONSE), list(near), list(others))
+            RuleMisses(rule.id, pending[rule], list(near), list(others))
             for rule, (near, others) in self._misses.items()
             if rule.id in rule_ids
         ]
@@ -185,13 +186,16 @@ class FaultProxy:
             _reject(exchange, self.transaction_fence.rejection_of(link, request))
         if exchange.rule is not None and (exchange.rule.side == rules.REQUEST or not exchange.has_response):
             self._note_closing(exchange, exchange.rule)
-        for rule, (near, others) in self._misses.items() if exchange.api is not None else ():
+        if exchange.api is None:
+            return
+        for rule, (near, others) in self._misses.items():
             misses = near if rule.api_keys is None or exchange.api_key in rule.api_keys else others
             if not rule.matched and len(misses) < _MISSES_MAX:
                 body = exchange.decoded_request() if misses is near and rule.needs_body else None
                 items = "" if body is None else items_text(items_of(body, self._names))
                 header = f"{exchange.name} v{exchange.version} from {exchange.client_id} at node {self._node_id}"
-                misses[f"{header}{items and ': '}{items}"] = None
+                text = f"{header}: {items}" if items else header
+                misses[text] = None
 
     def on_response(self, link: WatchedLink, exchange: Exchange, took_ms: float) -> None:
         if exchange.api is None:

@@ -374,9 +374,10 @@ def _partitions_read(group: groups.Group, names: set[str]) -> Operation[set[Topi
     if group.type == groups.CLASSIC:
         request = DescribeGroupsRequest(groups=[group.group_id])
         (row,) = (yield from send_to_coordinator(group.group_id, request, lambda response: response.groups)).groups
-        for member in row.members if row.protocol_type == groups.CONSUMER else ():
-            with contextlib.suppress(ProtocolError):  # the metadata is empty during a rebalance
-                names.update(ConsumerProtocolSubscription.decode_from(member.member_metadata, 2, 0)[0].topics)
+        if row.protocol_type == groups.CONSUMER:
+            for member in row.members:
+                with contextlib.suppress(ProtocolError):  # the metadata is empty during a rebalance
+                    names.update(ConsumerProtocolSubscription.decode_from(member.member_metadata, 2, 0)[0].topics)
     leaders = yield FindLeaders(sorted(names))
     return {
         (name, index) for name, each in leaders.items() if not isinstance(each, KafkaError) for index in each.leaders

@@ -99,9 +99,9 @@ def plan_kafka(spec: ClusterSpec, ports: Ports, hidden: Ports, directory: Path) 
         plan = NodePlan(KAFKA, "", [], {VARIABLE: secret}, settings, node_id=node.node_id, roles=node.roles)
         plan = plan._replace(address_for_nodes=internal)
         plan.config()  # validates the settings: Kafka would ignore a misspelled name
-        quorum = [
-            f"--initial-controllers={voters}" if node.controller_port else "--no-initial-controllers"
-        ] * is_dynamic
+        quorum = []
+        if is_dynamic:
+            quorum.append(f"--initial-controllers={voters}" if node.controller_port else "--no-initial-controllers")
         arguments = None if formatted[node.node_id] else [*quorum, *levels]
         node_directory = directory / f"node-{node.node_id}"
         plans.append(KafkaPlan(plan, cluster_id, node_directory, proxies.get(node.node_id, 0), port, node, arguments))

@@ -156,9 +156,10 @@ def _state() -> Operation[_State]:
     sources = {(configs.BROKER, ""): configs.BROKER_DEFAULT_SOURCE}
     sources |= {(configs.BROKER, str(each)): configs.BROKER_SOURCE for each in (yield FindCoordinators())}
     listed = yield from _if_on(ask(ListConfigResourcesRequest()))
-    for row in listed.config_resources if listed else ():
-        if row.resource_type in _OWN_SOURCES:
-            sources[row.resource_type, row.resource_name] = _OWN_SOURCES[row.resource_type]
+    if listed:
+        for row in listed.config_resources:
+            if row.resource_type in _OWN_SOURCES:
+                sources[row.resource_type, row.resource_name] = _OWN_SOURCES[row.resource_type]
     own = {}
     for (kind, name), source in sources.items():
         rows = (yield from configs.describe_configs(kind, [name]))[name]

@@ -60,7 +60,7 @@ def machine_for(choice: KafkaChoice, directories: Sequence[Path], ports: Sequenc
     try:
         return Machine(Installation.of_release(version))
     except ValueError as error:
-        raise ValueError(f"{error}{reason and '; and it cannot run in a container: '}{reason}") from None
+        raise ValueError(f"{error}; and it cannot run in a container: {reason}" if reason else str(error)) from None
 
 
 class KafkaRunner(Runner):

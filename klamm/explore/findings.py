@@ -11,9 +11,10 @@ from klamm.explore.behaviour import has_jumped_to_the_end
 from klamm.explore.history import requests_of
 from klamm.explore.output_facts import lacks_only_intermediate_values, shortage
 from klamm.explore.outputs import ROWS
-from klamm.explore.phrases import RecordJson, as_json, counted, shown
+from klamm.explore.phrases import RecordJson, as_json, shown
 from klamm.explore.steps import Step, steps_of
 from klamm.explore.verdicts import FINDINGS, Check, Help, Judgement, Reason, Verdict, WaitEnd
+from klamm.system.humanize import counted
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

@@ -7,10 +7,11 @@ from html import escape
 from itertools import groupby
 from typing import Final
 
-from klamm.explore.phrases import counted, record_text
+from klamm.explore.phrases import record_text
 from klamm.explore.summary import FindingJson, RunJson, StepJson, Summary
 from klamm.explore.text import grouped_gaps, headline, remarks, totals
 from klamm.explore.verdicts import Verdict
+from klamm.system.humanize import counted
 
 _TITLES: Final = {"input": "Input", "application": "Application", "dependency": "Dependencies", "output": "Output"}
 """The lanes, from left to right."""

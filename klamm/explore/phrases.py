@@ -22,10 +22,6 @@ class RecordJson(TypedDict):
     value: object
 
 
-def counted(count: int, noun: str) -> str:
-    return f"1 {noun}" if count == 1 else f"{count} {noun}s"
-
-
 def as_json(record: DecodedRecord) -> RecordJson:
     return {"topic": record.topic, "key": _plain(record.key), "value": _plain(record.value)}
 

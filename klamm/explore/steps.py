@@ -12,9 +12,10 @@ from klamm.explore import decisive
 from klamm.explore.behaviour import COMMITS, FETCHES, is_changelog
 from klamm.explore.faults.in_the_log import ODD_KEY
 from klamm.explore.history import requests_of, timeline_of
-from klamm.explore.phrases import ERROR_LINE, counted
+from klamm.explore.phrases import ERROR_LINE
 from klamm.explore.verdicts import Verdict
 from klamm.proxy.secrets import redact
+from klamm.system.humanize import counted
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

@@ -8,9 +8,10 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from klamm.explore.outputs import ROWS
-from klamm.explore.phrases import ERROR_LINE, counted, record_text
+from klamm.explore.phrases import ERROR_LINE, record_text
 from klamm.explore.summary import FindingJson, RunJson, Summary
 from klamm.explore.verdicts import FINDINGS, Verdict
+from klamm.system.humanize import counted
 from klamm.system.plain_text import plain
 
 _WIDTH: Final = 100

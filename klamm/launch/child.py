@@ -201,8 +201,9 @@ def _serve_without_controls(context: NodeContext, cause: str) -> None:
     """
     from klamm.server.network.injected_fault import AWAITING_RULES, faults_of
 
-    for reason in ("", AWAITING_RULES) if context.broker.config.is_broker else ():
-        faults_of(context.broker).admit_clients(reason)
+    if context.broker.config.is_broker:
+        for reason in ("", AWAITING_RULES):
+            faults_of(context.broker).admit_clients(reason)
     message = (
         f"node {context.broker.node_id} has restarted with another version of klamm ({cause}). It serves clients, "
         "but controls and fault rules need a restart of the whole cluster"

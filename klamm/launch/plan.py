@@ -373,7 +373,8 @@ def _place_nodes(
     wanted = dict.fromkeys(brokers, 0)
     numbers = (port for port in itertools.count(first) if port not in fixed.values())
     if first:
-        check_ports("port", first, len(brokers) + len(controllers) * is_numbered)
+        numbered_controllers = len(controllers) if is_numbered else 0
+        check_ports("port", first, len(brokers) + numbered_controllers)
         wanted = dict(zip(brokers, numbers, strict=False))
     elif directory is not None and spec.secure is None and not ports.is_for_test:
         wanted = {node_id: directory.last_port(node_id, CLIENTS) for node_id in brokers}

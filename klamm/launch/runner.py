@@ -81,8 +81,9 @@ class Runner:
             self.preset, issuer.on_refusal = self.preset._replace(token_url=issuer.url), self._issuer_refused
         self._resources.enter_context(self.plan.open_directory())
         has_console = self.plan.spec.console is not False or self.plan.spec.http is not False
-        for node in self.nodes if self._has_controls or has_console else ():
-            node.plan = node.plan._replace(logs_requests=True)
+        if self._has_controls or has_console:
+            for node in self.nodes:
+                node.plan = node.plan._replace(logs_requests=True)
         starts = [asyncio.ensure_future(node.start()) for node in self.nodes]
         try:
             while pending := [start for start in starts if not start.done()]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from klamm.server.config.sources.profiles import DEFAULT_HOST, PROFILES, TEST
@@ -190,7 +190,11 @@ class ClusterSpec(NamedTuple):
                 f"listeners needs one item for each broker: {self.brokers or 1}, not {len(self.listeners)}"
             )
         if self.host or self.port or "listeners" in self.settings:
-            other = spell("--host") if self.host else spell("--port") if self.port else "the setting of that name"
+            other = "the setting of that name"
+            if self.host:
+                other = spell("--host")
+            elif self.port:
+                other = spell("--port")
             raise ValueError(f"listeners cannot be combined with {other}: remove one of them")
 
     def check_as_arguments(self) -> None:
@@ -220,7 +224,7 @@ class ClusterSpec(NamedTuple):
         except StorageError as error:
             is_old = self.release_version is not None and levels[METADATA_VERSION] < METADATA_VERSION_WRITABLE_MIN
             way_out = f". The oldest release is 4.0: to test clients with an older one, use {spell('--api-versions')}"
-            raise ValueError(f"{error}{way_out * is_old}") from None
+            raise ValueError(f"{error}{way_out}" if is_old else str(error)) from None
         return levels
 
 
@@ -280,10 +284,12 @@ Each field maps to a description for error messages, and to the allowed types of
 def _check_types(spec: ClusterSpec) -> None:
     for name, value in spec._asdict().items():
         default, (expected, types) = spec._field_defaults[name], _TYPES.get(name, ("a string", (str,)))
-        container: Any = Mapping if isinstance(default, Mapping) else (list, tuple) if default == () else None
-        items = [value]
-        if container is not None:
-            items = [None] if not isinstance(value, container) else value.values() if container is Mapping else value
+        items: Iterable[object] = [value]
+        # A collection of the wrong type is checked as the item None, which no collection may hold.
+        if isinstance(default, Mapping):
+            items = value.values() if isinstance(value, Mapping) else [None]
+        elif default == ():
+            items = value if isinstance(value, list | tuple) else [None]
         is_valid = all(bool in types if isinstance(item, bool) else isinstance(item, types) for item in items)
         if value is not default and not is_valid:
             raise ValueError(f"{name} must be {expected}")  # never show the value: settings can contain passwords

@@ -445,7 +445,8 @@ def difference_lines(result: ReplayResult) -> list[str]:
     first: dict[str, str] = {}
     for row in result.different:
         for path, was, now in row.differences:
-            line = f"{row.api} v{row.version}{path and ' '}{path}: recorded {_text(was)}, now {_text(now)}"
+            field = f" {path}" if path else ""
+            line = f"{row.api} v{row.version}{field}: recorded {_text(was)}, now {_text(now)}"
             lines[line] += 1
             first.setdefault(line, f"#{row.connection} id {row.correlation_id}")
     return [

@@ -317,7 +317,8 @@ class Cluster(Controls["testing.Fault"]):
     def __repr__(self) -> str:
         state = "not running" if self._host is None else f"at {self.bootstrap_servers}"
         brokers = self._spec.brokers or 1
-        return f"<Cluster of {brokers} {self.engine} broker{'s' * (brokers != 1)}, {state}>"
+        noun = "broker" if brokers == 1 else "brokers"
+        return f"<Cluster of {brokers} {self.engine} {noun}, {state}>"
 
     def _needs_child_process(self) -> bool:
         """Return whether the cluster must run in a child process.
@@ -495,8 +496,9 @@ class Cluster(Controls["testing.Fault"]):
 
     def _stop_nodes(self) -> None:
         try:
-            for watcher in testing.hook.watchers if self._host is not None and os.getpid() == self._owner else ():
-                watcher.stopping(self)
+            if self._host is not None and os.getpid() == self._owner:
+                for watcher in testing.hook.watchers:
+                    watcher.stopping(self)
             rules, self._rule_checks = self._rule_checks, None
             if rules is not None and os.getpid() == self._owner:
                 rules.discover(is_shared=True)
@@ -743,8 +745,9 @@ class Cluster(Controls["testing.Fault"]):
         result = self.control(
             name, **{key: each.id if isinstance(each, Fault) else each for key, each in arguments.items()}
         )
-        for watcher in testing.hook.watchers if name in ("reset", "restore") else ():
-            watcher.was_reset(self)
+        if name in ("reset", "restore"):
+            for watcher in testing.hook.watchers:
+                watcher.was_reset(self)
         return self._watch(result["id"]) if name == "fault" else result
 
     def control(self, name: str, /, **arguments: Any) -> Any:
@@ -761,8 +764,9 @@ class Cluster(Controls["testing.Fault"]):
             from klamm.testing.record_waits import matching_records
 
             run = partial(matching_records, self._control, arguments, DEFAULT_S if self._kafka is None else TIMEOUT_S)
-        for watcher in testing.hook.watchers if name in ("reset", "restore") and os.getpid() == self._owner else ():
-            watcher.resetting(self)
+        if name in ("reset", "restore") and os.getpid() == self._owner:
+            for watcher in testing.hook.watchers:
+                watcher.resetting(self)
         if self._supervisor is not None and _is_wait(name, arguments):
             run = partial(self._supervisor.guard, run)
         try:

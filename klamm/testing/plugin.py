@@ -417,8 +417,9 @@ class _Watcher(testing.Watcher):
         outer, self._fixture = self._fixture, fixturedef
         yield
         self._fixture = outer
-        for rules in list(self._rules.values()) if is_wider else ():
-            rules.discover(is_shared=True)
+        if is_wider:
+            for rules in list(self._rules.values()):
+                rules.discover(is_shared=True)
         self._wider_fixtures -= is_wider
 
     def pytest_fixture_post_finalizer(self, fixturedef: Any) -> None:

@@ -104,7 +104,8 @@ class _Output:
         if (text := f"{waiting}{waiting.facts.get('nodes')}") == self._last:
             return
         if not is_figure or time.monotonic() >= self._last_s + _PROGRESS_S:
-            self._last, self._last_s = text, time.monotonic() * is_figure
+            self._last = text
+            self._last_s = time.monotonic() if is_figure else 0.0
             self.tell("progress" if waiting.is_progress else "waiting", [f"  {waiting}"], **waiting.facts)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
+from itertools import product
 from typing import Final
 
 from klamm.cli.commands.parts import not_empty, show, subcommands
@@ -103,7 +104,9 @@ def resources_of(args: argparse.Namespace, pattern_type: str) -> list[Acl]:
         for option, resource_type in RESOURCES.items()
         for name in getattr(args, option.replace("-", "_"))
     ]
-    return resources + [CLUSTER] * args.cluster
+    if args.cluster:
+        resources.append(CLUSTER)
+    return resources
 
 
 def operations_for(resource_type: str, args: argparse.Namespace, named: Sequence[str]) -> list[str]:
@@ -122,12 +125,11 @@ def _acls(args: argparse.Namespace, *, is_filter: bool) -> list[Acl]:
     """Return an ACL for each combination of the options. In a filter, an omitted option matches everything."""
     pattern_type = args.resource_pattern_type.upper()
     sides = [("ALLOW", args.allow_principal, args.allow_host), ("DENY", args.deny_principal, args.deny_host)]
-    entries: list[tuple[str | None, str | None, str]] = [
-        (principal, host, permission)
-        for permission, principals, hosts in sides
-        for principal in principals or [None] * bool(hosts)
-        for host in hosts or [None if is_filter else "*"]
-    ]
+    default_host = None if is_filter else "*"
+    entries: list[tuple[str | None, str | None, str]] = []
+    for permission, principals, hosts in sides:
+        if principals or hosts:
+            entries += product(principals or [None], hosts or [default_host], [permission])
     acls = []
     for resource in resources_of(args, pattern_type) or [Acl(pattern_type=pattern_type)]:
         operations = operations_for(resource.resource_type, args, args.operation)

@@ -44,7 +44,11 @@ class RegistryClient:
         self._urls = [self._parse(text.strip()) for text in urls.split(",")]
         user, token = ((settings | own).get(name) for name in ("basic.auth.user.info", "bearer.auth.token"))
         user = self._urls[0].user or user
-        self._authorization = basic(user) if user else f"Bearer {token}" if token else ""
+        self._authorization = ""
+        if user:
+            self._authorization = basic(user)
+        elif token:
+            self._authorization = f"Bearer {token}"
         self._has_own_user = bool(self._authorization)
         self._schemas, self._since_s = Schemas(self._respond), time.monotonic()
         if (status := self._respond(Request("GET", "/schemas/types")).status) != 200:

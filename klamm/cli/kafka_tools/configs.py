@@ -147,7 +147,10 @@ def _describe(client: Client, kind: str, entity: str | None, *, show_all: bool) 
         return
     for name in known if entity is None else [entity]:
         settings = client.run(describe_configs(resource_type, [name], with_synonyms=True)).get(name, [])
-        source = TOPIC_SOURCE if resource_type == TOPIC else BROKER_SOURCE if name else BROKER_DEFAULT_SOURCE
+        if resource_type == TOPIC:
+            source = TOPIC_SOURCE
+        else:
+            source = BROKER_SOURCE if name else BROKER_DEFAULT_SOURCE
         if name:
             print(f"{'All' if show_all else 'Dynamic'} configs for {kind[:-1]} {name} are:")
         else:

@@ -48,7 +48,12 @@ def run(name: str, arguments: Sequence[str]) -> int:
     parser.exclude(args, chosen[0], OPTIONS.keys() - {*CONNECTION_OPTIONS, *chosen, *required, *optional})
     try:
         with connect(name, args.bootstrap_server, args.command_config) as client:
-            (_create if args.create else _describe if args.describe else _change_expiry)(client, args)
+            if args.create:
+                _create(client, args)
+            elif args.describe:
+                _describe(client, args)
+            else:
+                _change_expiry(client, args)
         return 0
     except (ValueError, KafkaError, ProtocolError) as error:
         print(failure_text(error), file=sys.stderr)

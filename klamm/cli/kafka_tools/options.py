@@ -83,7 +83,9 @@ class ToolParser(argparse.ArgumentParser):
 
     def exclude(self, args: argparse.Namespace, option: str, others: Iterable[str]) -> None:
         """Exit with an error if `option` is combined with one of `others`."""
-        for other in sorted(others) if is_given(args, option) else ():
+        if not is_given(args, option):
+            return
+        for other in sorted(others):
             if other != option and is_given(args, other):
                 self.error(f'Option "[{option}]" can\'t be used with option "[{other}]"')
 

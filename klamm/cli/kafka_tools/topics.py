@@ -102,8 +102,10 @@ def _checked_action(parser: ToolParser, args: argparse.Namespace) -> str:
     (action,) = chosen
     for option, actions in _ONLY_WITH.items():
         parser.exclude(args, option, set(_ACTIONS) - set(actions))
-    if action in ("create", "alter", "delete"):
-        parser.require(args, "topic", *["partitions"] * (action == "alter"))
+    if action in ("create", "delete"):
+        parser.require(args, "topic")
+    if action == "alter":
+        parser.require(args, "topic", "partitions")
     if action == "create":
         parser.exclude(args, "replica-assignment", ("partitions", "replication-factor"))
     return action

@@ -139,8 +139,9 @@ def _require_checkpoints(disk: ReadOnlyDisk, directories: Sequence[DirectoryChec
     lost = LostSegments(disk)
     for directory in directories:
         for name, partition in directory.partitions.items():
-            for path in link_ends(f"{directory.path}/{name}") if partition.needs_repair else ():
-                lost.is_lost(path)
+            if partition.needs_repair:
+                for path in link_ends(f"{directory.path}/{name}"):
+                    lost.is_lost(path)
 
 
 def _finish(

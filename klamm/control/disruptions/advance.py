@@ -32,6 +32,7 @@ from klamm.log.state_machine import Decision
 from klamm.runtime.steps import Pace, Work, waited
 from klamm.server.periodic_work import expire_producers
 from klamm.server.topic_listing import INTERNAL_TOPICS
+from klamm.system.humanize import counted
 
 if TYPE_CHECKING:
     from klamm.control import results
@@ -91,7 +92,7 @@ async def advance(call: ControlCall, *, by: int, details: bool) -> results.Advan
         ),
     }
     if offsets:
-        count = f"{len(offsets)} committed offset{'s' * (len(offsets) != 1)}"
+        count = counted(len(offsets), "committed offset")
         await note(call, text=f"advance has made {count} expire", is_cause=False, topic=None)
     detailed: results.AdvanceDetails = {**result, "expired_offsets": len(offsets)}
     return detailed if details else result
@@ -205,7 +206,9 @@ def _check_taken_over(context: NodeContext, down: Collection[int]) -> Work[None]
 def _committed(context: NodeContext) -> Work[list[_Offset]]:
     yield from check_loaded(context)
     keys: list[_Offset] = []
-    for shard in context.broker.groups.runtime.shards if context.broker.has_groups else ():
+    if not context.broker.has_groups:
+        return keys
+    for shard in context.broker.groups.runtime.shards:
         for group_id in shard.offset_table.groups():
             topics = shard.offset_table.topics(group_id)
             keys += [(group_id, topic, index) for topic, partitions in topics.items() for index in partitions]
@@ -225,9 +228,10 @@ def _next_deadline_ms(context: NodeContext, begun_ms: int) -> Work[float]:
     """
     broker = context.broker
     first_ms = yield from group_timers.next_deadline_ms(context)
-    for shard in broker.transactions.runtime.shards if broker.has_transactions else ():
-        names = [name for name in shard.open_ids if shard.transactions[name].start_ms <= begun_ms]
-        first_ms = min((first_ms, *(left_ms for name in names if (left_ms := shard.left_ms(name)) >= 0)))
+    if broker.has_transactions:
+        for shard in broker.transactions.runtime.shards:
+            names = [name for name in shard.open_ids if shard.transactions[name].start_ms <= begun_ms]
+            first_ms = min((first_ms, *(left_ms for name in names if (left_ms := shard.left_ms(name)) >= 0)))
     cleaner, pace = cleaner_of(broker), Pace()
     for key, log in list(broker.log_dirs.logs.items()):
         if log.config.is_compact and broker.log_dirs.logs.get(key) is log:
@@ -247,7 +251,9 @@ def _age_locks(context: NodeContext, by_ms: int) -> Work[None]:
     If the locks aged in several steps, a member would acquire the released records immediately, and lose them again in
     the next step.
     """
-    for partition in context.broker.shares.partitions if context.broker.has_shares else ():
+    if not context.broker.has_shares:
+        return
+    for partition in context.broker.shares.partitions:
         partition.age_locks(by_ms)
         yield
 
@@ -295,7 +301,8 @@ def _expire(context: NodeContext, aborted: Collection[str]) -> Work[None]:
         for active in runtime.active:
             yield from waited(active.driver.execute(lambda: Decision(None)))
     topics = broker.metadata.image.topics.by_name
-    for shard in broker.transactions.runtime.shards if broker.has_transactions else ():
+    shards = broker.transactions.runtime.shards if broker.has_transactions else ()
+    for shard in shards:
         for name in aborted:
             if name in shard.transactions and shard.transactions[name].is_ending:
                 ending = shard.ending(name)

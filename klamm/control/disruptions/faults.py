@@ -35,6 +35,7 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Work
 from klamm.runtime.tasks import spawn
 from klamm.server.network.injected_fault import AWAITING_RULES, faults_of
+from klamm.system.humanize import counted
 from klamm.tuples import NamedTuple
 
 INTERNAL: Final = "a step of a control"
@@ -158,7 +159,8 @@ async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> results.
         if reachable < hits and (rule.is_used_up or is_removed):
             status = "has been removed" if is_removed else "is used up"
             raise ControlError(CONFLICT, f"{state['text']}; it {status}, and cannot reach {hits}", state)
-        raise NotYet(state["text"] + f", of which {underway} still lack {lacking}" * bool(underway), state)
+        unfinished = f", of which {underway} still lack {lacking}" if underway else ""
+        raise NotYet(state["text"] + unfinished, state)
 
     return await call.retry(attempt)
 
@@ -345,9 +347,9 @@ class FaultLedger:
         saw = list(near_misses or others)[:_SHOWN_MAX]
         text = f"fault {rule.id} ({rule.name}) "
         if rule.applied:
-            text += f"has {rule.applied} hit{'s' * (rule.applied != 1)}"
+            text += f"has {counted(rule.applied, 'hit')}"
         elif rule.matched:
-            text += f"never applied: it matched {rule.matched} request{'s' * (rule.matched != 1)}, "
+            text += f"never applied: it matched {counted(rule.matched, 'request')}, "
             text += "but nth, probability or an earlier rule passed over them"
         else:
             nothing = "no request of a client" if rule.followers is None else "no fetch of a follower"

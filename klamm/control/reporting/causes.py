@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.control.names import are_siblings, partition_names, similar_name
 from klamm.control.reporting.missing_steps import MissingSteps, no_client
 from klamm.control.reporting.traffic import NAMES_MAX, listed
+from klamm.system.humanize import counted
 
 if TYPE_CHECKING:
     from klamm.control.engine_interface import ReportRow
@@ -148,7 +149,9 @@ class Diagnosis:
             return []
         lookups: dict[str, list[Request]] = {}
         for each in await self._traffic.of("Metadata"):
-            for name in set(each.topics).difference(names) if "UNKNOWN_TOPIC_OR_PARTITION" in each.errors else ():
+            if "UNKNOWN_TOPIC_OR_PARTITION" not in each.errors:
+                continue
+            for name in set(each.topics).difference(names):
                 if not name.startswith("__"):  # `names` lacks the internal topics
                     lookups.setdefault(name, []).append(each)
         causes = []
@@ -263,4 +266,4 @@ def _first_fetches(fetches: Iterable[Request]) -> Iterator[tuple[TopicPartition,
 
 
 def _records(topic: TopicFacts) -> str:
-    return f"{topic.records or 'no'} record{'s' * (topic.records != 1)}"
+    return counted(topic.records, "record") if topic.records else "no records"

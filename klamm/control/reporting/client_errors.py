@@ -17,6 +17,7 @@ from klamm.control.reporting.traffic import listed
 from klamm.control.tracking.failure_rows import ErrorResponse, HttpError
 from klamm.kproto import errors
 from klamm.server.network.rejections import UNEXPLAINED, Problem, Rejection
+from klamm.system.humanize import counted
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -206,8 +207,10 @@ class ClientErrors:
         )
         if error.owner:
             subject = f"{subject} and {error.owner}" if subject else f" for {error.owner}"
-        requests = f"{error.times} {error.api} request{'s' * (error.times != 1)}"
-        client = f"{error.last['client_id']}{error.principal and ' as '}{error.principal}"
+        requests = counted(error.times, f"{error.api} request")
+        client = f"{error.last['client_id']}"
+        if error.principal:
+            client += f" as {error.principal}"
         what = advice.FOR_ERROR.get(f"{error.api}: {error.name}") or advice.FOR_ERROR.get(error.name, "")
         message = f" ({error.message})" if error.message else ""
         if error.is_injected:
@@ -251,7 +254,8 @@ async def _commit_after_leaving(error: _Error, traffic: Traffic) -> str:
         if each.time > commit.time or each.content.group_id != group_id or each.client_id != commit.client_id:
             continue
         # librdkafka forgets its member id when it leaves, so only the connection identifies it.
-        if member_id in each.content.member_ids if member_id else each.connection == commit.connection:
+        is_same_member = member_id in each.content.member_ids if member_id else each.connection == commit.connection
+        if is_same_member:
             if each.errors or not each.content.is_leaving:
                 return ""
             return (
@@ -303,7 +307,7 @@ def _is_success(request: Request, error: _Error) -> bool:
 
 
 def _times(rows: Sequence[ReportRow]) -> str:
-    return f" ({len(rows)} times)" * (len(rows) > 1)
+    return f" ({len(rows)} times)" if len(rows) > 1 else ""
 
 
 def _rejection_text(rows: Sequence[ReportRow]) -> str:

@@ -11,6 +11,7 @@ from klamm.control.tracking.failure_rows import OTHER_APIS, ErrorResponse, HttpE
 from klamm.control.tracking.timeline import Entry, Timeline, failed_waits
 from klamm.proxy.secrets import redact
 from klamm.server.network.rejections import UNEXPLAINED, Problem
+from klamm.system.humanize import counted
 from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
@@ -243,7 +244,8 @@ def _lines(result: results.Report, errors: Sequence[results.ReportEntry], warnin
     ]
     for title, lines, total in sections:
         if lines:
-            yield f"{title}{f' (the last {len(lines)} of {total})' * (total > len(lines))}:"
+            excerpt = f" (the last {len(lines)} of {total})" if total > len(lines) else ""
+            yield f"{title}{excerpt}:"
             yield from (f"  {line}" for line in lines)
 
 
@@ -255,7 +257,7 @@ def _line(row: results.ReportEntry | results.TimelineEntry) -> str:
 
 
 def _topic_line(row: results.TopicSummary) -> str:
-    counts = f"{_counted(row['records'], 'record')} in {_counted(row['partitions'], 'partition')}"
+    counts = f"{counted(row['records'], 'record')} in {counted(row['partitions'], 'partition')}"
     return f"{row['topic']}: {counts}{', created automatically' * row['is_automatic']}"
 
 
@@ -267,11 +269,8 @@ def _group_line(row: results.GroupSummary) -> str:
         + f", ends at {each['end']}"
         for each in partitions[:_PARTITIONS_SHOWN]
     ]
-    places += [f"{len(partitions) - _PARTITIONS_SHOWN} more partitions"] * (len(partitions) > _PARTITIONS_SHOWN)
+    if len(partitions) > _PARTITIONS_SHOWN:
+        places.append(f"{len(partitions) - _PARTITIONS_SHOWN} more partitions")
     return "; ".join(
-        [f"{row['group']}: {row['state']}, {_counted(row['members'], 'member')}, lag {row['lag']}", *places]
+        [f"{row['group']}: {row['state']}, {counted(row['members'], 'member')}, lag {row['lag']}", *places]
     )
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count} {noun}{'s' * (count != 1)}"

@@ -24,7 +24,9 @@ def report_deletion(
     transactions. An example of the text: "reset of cluster q1Sh has deleted 2 topics (orders, refunds) and 0 groups".
     """
     names = {kind: sorted(each) for kind, each in deleted.items()}
-    parts = [_counted(kind, each) for kind, each in names.items()] + [besides] * bool(besides)
+    parts = [_counted(kind, each) for kind, each in names.items()]
+    if besides:
+        parts.append(besides)
     text = f"{control} of cluster {call.cluster.cluster_id} has deleted {' and '.join(parts)}"
     if aborted:
         text += f", and has aborted {_counted('transactions', sorted(aborted))}, which fences the producers"

@@ -92,7 +92,9 @@ class _EpochRaiser:
         broker.metadata.add_publisher(self._publish)
 
     def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        for topic_id in () if delta.topics is None else delta.topics.changed_topics.keys() & image.topics.by_id.keys():
+        if delta.topics is None:
+            return
+        for topic_id in delta.topics.changed_topics.keys() & image.topics.by_id.keys():
             if topic_id not in delta.image.topics.by_id and (name := image.topics.by_id[topic_id].name) in self.highest:
                 self._broker.runtime.steps.queue(partial(self._raise, topic_id, self.highest.pop(name)))
 
@@ -124,7 +126,9 @@ class _GroupWaker:
         broker.metadata.add_publisher(self._publish)
 
     def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        for topic_id in () if delta.topics is None else delta.topics.changed_topics.keys() & image.topics.by_id.keys():
+        if delta.topics is None:
+            return
+        for topic_id in delta.topics.changed_topics.keys() & image.topics.by_id.keys():
             before, now = delta.image.topics.by_id.get(topic_id), image.topics.by_id[topic_id]
             if now.name in self.read and (before is None or len(before.partitions) < len(now.partitions)):
                 self._rebalance(now.name)

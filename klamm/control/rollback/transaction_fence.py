@@ -107,7 +107,11 @@ async def fenced_transactions(call: ControlCall) -> AsyncIterator[FencedTransact
 @per_engine(lambda engine: engine.fence_transactions)
 def _change(context: NodeContext, state: FenceState) -> SeenProducers:
     fence, faults = context.singleton(TransactionFence), faults_of(context.broker)
-    needed = TRANSACTION_APIS if state.is_watching else (apis.TXN_OFFSET_COMMIT, apis.END_TXN) * bool(state.producers)
+    needed: tuple[int, ...] = ()
+    if state.is_watching:
+        needed = TRANSACTION_APIS
+    elif state.producers:
+        needed = (apis.TXN_OFFSET_COMMIT, apis.END_TXN)
     for api_key in TRANSACTION_APIS:
         faults.check_requests(api_key, fence.rejection_of if api_key in needed else None)
     return fence.change(state)

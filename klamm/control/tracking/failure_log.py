@@ -240,6 +240,7 @@ def _clear_report(context: NodeContext) -> None:
 @per_engine(lambda engine: engine.report_rows)
 def _report_rows(context: NodeContext, since_ms: int) -> dict[str, list[ReportRow]]:
     failures = context.singleton(_Failures)
+    group_events = context.broker.groups.events.after(0) if context.broker.has_groups else []
     events = [
         {
             "time": event.time_ms,
@@ -247,7 +248,7 @@ def _report_rows(context: NodeContext, since_ms: int) -> dict[str, list[ReportRo
             "kind": event.kind,
             "text": ", ".join(filter(None, (f"group {event.group_id}: {event.kind}", event.member_id, event.text))),
         }
-        for event in (context.broker.groups.events.after(0) if context.broker.has_groups else ())
+        for event in group_events
     ]
     warnings = [row for row in list(_WARNINGS.rows.get(owner_thread(), ())) if row["time"] >= failures.began_ms]
     served = [{"time": time_ms, "request": key} for key, time_ms in failures.served.items()]

@@ -65,8 +65,10 @@ def failure_row(
     facts: Facts
     if isinstance(result, Message):
         reported = errors_in(result, names, _ERRORS_MAX + 1)
-        words = [f"{each.name}{each.where and ' for '}{each.where[:100]}" for each in reported[:_ERRORS_MAX]]
-        outcome = ", ".join(words + ["and more"] * (len(reported) > _ERRORS_MAX))
+        words = [f"{each.name} for {each.where[:100]}" if each.where else each.name for each in reported[:_ERRORS_MAX]]
+        if len(reported) > _ERRORS_MAX:
+            words.append("and more")
+        outcome = ", ".join(words)
     elif isinstance(result, KafkaError):
         reported = [ReportedError(name_of(result.code), "", result.message)]
         outcome = ": ".join(filter(None, (reported[0].name, _shown(api_key, result.message))))

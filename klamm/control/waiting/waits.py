@@ -37,6 +37,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.metadata.controller.topic_names import invalid_name_reason
 from klamm.runtime.steps import Work
+from klamm.system.humanize import counted
 from klamm.tuples import NamedTuple
 
 _KINDS: Final = (
@@ -283,7 +284,7 @@ def _stable(
     }
     if len(members) != count and (count is not None or not members):
         expected = "" if count is None else f", not {count}"
-        raise NotYet(f"group {group_id} has {len(members)} member{'s' * (len(members) != 1)}{expected}", state)
+        raise NotYet(f"group {group_id} has {counted(len(members), 'member')}{expected}", state)
     if not members:
         return _Stable(state, 0, set(), set())
     absent = _disconnected(context, described)
@@ -520,16 +521,16 @@ class _Counted(NamedTuple):
 
 
 async def _wait_for_records(call: ControlCall, topic: str, index: int | None, count: int) -> results.RecordCount:
-    counted = _Counted()
+    so_far = _Counted()
 
     async def attempt() -> results.RecordCount:
-        nonlocal counted
-        counted = await call.run_on_any_broker(_count, topic, index, counted)
-        state: results.RecordCount = {"topic": topic, "records": counted.records}
-        if counted.records < count:
+        nonlocal so_far
+        so_far = await call.run_on_any_broker(_count, topic, index, so_far)
+        state: results.RecordCount = {"topic": topic, "records": so_far.records}
+        if so_far.records < count:
             place = f"topic {topic}" if index is None else f"partition {topic}-{index}"
-            reason = f"{place} has {counted.records} of {count} committed records"
-            reason += await call.run_on_any_broker(held_back, list(counted.positions))
+            reason = f"{place} has {so_far.records} of {count} committed records"
+            reason += await call.run_on_any_broker(held_back, list(so_far.positions))
             raise NotYet(reason, state)
         return state
 

@@ -354,6 +354,8 @@ class CommandLaunch(Launch):
 
     def _exit_text(self, was_stopping: bool) -> str:
         lines = self.last_lines()
-        how = status_text(self.result) + " while it was stopped" * was_stopping
+        how = status_text(self.result)
+        if was_stopping:
+            how += " while it was stopped"
         self.exit_summary = f"the command has exited with {how}{'' if lines else ', and has printed nothing'}"
         return "\n".join([f"{self.exit_summary}. Its last output:", *lines]) if lines else self.exit_summary

@@ -101,7 +101,9 @@ class Supervisor:
 
         whole = join_command([os.path.basename(words[0]), *without_secrets(words[1:])])
         shown = whole.partition("\n")[0][:_NAME_MAX]
-        return Application(f"the application `{shown}{'...' * (shown != whole)}`", launch, None, self)
+        if shown != whole:
+            shown += "..."
+        return Application(f"the application `{shown}`", launch, None, self)
 
     def started(self, application: Application) -> None:
         with self._lock:  # finished applications are dropped, or a shared cluster would keep the output of all tests
@@ -140,8 +142,9 @@ class Supervisor:
                 return cancellation.run(wait)
             except ClusterError as error:
                 if (crashed := self._waits[cancellation]) is None:
-                    for application in self._applications if isinstance(error, TimeoutError) else ():
-                        application.explain_timeout(error)
+                    if isinstance(error, TimeoutError):
+                        for application in self._applications:
+                            application.explain_timeout(error)
                     raise
         finally:
             self._waits.pop(cancellation)
