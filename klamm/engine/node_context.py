@@ -377,7 +377,8 @@ def _partitions_read(group: groups.Group, names: set[str]) -> Operation[set[Topi
         if row.protocol_type == groups.CONSUMER:
             for member in row.members:
                 with contextlib.suppress(ProtocolError):  # the metadata is empty during a rebalance
-                    names.update(ConsumerProtocolSubscription.decode_from(member.member_metadata, 2, 0)[0].topics)
+                    subscription, _ = ConsumerProtocolSubscription.decode_from(member.member_metadata, 2, 0)
+                    names.update(subscription.topics)
     leaders = yield FindLeaders(sorted(names))
     return {
         (name, index) for name, each in leaders.items() if not isinstance(each, KafkaError) for index in each.leaders

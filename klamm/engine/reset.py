@@ -178,7 +178,8 @@ def _state() -> Operation[_State]:
 def _restore(baseline: _Baseline, keep: Collection[KeptKind]) -> Operation[None]:
     current = yield from _state()
     wanted = baseline.state._replace(**{name: getattr(current, name) for kind in keep for name in _PARTS[kind]})
-    for resource in {*current.configs, *(each for each in wanted.configs if each[0] != configs.BROKER)}:
+    without_brokers = [(kind, name) for kind, name in wanted.configs if kind != configs.BROKER]
+    for resource in {*current.configs, *without_brokers}:
         if changes := _changes(current.configs.get(resource, {}), wanted.configs.get(resource, {})):
             yield from configs.alter_configs(*resource, changes.items())
     for entity in {*current.quotas, *wanted.quotas}:

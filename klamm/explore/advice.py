@@ -183,7 +183,8 @@ def _for_a_loss(evidence: Evidence, behaviour: Behaviour) -> _Advice | str:
     if evidence.has_failed_transaction:
         return _REWIND
     if evidence.has_refused_write or evidence.has_unanswered_write:
-        return _CHECK_WRITES if behaviour.inputs else (_ACKNOWLEDGE_LAST, _CHECK_WRITES[1])
+        _, by_client = _CHECK_WRITES
+        return _CHECK_WRITES if behaviour.inputs else (_ACKNOWLEDGE_LAST, by_client)
     if evidence.kind in _FAILED_CALLS:
         return _RETRY_THE_CALL
     if evidence.kind in _REBALANCES:

@@ -99,9 +99,10 @@ def _keepers(sources: Sequence[_Content], letters: Sequence[_Content]) -> dict[_
 
 def _is_id(word: Word, source: _Content) -> bool:
     """Return whether a word is the record's whole key, or stands in a field such as `order_id` or `order`."""
-    name = word[0].rpartition(".")[2].lower()
+    field, text = word
+    name = field.rpartition(".")[2].lower()
     is_id_field = re.search(f"{_ID}$", name) or name == source.record.topic.lower().removesuffix("s")
-    return {word[1]} == source.key or bool(is_id_field and re.search(r"\d", word[1]))
+    return {text} == source.key or bool(is_id_field and re.search(r"\d", text))
 
 
 def _is_small_number(word: str) -> bool:

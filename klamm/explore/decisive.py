@@ -32,7 +32,7 @@ def sources_of(
     counts = Counter(word for each in words for word in each)
     owners: dict[str, list[int]] = {}
     for index, each in enumerate(words):
-        for text in {word[1] for word in each if counts[word] == 1}:
+        for text in {text for field, text in each if counts[field, text] == 1}:
             owners.setdefault(text, []).append(index)
 
     def input_of(record: DecodedRecord) -> int | None:

@@ -36,7 +36,8 @@ def timeline_of(cluster: Cluster) -> list[Entry]:
 
 def requests_of(cluster: Cluster, api: str, *, since: float | None = None) -> list[Request]:
     """Return the requests of the APIs that match the pattern `api`, oldest first."""
-    requests: list[Request] = cluster._control("requests", request_facts, api=api, since=since)[0]
+    facts: tuple[list[Request], object] = cluster._control("requests", request_facts, api=api, since=since)
+    requests, _ = facts
     return requests
 
 

@@ -105,7 +105,7 @@ class LastValues:
         return "low" if is_low else "high"
 
     def _content(self, record: DecodedRecord) -> frozenset[Word]:
-        return frozenset(word for word in words_of(record) if word[0] in self._fields)
+        return frozenset((field, text) for field, text in words_of(record) if field in self._fields)
 
 
 def by_key(records: Sequence[DecodedRecord]) -> dict[str, list[DecodedRecord]]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence
-from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from klamm.explore.history import requests_of, timeline_of
@@ -45,7 +44,12 @@ def naming_of(first: Sequence[str], second: Sequence[str]) -> Naming:
 def _common_prefix(one: str, other: str) -> str:
     """Return the words with which both names begin. A word with a digit ends them, because it may be today's date."""
     pairs = zip(*(re.findall(r"[^._-]*[._-]", name) for name in (one, other)), strict=False)
-    return "".join(word for word, _ in takewhile(lambda pair: pair[0] == pair[1] and pair[0][:-1].isalpha(), pairs))
+    prefix = ""
+    for word, other_word in pairs:
+        if word != other_word or not word[:-1].isalpha():
+            break
+        prefix += word
+    return prefix
 
 
 class Names:

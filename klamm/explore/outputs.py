@@ -199,7 +199,7 @@ class Expectation:
     def marks_of(self, record: DecodedRecord) -> frozenset[Word]:
         """Return the words that tell an expected record from the others in its topic. There may be none."""
         if record.topic in self.merged:
-            return frozenset(word for word in words_of(record) if word[0].startswith("key"))
+            return frozenset((field, text) for field, text in words_of(record) if field.startswith("key"))
         own = words_of(record) & self._significant.get(record.topic, set())
         # Two records for one order may have no unique word, so a shared word must do.
         return own & self._unique.get(record.topic, set()) or own

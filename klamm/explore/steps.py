@@ -263,7 +263,8 @@ def _request_step(request: Request) -> Step:
     text = f"the application {_action(request)}"
     if result := _result(request):
         text += f": {result}"
-    return Step(request.time, text, _REQUESTS[request.api][1], "to")
+    _, lane = _REQUESTS[request.api]
+    return Step(request.time, text, lane, "to")
 
 
 def _result(request: Request) -> str:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.explore.options import APPLICATION, ExploreError, Options
 from klamm.system.addresses import address_text
+from klamm.system.tcp import port_of
 from klamm.system.text_files import MIB, decode_leniently, read_limited
 
 if TYPE_CHECKING:
@@ -96,4 +97,4 @@ class Workspace:
 
 def _free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
+        return port_of(listener)

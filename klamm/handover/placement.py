@@ -28,11 +28,12 @@ def place(
         leaders.update([chosen[0], (topic, chosen[0])])
 
     moving = {partition for partition, ids in assigned.items() if not racks.keys() >= set(ids)}
-    for partition in assigned.keys() - moving:
-        count(partition[0], assigned[partition])
+    for topic, index in assigned.keys() - moving:
+        count(topic, assigned[topic, index])
     targets = {}
     for partition in sorted(moving):
-        topic, wanted = partition[0], min(replication_factor or len(assigned[partition]), len(racks))
+        topic, _ = partition
+        wanted = min(replication_factor or len(assigned[partition]), len(racks))
         chosen = [node_id for node_id in assigned[partition] if node_id in racks][:wanted]
         while len(chosen) < wanted:
             used = Counter(racks[node_id] for node_id in chosen)

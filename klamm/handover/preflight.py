@@ -110,7 +110,12 @@ def _feature_levels(plan: Plan, options: HandOverOptions) -> Iterator[str]:
 def _old_nodes(
     plan: Plan, settings: Mapping[int, Mapping[str, str]], versions: Mapping[int, Mapping[int, tuple[int, int]]]
 ) -> Iterator[str]:
-    if early := [node_id for node_id in versions if versions[node_id][apis.ALTER_PARTITION_REASSIGNMENTS][1] < 1]:
+    early = []
+    for node_id, ranges in versions.items():
+        _, highest = ranges[apis.ALTER_PARTITION_REASSIGNMENTS]
+        if highest < 1:
+            early.append(node_id)
+    if early:
         yield f"a hand-over needs the requests of Kafka {_FIRST_RELEASE}, and they are missing on {nodes_text(early)}"
     if joining := [node_id for node_id, each in settings.items() if is_true(each.get(AUTO_JOIN))]:
         yield f"{AUTO_JOIN} is on for {nodes_text(joining)}, which would vote again after the removal: switch it off"
@@ -182,9 +187,11 @@ def _local_disks(plan: Plan, options: HandOverOptions) -> Iterator[str]:
     for node in plan.nodes:
         if node.log_dirs and node.address and (options.is_local or is_free(members.host_of(node.address), 0)):
             path = str(next(each for each in (node.log_dirs[0], *node.log_dirs[0].parents) if each.exists()))
-            disks.setdefault(os.stat(path).st_dev, (path, []))[1].append(node.node_id)
+            _, node_ids = disks.setdefault(os.stat(path).st_dev, (path, []))
+            node_ids.append(node.node_id)
     for path, node_ids in disks.values():
-        yield from _space(node_ids, lacking, disk_space(path)[1], path)
+        _, usable = disk_space(path)
+        yield from _space(node_ids, lacking, usable, path)
 
 
 def _space(node_ids: list[int], lacking: Mapping[int, int], usable: int, place: str) -> Iterator[str]:

@@ -23,6 +23,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.metadata import features
 from klamm.system.humanize import duration_text, size_text
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
@@ -41,6 +42,11 @@ _TRANSIENT_ERRORS: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.UNKNOW
 """Errors that occur while nodes join or leave, and are retried in addition to Kafka's retriable ones."""
 _STALE_METADATA_ERRORS: Final = frozenset({errors.UNKNOWN_TOPIC_OR_PARTITION, errors.INVALID_REPLICATION_FACTOR})
 """The errors that a reassignment gets if the partition has changed since the broker described it."""
+
+
+class _Sample(NamedTuple):
+    time_s: float
+    bytes_left: int
 
 
 class Waiting(Exception):
@@ -96,7 +102,7 @@ class HandOver:
         self._cordons: dict[int, bool] = {}
         self._removed: set[int] = set()
         self._heard_s: dict[int, float] = {}
-        self._samples: deque[tuple[float, int]] = deque()
+        self._samples: deque[_Sample] = deque()
         self.addresses: list[str] = []
         """The addresses of the staying brokers, set once they have joined."""
 
@@ -283,15 +289,19 @@ class HandOver:
         The reason is that Kafka's coordinator drops the transaction marker for a partition without a leader. If an old
         node died with a partition's only replica, the transaction would stay open in that partition forever.
         """
-        early = [key for key in left if (key[0] == TRANSACTION_STATE_TOPIC) != (self._options.engine == KAFKA)]
+        if self._options.engine == KAFKA:
+            early = [(topic, index) for topic, index in left if topic != TRANSACTION_STATE_TOPIC]
+        else:
+            early = [(topic, index) for topic, index in left if topic == TRANSACTION_STATE_TOPIC]
         return early if any(key in self.plan.moves.targets for key in early) else left
 
     def _progress(self, partitions: int, size: int) -> Waiting:
         now_s, samples = self._clock.monotonic(), self._samples
-        samples.append((now_s, size))
-        while samples[0][0] < now_s - _RATE_WINDOW_S:
+        samples.append(_Sample(now_s, size))
+        while samples[0].time_s < now_s - _RATE_WINDOW_S:
             samples.popleft()
-        span_s, copied = now_s - samples[0][0], samples[0][1] - size
+        oldest = samples[0]
+        span_s, copied = now_s - oldest.time_s, oldest.bytes_left - size
         text, seconds = f"{counted(partitions, 'partition')} and {size_text(size)} left", None
         if span_s >= 1 and copied > 0:
             seconds = round(size * span_s / copied)

@@ -88,7 +88,8 @@ def _read_bytes(data: RecordBytes, position: int, name: str, is_nullable: bool) 
 
 
 def _read_string(data: RecordBytes, position: int, name: str, is_nullable: bool) -> tuple[str | None, int]:
-    length = _read_length(data, position)[0] - 1
+    length_plus_one, _ = _read_length(data, position)
+    length = length_plus_one - 1
     if length > STRING_LIMIT:
         raise bad_length(name, length)
     value, position = _read_slice(data, position, name, is_nullable)

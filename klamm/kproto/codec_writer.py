@@ -63,7 +63,9 @@ def _cut_message(text: str) -> bytes:
 def _write_tags(known: list[bytes], unknown: UnknownTags) -> bytes:
     """Encode a tag section in ascending tag order. `known` holds encoded fields, each with its tag and size."""
     parts = [write_uvarint(len(known) + len(unknown)), *known]
-    last = read_uvarint(known[-1], 0)[0] if known else -1
+    last = -1
+    if known:
+        last, _ = read_uvarint(known[-1], 0)
     for tag, data in unknown:
         if tag <= last or tag >= 0x7FFFFFFF:
             raise ProtocolError(f"invalid tag {tag} after tag {last}: tags must be ascending and below 2147483647")

@@ -182,13 +182,16 @@ class Field:
         return Field(self.name, self.type, _PLAIN, _no_struct)
 
     def exists_in(self, version: int) -> bool:
-        return self.versions[0] <= version <= self.versions[1]
+        low, high = self.versions
+        return low <= version <= high
 
     def nullable_in(self, version: int) -> bool:
-        return self.nullable[0] <= version <= self.nullable[1]
+        low, high = self.nullable
+        return low <= version <= high
 
     def tagged_in(self, version: int) -> bool:
-        return self.tagged[0] <= version <= self.tagged[1]
+        low, high = self.tagged
+        return low <= version <= high
 
     def former_names_in(self, version: int) -> list[str]:
         ranges = ((name, parse_range(versions)) for name, versions in self.formerly.items())
@@ -211,7 +214,8 @@ class Schema:
 
     def is_flexible(self, version: int) -> bool:
         """Whether `version` uses compact lengths and tagged fields (KIP-482)."""
-        return self.flexible[0] <= version <= self.flexible[1]
+        low, high = self.flexible
+        return low <= version <= high
 
 
 @dataclass_transform(kw_only_default=True, field_specifiers=(v,))

@@ -196,7 +196,8 @@ def _errors(struct: Struct, parent: str, where: str, names: TopicLookup) -> Iter
         code = getattr(struct, name, 0)
         if code:
             yield ReportedError(errors.name_of(code), where, getattr(struct, name.replace("_code", "_message"), None))
-    for name in _error_places(struct.__schema__)[1]:
+    _, arrays = _error_places(struct.__schema__)
+    for name in arrays:
         if type(rows := getattr(struct, name)) is list:
             for row in filter(has_errors, rows):
                 yield from _errors(row, name, where, names)

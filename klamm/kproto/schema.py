@@ -55,7 +55,8 @@ class Message(Struct):
     @classmethod
     def decode(cls, data: RecordBytes, version: int) -> Self:
         """Decode a body. Like Kafka, this ignores bytes after it. Raises ProtocolError."""
-        return cls.decode_from(data, 0, version)[0]
+        struct, _ = cls.decode_from(data, 0, version)
+        return struct
 
     @classmethod
     def decode_from(cls, data: RecordBytes, position: int, version: int) -> tuple[Self, int]:

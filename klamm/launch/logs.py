@@ -34,7 +34,7 @@ def escape_record(record: logging.LogRecord) -> bool:
         message = record.getMessage()
     except Exception:
         return True  # the handler reports the faulty call
-    error = record.exc_info[1] if record.exc_info else None
+    _, error, _ = record.exc_info or (None, None, None)
     if message.isprintable() and error is None:
         return True
     from klamm.system.plain_text import plain, plain_message

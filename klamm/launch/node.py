@@ -60,7 +60,8 @@ class NodeInfo(NamedTuple):
 
     @property
     def port(self) -> int:
-        return split_address(self.address)[1]
+        _, port = split_address(self.address)
+        return port
 
 
 class NodeRunner(Protocol):

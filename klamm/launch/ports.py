@@ -19,7 +19,7 @@ from klamm.log.disk.disk import RealDisk
 from klamm.system.addresses import PORT_MAX, port_chosen_by
 from klamm.system.calls import SYSTEM
 from klamm.system.shared_process import keep_from_forks
-from klamm.system.tcp import LOOPBACK_HOSTS, bind_loopback, cannot_listen, not_a_host
+from klamm.system.tcp import LOOPBACK_HOSTS, bind_loopback, cannot_listen, not_a_host, port_of
 
 log = logging.getLogger(__name__)
 
@@ -54,7 +54,7 @@ class Ports:
             holders = (
                 bind_loopback(port, is_shared=True) if host in LOOPBACK_HOSTS else [_bound(host, port, is_shared=True)]
             )
-            taken = int(holders[0].getsockname()[1])
+            taken = port_of(holders[0])
             self._holders.setdefault(taken, []).extend(holders)
             if port or taken not in self._numbered:
                 return taken
@@ -66,7 +66,8 @@ class Ports:
 
     def release(self) -> None:
         while self._holders:
-            for holder in self._holders.popitem()[1]:
+            _, holders = self._holders.popitem()
+            for holder in holders:
                 holder.close()
 
 

@@ -171,8 +171,11 @@ class ActiveController:
     def committed(self, high_watermark: int) -> None:
         """Publish the newly committed batches, then send their responses."""
         uncommitted = self._uncommitted
-        while uncommitted and uncommitted[0][0] <= high_watermark:
-            _, delta, image = uncommitted.popleft()
+        while uncommitted:
+            end_offset, delta, image = uncommitted[0]
+            if end_offset > high_watermark:
+                break
+            uncommitted.popleft()
             self._publish(delta, image)
         self._leader_log.committed(high_watermark)
 

@@ -118,14 +118,15 @@ def levels_of_new_cluster(chosen: Mapping[str, int]) -> dict[str, int]:
     The defaults depend on the chosen metadata.version, or on the newest one if none is chosen.
     """
     levels = {**default_levels(chosen.get(METADATA_VERSION, METADATA_VERSION_LATEST)), **chosen}
-    return dict(sorted(levels.items(), key=lambda item: (item[0] != METADATA_VERSION, item[0])))
+    names = sorted(levels, key=lambda name: (name != METADATA_VERSION, name))
+    return {name: levels[name] for name in names}
 
 
 def metadata_version_of(release: str) -> int:
     """Return the level for "4.1-IV0", or the newest level of a release for "4.1" or "4.1.2". Raises ValueError."""
     version = ".".join(release.split(".")[:2])
-    supported = (item for item in VERSION_NAMES.items() if item[0] <= METADATA_VERSION_LATEST)
-    levels = [level for level, name in supported if version in (name, name.partition("-")[0])]
+    supported = {level: name for level, name in VERSION_NAMES.items() if level <= METADATA_VERSION_LATEST}
+    levels = [level for level, name in supported.items() if version in (name, name.partition("-")[0])]
     if not levels:
         known = f"{VERSION_NAMES[METADATA_VERSION_MIN]} to {VERSION_NAMES[METADATA_VERSION_LATEST]}"
         raise ValueError(f"unknown metadata.version {release}; supported are {known}")

@@ -91,9 +91,10 @@ class LogReplay:
 def decode_record_at(record: records.Record) -> Message:
     """Decode a metadata record. Raises ProtocolError with its offset."""
     try:
-        return decode_record(record.value)[0]
+        message, _ = decode_record(record.value)
     except ProtocolError as error:
         raise ProtocolError(f"__cluster_metadata-0 at offset {record.offset}: {error}") from None
+    return message
 
 
 def log_batches(log: PartitionLog, offset: int) -> Iterable[records.Batch]:
@@ -158,7 +159,7 @@ def replay_log(log: PartitionLog, disk: Disk, history: QuorumHistory, node_id: i
     for batch in log_batches(log, start):
         size_bytes += batch.size_bytes
         if batch.is_control:
-            history.add(control for control in quorum_records(batch) if control[0] >= start)
+            history.add(control for control in quorum_records(batch) if control.offset >= start)
             is_whole = is_whole and history.voters.is_only(node_id, directory_id)
         if is_whole:
             replay.add_batch(batch)

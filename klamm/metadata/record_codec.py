@@ -111,7 +111,8 @@ def decode_record(value: bytes | None) -> tuple[Message, int]:
     low, high = cls.__schema__.versions
     if not low <= version <= high:
         raise ProtocolError(f"{cls.__name__} has unknown version {version}; supported are {low} to {high}")
-    return cls.decode_from(value, position, version)[0], version
+    message, _ = cls.decode_from(value, position, version)
+    return message, version
 
 
 def data_batch(

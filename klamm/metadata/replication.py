@@ -235,8 +235,10 @@ class MetadataReplication:
         with suppress(FileInUse):
             self._log.truncate_fully(effect.offset)
         loaded, self._loaded = self._loaded, None
-        assert loaded is not None and loaded[0].offset == effect.offset
-        self._replaced(*loaded)
+        assert loaded is not None
+        snapshot_id, content = loaded
+        assert snapshot_id.offset == effect.offset
+        self._replaced(snapshot_id, content)
 
     def _write_snapshot(self, effect: WriteSnapshot) -> None:
         disk = self._log.log_dir.disk

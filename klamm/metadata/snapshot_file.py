@@ -102,7 +102,8 @@ def decode_snapshot(data: bytes, path: str) -> Snapshot:
         records.validate_batch(batch.view)
         for record in records.iter_records(batch):
             if not batch.is_control:
-                messages.append(decode_record(record.value)[0])
+                message, _ = decode_record(record.value)
+                messages.append(message)
                 continue
             kind, value = records.control_type(record.key), record.value or b""
             if kind == records.CONTROL_SNAPSHOT_HEADER:

@@ -39,9 +39,10 @@ def write_registry(page: MetricsPage, service: RegistryService, rates: Rates) ->
     page.add(f"{name}_master_slave_role", "1 on the primary", counts is not None)
     if counts is None:
         return
-    page.add(f"{name}_registered_count", "Versions of all subjects", sum(counts[0].values()))
-    created = [(labels(schema_type=kind), float(counts[0].get(kind.upper(), 0))) for kind in _KINDS]
-    deleted = [(labels(schema_type=kind), float(counts[1].get(kind.upper(), 0))) for kind in _KINDS]
+    all_versions, soft_deleted = counts
+    page.add(f"{name}_registered_count", "Versions of all subjects", sum(all_versions.values()))
+    created = [(labels(schema_type=kind), float(all_versions.get(kind.upper(), 0))) for kind in _KINDS]
+    deleted = [(labels(schema_type=kind), float(soft_deleted.get(kind.upper(), 0))) for kind in _KINDS]
     left = [(label, value - gone) for (label, value), (_, gone) in zip(created, deleted, strict=True)]
     page.add(f"{name}_schemas", "Versions by type", left)
     page.add(f"{name}_schemas_created", "Versions by type, deleted ones included", created)

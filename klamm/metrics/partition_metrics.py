@@ -77,8 +77,8 @@ class PartitionMetrics:
         for part in in_parts([*replicas, *replicas.followed], _PARTITIONS_PER_STEP):
             logs += [(labels(partition=each.index, topic=each.topic), each.log) for each in part]
             yield
-        for logged, partition in zip(logs, replicas, strict=False):
-            led.append((logged[0], partition))
+        for (label, _), partition in zip(logs, replicas, strict=False):
+            led.append((label, partition))
         if (metadata := self._broker.log_dirs.metadata_log) is not None:
             logs.append((labels(partition=0, topic="__cluster_metadata"), metadata))
         for name, text, value in _LOGS:

@@ -155,13 +155,16 @@ def _certificate(name: str, issuer: tuple[Any, Any] | None, hosts: list[str]) ->
 
     key = ec.generate_private_key(ec.SECP256R1())
     is_authority = issuer is None
-    signing_key = key if issuer is None else issuer[0]
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
+    signing_key, issuer_name = key, subject
+    if issuer is not None:
+        signing_key, issuer_certificate = issuer
+        issuer_name = issuer_certificate.subject
     now = _now()
     builder = (
         x509.CertificateBuilder()
         .subject_name(subject)
-        .issuer_name(subject if issuer is None else issuer[1].subject)
+        .issuer_name(issuer_name)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - datetime.timedelta(days=1))

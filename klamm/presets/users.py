@@ -59,7 +59,8 @@ def _has_password(user: UserScramCredentialRecord | None, password: str) -> bool
     if user is None or user.iterations != ITERATIONS_MIN:
         return False
     salted = salted_password(_MECHANISM, password, bytes(user.salt), user.iterations)
-    return keys_of(_MECHANISM, salted)[0] == bytes(user.stored_key)
+    stored_key, _ = keys_of(_MECHANISM, salted)
+    return stored_key == bytes(user.stored_key)
 
 
 def scram_credentials(entropy: Entropy, existing: Collection[str] = ()) -> AlterUserScramCredentialsRequest:

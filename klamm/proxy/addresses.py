@@ -46,7 +46,8 @@ def has_addresses(api_key: int, version: int) -> bool:
 
 def endpoints(response: Message) -> Iterator[Any]:
     """Yield the response's structs that have a node's `host` and `port`, skipping empty addresses."""
-    for path in _FIELDS[response.__schema__.key][1]:
+    _, paths = _FIELDS[response.__schema__.key]
+    for path in paths:
         for struct_ in _at(response, path.split(".") if path else []):
             if struct_.host and struct_.port > 0:
                 yield struct_

@@ -101,7 +101,9 @@ class Exchange:
     def request(self) -> Message:
         """Decode the request. `api` and `request_frame` must not be None. Raises ProtocolError."""
         assert self.api is not None and self.request_frame is not None
-        return message_class(f"{self.api.name}Request").decode_from(self.request_frame, self.body_at, self.version)[0]
+        request_class = message_class(f"{self.api.name}Request")
+        request, _ = request_class.decode_from(self.request_frame, self.body_at, self.version)
+        return request
 
     def decoded_request(self) -> Message | None:
         """Decode the request, or return None if that is not possible."""

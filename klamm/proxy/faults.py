@@ -55,7 +55,7 @@ class Faults:
     def pause(self, api_keys: Collection[int] | None) -> None:
         """Pause requests of these APIs, and resume the waiting requests of all other APIs. None pauses all APIs."""
         self._paused_apis, waiting = api_keys, self._paused
-        self._paused = [entry for entry in waiting if self._is_paused(entry[0])]
+        self._paused = [(api_key, lane, held) for api_key, lane, held in waiting if self._is_paused(api_key)]
         for api_key, lane, held in waiting:
             if not self._is_paused(api_key):
                 lane.ready(held)
@@ -75,7 +75,7 @@ class Faults:
         """Replace the rules, and release whatever the removed rules hold or delay."""
         self.rules.replace(new_rules)
         waiting = [*self._held, *((rule, lane, held) for held, (rule, lane) in self._delayed.items())]
-        self._held = [entry for entry in self._held if entry[0] in new_rules]
+        self._held = [(rule, lane, held) for rule, lane, held in self._held if rule in new_rules]
         for rule, lane, held in waiting:
             if rule not in new_rules:
                 held.bytes_per_s = 0
@@ -208,7 +208,7 @@ class Faults:
 
     def release(self, name: str | None = None) -> int:
         """Release the frames held by all `hold` rules, or by those named `name`. Returns the number of frames."""
-        released = [entry for entry in self._held if name is None or entry[0].name == name]
+        released = [(rule, lane, held) for rule, lane, held in self._held if name is None or rule.name == name]
         self._held = [entry for entry in self._held if entry not in released]
         for _, lane, held in released:
             lane.ready(held)
@@ -217,4 +217,4 @@ class Faults:
     def forget_connection(self, connection_id: int) -> None:
         """Drop the state of a closed connection."""
         self.rules.sessions.forget_connection(connection_id)
-        self._held = [entry for entry in self._held if not entry[1].is_closed]
+        self._held = [(rule, lane, held) for rule, lane, held in self._held if not lane.is_closed]

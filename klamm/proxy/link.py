@@ -99,7 +99,7 @@ class Link:
         assert transport is not None
         host, port = (transport.get_extra_info("peername") or ("", 0))[:2]
         self.client_address = (host, port)
-        self.local_host = (transport.get_extra_info("sockname") or ("127.0.0.1",))[0]
+        self.local_host, *_ = transport.get_extra_info("sockname") or ("127.0.0.1",)
         if self._host.watcher is not None:
             self._host.watcher.on_open(self)
         self._start_task(self._connect(self._to_server.hold()))
@@ -108,7 +108,8 @@ class Link:
         try:
             await self._host.network.connect(lambda: self._server, *self.to)
         except OSError as error:
-            self.note(f"cannot connect to {self.to[0]}:{self.to[1]}: {error}")
+            host, port = self.to
+            self.note(f"cannot connect to {host}:{port}: {error}")
             self.end("server")
             return
         if self._is_ended:

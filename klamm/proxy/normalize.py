@@ -206,8 +206,12 @@ class NormalizedNames:
 
     def adopt(self, other: NormalizedNames) -> dict[str, str]:
         """Number the values of `other` as if they had appeared here. Return the new name of each of its variables."""
-        numbered = ((key, old) for key, old in other._named.items() if old[len(key[0]) + 2 : -1].isdigit())
-        return {old: self.name(*key) for key, old in numbered}
+        names = {}
+        for (kind, value), old in other._named.items():
+            suffix = old[len(kind) + 2 : -1]
+            if suffix.isdigit():
+                names[old] = self.name(kind, value)
+        return names
 
     def time(self, value: Json) -> Json:
         """Return "<now>" if the timestamp is close to the present, else the timestamp."""

@@ -87,7 +87,8 @@ class Printer:
             text += f", no response to {', '.join(_title(exchange) for exchange in unanswered)}"
         fields: dict[str, Any] = {"by": closed_by, "unanswered": [_title(exchange) for exchange in unanswered]}
         if link.is_raw:
-            text += f"; {_size(link.raw_bytes[0])} to the server and {_size(link.raw_bytes[1])} to the client not read"
+            to_server, to_client = link.raw_bytes
+            text += f"; {_size(to_server)} to the server and {_size(to_client)} to the client not read"
             fields["unread_bytes"] = link.raw_bytes
         self._print(link.id, "close", text, **fields)
 
@@ -156,7 +157,8 @@ def _title(exchange: Exchange) -> str:
 
 
 def _address(address: tuple[str, int]) -> str:
-    return f"{address[0]}:{address[1]}"
+    host, port = address
+    return f"{host}:{port}"
 
 
 def _size(size_bytes: int) -> str:

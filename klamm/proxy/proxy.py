@@ -66,7 +66,7 @@ class Proxy:
         self.scratch = memoryview(bytearray(SCRATCH_BYTES))
         self.spares = SpareBuffers()
         self.to = to
-        self._listen = listen
+        self._listen_host, self._listen_port = listen
         self._listen_network = network
         self._advertise = advertise
         self._ports = iter(ports) if ports is not None else None
@@ -77,7 +77,7 @@ class Proxy:
 
     async def start(self) -> None:
         """Listen on the bootstrap address. Raises OSError."""
-        await self._listen_for(self.to, self._listen[1])
+        await self._listen_for(self.to, self._listen_port)
 
     @property
     def port(self) -> int:
@@ -87,7 +87,7 @@ class Proxy:
     @property
     def address(self) -> str:
         """The bootstrap address for clients on this machine."""
-        host = self._listen[0]
+        host = self._listen_host
         return address_text("127.0.0.1" if host in _ANY_HOST else host, self.port)
 
     @property
@@ -110,7 +110,7 @@ class Proxy:
         listening = self._listening.get(address)
         if listening is None:
             return None
-        return self._advertise or seen_from(self._listen[0], link.local_host), listening.port
+        return self._advertise or seen_from(self._listen_host, link.local_host), listening.port
 
     async def open_port(self, address: Address) -> None:
         """Open a port for a server's address if there is none. Raises OSError."""
@@ -135,4 +135,4 @@ class Proxy:
             link = self._links[self._next_id] = Link(self, self._next_id, address)
             return link.client_side
 
-        self._listening[address] = await self._listen_network.listen(accept, self._listen[0], port)
+        self._listening[address] = await self._listen_network.listen(accept, self._listen_host, port)

@@ -268,13 +268,16 @@ class Replay:
             return
         deadline_ms = self._clock.monotonic_ms() + _RETRY_TIMEOUT_MS
         connection = self._connections[event.connection]
+        connection_id, correlation_id = key
         partly_stored: bytes | None = None
         while True:
-            response = await connection.response(key[1], self._clock, self._timeout_ms)
+            response = await connection.response(correlation_id, self._clock, self._timeout_ms)
             if response is None or exchange.api is None:
                 self._compare_bytes(key, exchange, recorded, response)
                 return
-            if exchange.api_key == apis.SASL_HANDSHAKE and self._has_no_sasl(key[0], exchange, recorded, response):
+            if exchange.api_key == apis.SASL_HANDSHAKE and self._has_no_sasl(
+                connection_id, exchange, recorded, response
+            ):
                 self._left_out += 1
                 return
             if partly_stored is not None:
@@ -323,7 +326,8 @@ class Replay:
     # -- comparing --
 
     def _compare_bytes(self, key: tuple[int, int], exchange: Exchange, recorded: bytes, response: bytes | None) -> None:
-        now: Json = CLOSED if self._connections[key[0]].is_closed else NO_RESPONSE
+        connection_id, _ = key
+        now: Json = CLOSED if self._connections[connection_id].is_closed else NO_RESPONSE
         if response is not None:
             now = response.hex()
         was: Json = recorded.hex()
@@ -375,7 +379,8 @@ class Replay:
 
     def _add(self, key: tuple[int, int], exchange: Exchange, was: Json, now: Json) -> None:
         differences = list(walk("", was, now)) if type(was) is type(now) else [("", was, now)]
-        row = Comparison(key[0], exchange.name, exchange.version, key[1], was, now, differences)
+        connection_id, correlation_id = key
+        row = Comparison(connection_id, exchange.name, exchange.version, correlation_id, was, now, differences)
         self._comparisons.append(row)
         if self._on_comparison is not None:
             self._on_comparison(row)

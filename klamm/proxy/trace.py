@@ -78,7 +78,8 @@ class TraceWriter:
         self._line({"at_ms": at_ms, "connection": link.id, "event": kind, **fields})
 
     def on_open(self, link: WatchedLink) -> None:
-        self._event(link, OPEN, to=f"{link.to[0]}:{link.to[1]}")
+        host, port = link.to
+        self._event(link, OPEN, to=f"{host}:{port}")
 
     def on_request(self, link: WatchedLink, exchange: Exchange) -> None:
         fields = self._frame(exchange, exchange.changed_frame or exchange.request_frame, is_response=False)
@@ -137,13 +138,13 @@ def read_trace(lines: Iterable[str]) -> Trace:
 def stream_trace(lines: Iterable[str]) -> TraceStream:
     """Parse a trace's header. Raises TraceError with the line number, as does iterating over the events."""
     rows = _rows(lines)
-    header = next(rows, None)
-    if header is None or header[1].get("klamm_trace") != FORMAT:
+    number, header = next(rows, (1, {}))
+    if header.get("klamm_trace") != FORMAT:
         raise TraceError(f"line 1 is not the header of a trace in format {FORMAT}; use a file written with --record")
     for key in ("began_ms", "to"):
-        if key not in header[1]:
-            raise TraceError(f"line {header[0]}: {key!r} is missing")
-    return TraceStream(header[1]["began_ms"], header[1]["to"], _events(rows))
+        if key not in header:
+            raise TraceError(f"line {number}: {key!r} is missing")
+    return TraceStream(header["began_ms"], header["to"], _events(rows))
 
 
 def _events(rows: Iterable[tuple[int, dict[str, Any]]]) -> Iterator[Event]:

@@ -112,7 +112,8 @@ class Variables:
             elif field.type == "RecordBytes":
                 setattr(struct, field.name, self._with_current_producers(value))
             elif (rule := _KINDS.get(field.name)) is not None and not field.array:
-                key = (rule[0], _scope(rule[1], place), _plain(value))
+                kind, reach = rule
+                key = (kind, _scope(reach, place), _plain(value))
                 setattr(struct, field.name, self._current.get(key, value))
             elif field.name in _OFFSETS and value >= 0:
                 setattr(struct, field.name, value + self._shift(place))
@@ -144,12 +145,13 @@ class Variables:
             elif field.type == "RecordBytes":
                 setattr(response, field.name, self._records_back(new, place))
             elif (rule := _KINDS.get(field.name)) is not None:
-                scope = _scope(rule[1], place)
+                kind, reach = rule
+                scope = _scope(reach, place)
                 if not field.array:
-                    setattr(response, field.name, self._one_back(rule[0], scope, old, new))
+                    setattr(response, field.name, self._one_back(kind, scope, old, new))
                 elif len(old) == len(new):
                     pairs = zip(old, new, strict=True)
-                    setattr(response, field.name, [self._one_back(rule[0], scope, a, b) for a, b in pairs])
+                    setattr(response, field.name, [self._one_back(kind, scope, a, b) for a, b in pairs])
             elif field.name in _OFFSETS:
                 self._offset_back(field, old, new, response, place)
 
@@ -203,7 +205,8 @@ class Variables:
             if name in _KINDS:
                 if name == "topic_id" and getattr(item, "name", None):
                     continue  # the name identifies it, and the id may not be mapped yet
-                key = (_KINDS[name][0], _EVERYWHERE, _plain(value))
+                kind, _ = _KINDS[name]
+                key = (kind, _EVERYWHERE, _plain(value))
                 value = self._current.get(key, value) if is_recorded else value
             parts.append(f"{name}={_plain(value)!r}")
         return ",".join(parts)

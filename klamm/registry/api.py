@@ -79,7 +79,8 @@ class RegistryApi:
         if request.method in ("GET", "HEAD", "OPTIONS"):
             return False
         try:
-            route = self._routes.find(request.method, split_context(request.path)[1])
+            _, path = split_context(request.path)
+            route = self._routes.find(request.method, path)
         except InvalidPathError:
             return True
         return route is None or route.handler not in READING_BODIES

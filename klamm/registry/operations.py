@@ -18,7 +18,7 @@ from klamm.registry.state import RegistryState
 from klamm.registry.stored_schema import KINDS, Json, StoredSchema
 from klamm.schemas.json_text import compact_json
 from klamm.schemas.parsed import InvalidSchemaError, is_descriptor
-from klamm.schemas.subjects import DEFAULT_CONTEXT, split_subject
+from klamm.schemas.subjects import DEFAULT_CONTEXT, context_of
 
 CONFLUENT_RELEASE: Final = "8.3.1"
 """The Confluent release that this registry imitates, and reports to clients."""
@@ -174,7 +174,7 @@ class Operations:
         """
         state = self._state
         schema = queries.schema_with_id(state, call.id, call.wanted_subject)
-        schema = schema or state.reserved.schema(state, split_subject(call.wanted_subject)[0], call.id)
+        schema = schema or state.reserved.schema(state, context_of(call.wanted_subject), call.id)
         if schema is None:
             raise schema_not_found(call.id)
         return schema
@@ -190,7 +190,8 @@ class Operations:
         return queries.versions_with_schema(self._state, call.id, call.wanted_subject, deleted=call.flag("deleted"))
 
     def schema_of_guid(self, call: RegistryCall) -> Result:
-        response = self._formatted(queries.schema_with_guid(self._state, call.path["guid"])[0][1], call)
+        _, schema = queries.schema_with_guid(self._state, call.path["guid"])[0]
+        response = self._formatted(schema, call)
         return Decision({name: value for name, value in response.items() if name not in ("subject", "version", "id")})
 
     def ids_of_guid(self, call: RegistryCall) -> Result:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.registry import errors
 from klamm.registry.errors import RegistryError, schema_not_found, subject_not_found, version_not_found
-from klamm.schemas.subjects import DEFAULT_CONTEXT, join_subject, matches_prefix, split_subject
+from klamm.schemas.subjects import DEFAULT_CONTEXT, context_of, join_subject, matches_prefix, split_subject
 
 if TYPE_CHECKING:
     from klamm.registry.state import RegistryState
@@ -98,7 +98,7 @@ def versions_with_schema(state: RegistryState, schema_id: int, subject: str, *, 
     schema = schema_with_id(state, schema_id, subject)
     if schema is None:
         raise schema_not_found()
-    context = split_subject(schema.subject)[0]
+    context = context_of(schema.subject)
     # An import can give one schema several ids; the latest id wins.
     current_id = state.id_of(context, schema.content)
     matches = state.with_id(context, schema.id if current_id is None else current_id)

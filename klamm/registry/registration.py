@@ -57,7 +57,8 @@ class Registration:
         If the subject already has the schema, nothing is written.
         """
         state = self._state
-        if split_subject(subject)[1] in ("__GLOBAL", "__EMPTY"):
+        _, unqualified = split_subject(subject)
+        if unqualified in ("__GLOBAL", "__EMPTY"):
             raise RegistryError(errors.INVALID_SUBJECT, f"The specified subject '{subject}' is not a valid.")
         if not draft.content.text.strip():
             draft = self._without_text(subject, draft)

@@ -66,9 +66,10 @@ class ReservedIds:
             self.highest[context] = max(self.highest.get(context, 0), highest)
 
     def _reserve(self, identity: _Identity, schema: StoredSchema) -> None:
-        replaced = self._schemas.get((identity.context, schema.id))
-        if replaced is not None and self._ids.get(replaced[0]) == schema.id:
-            del self._ids[replaced[0]]
+        if replaced := self._schemas.get((identity.context, schema.id)):
+            old_identity, _ = replaced
+            if self._ids.get(old_identity) == schema.id:
+                del self._ids[old_identity]
         self._schemas[identity.context, schema.id] = identity, schema
         self._ids[identity] = schema.id
 

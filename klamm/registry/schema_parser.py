@@ -53,7 +53,8 @@ class SchemaParser:
         known = self._parsed.get(key)
         if known is not None:
             self._parsed.move_to_end(key)
-            return known[0]
+            parsed, _ = known
+            return parsed
         parsed = parse(content.kind, content.text, referenced(), is_new)
         self._parsed[key] = parsed, len(content.text)
         self._length += len(content.text)
@@ -73,9 +74,9 @@ class SchemaParser:
         def chosen(mask: int) -> list[Referenced]:
             return [item for place, item in enumerate(parsed) if mask >> place & 1]
 
-        for target, item in stored.items():
+        for (name, _, _), item in stored.items():
             mask = reduce(or_, (reached[places[inner]] for inner in _targets(item.content, item.subject)), 0)
-            parsed.append(Referenced(target[0], self._cached(item.content, item.subject, False, partial(chosen, mask))))
+            parsed.append(Referenced(name, self._cached(item.content, item.subject, False, partial(chosen, mask))))
             reached.append(mask | 1 << len(reached))
         return parsed
 
@@ -90,10 +91,12 @@ class SchemaParser:
                 waiting.pop()
                 ordered.update([begun.popitem()] if begun else [])
             elif target not in ordered:
-                stored = self._state.version(target[1], target[2], deleted=True)
+                _, wanted, version = target
+                stored = self._state.version(wanted, version, deleted=True)
                 if stored is None:
-                    name = split_subject(target[1])[1] if context_of(target[1]) == context_of(subject) else target[1]
-                    raise InvalidSchemaError(f'No schema reference found for subject "{name}" and version {target[2]}')
+                    context, unqualified = split_subject(wanted)
+                    name = unqualified if context == context_of(subject) else wanted
+                    raise InvalidSchemaError(f'No schema reference found for subject "{name}" and version {version}')
                 if target in begun:
                     raise InvalidSchemaError(f"version {stored.version} of {stored.subject} refers to itself")
                 begun[target] = stored

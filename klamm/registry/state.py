@@ -183,8 +183,9 @@ class RegistryState:
         ids = self._ids.setdefault(context, _Ids())
         # All versions with the same id have the same schema, so checking one is enough.
         same_id = ids.versions.get(schema.id, {}).items()
-        other = next((item for item in same_id if item != (subject, version)), None)
-        if other is not None and self.subjects[other[0]][other[1]].content.guid != guid:
+        others = (self.subjects[name][number] for name, number in same_id if (name, number) != (subject, version))
+        other = next(others, None)
+        if other is not None and other.content.guid != guid:
             log.warning(
                 "skipped version %d of %s in _schemas: another schema has its id %d", version, subject, schema.id
             )
@@ -233,7 +234,9 @@ class RegistryState:
         if value is None:
             self.associations.pop(identity, None)
             return
-        created_ms = self.associations[identity][1] if identity in self.associations else timestamp_ms
+        created_ms = timestamp_ms
+        if identity in self.associations:
+            _, created_ms, _ = self.associations[identity]
         self.associations[identity] = (value, created_ms, timestamp_ms)
 
 

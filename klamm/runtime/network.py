@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from klamm.system.addresses import CURRENT, real_address
 from klamm.system.shared_process import keep_from_forks
-from klamm.system.tcp import BACKLOG, LOOPBACK_HOSTS, TcpListening, bind, not_a_host
+from klamm.system.tcp import BACKLOG, LOOPBACK_HOSTS, TcpListening, bind, not_a_host, port_of
 
 if TYPE_CHECKING:
     import ssl
@@ -100,7 +100,7 @@ class TcpNetwork:
     ) -> Listening:
         if (port_map := self.port_map or CURRENT.port_map) is None:
             sockets = await bind(host, port, is_shared=port in self.held_ports)
-            port = sockets[0].getsockname()[1]
+            port = port_of(sockets[0])
         else:
             port, sockets = port_map.sockets(port)
         listening = TcpListening(sockets, factory, self.backlog, tls)

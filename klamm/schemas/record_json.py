@@ -159,7 +159,8 @@ def doubt_about_unit(name: str, value: object) -> str:
 
 def _header(header: Any) -> Any:
     if isinstance(header, list | tuple) and len(header) == 2:
-        header = {"name": header[0], "value": header[1]}
+        name, value = header
+        header = {"name": name, "value": value}
     return header | {"value": _shown_data(header["value"], "a header")} if _is_header(header) else header
 
 

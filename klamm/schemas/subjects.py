@@ -29,7 +29,8 @@ def normal_subject(subject: str) -> str:
 
 
 def context_of(subject: str) -> str:
-    return split_subject(subject)[0]
+    context, _ = split_subject(subject)
+    return context
 
 
 def context_scope(context: str) -> str:

@@ -166,7 +166,8 @@ def highest_descriptor_limit() -> int:
 
 def set_descriptor_limit(limit: int) -> bool:
     try:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+        _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard_limit))
     except (OSError, ValueError):
         return False
     return True

@@ -121,7 +121,7 @@ def bind_loopback(port: int, *, is_shared: bool, on_in_use: Callable[[int], None
     attempts_left = 1 if port else _PORT_ATTEMPTS
     while True:
         first = _bound(socket.AF_INET, (_IPV4_LOOPBACK, port), is_shared)
-        chosen = first.getsockname()[1]
+        chosen = port_of(first)
         try:
             return [first, _bound(socket.AF_INET6, (_IPV6_LOOPBACK, chosen), is_shared)]
         except OSError as error:
@@ -146,7 +146,7 @@ def _bind_all(addresses: list[_Address], *, is_optional: bool, is_shared: bool) 
     failure: OSError | None = None
     try:
         for family, (address, port, *rest) in sorted(addresses, key=lambda pair: pair[0]):
-            chosen = sockets[0].getsockname()[1] if sockets else port
+            chosen = port_of(sockets[0]) if sockets else port
             try:
                 sockets.append(_bound(family, (address, port or chosen, *rest), is_shared))
             except OSError as error:
@@ -186,11 +186,17 @@ def _as_standard_socket(accepted: socket.socket) -> socket.socket:
     return _STANDARD_SOCKET(accepted.family, accepted.type, accepted.proto, accepted.detach())
 
 
+def port_of(bound: socket.socket) -> int:
+    _, port, *_ = bound.getsockname()
+    return int(port)
+
+
 def cannot_listen(address: tuple[Any, ...], error: OSError) -> OSError:
     """Return a copy of a bind or listen error with the address in its message."""
     is_in_use = error.errno == errno.EADDRINUSE  # Windows' own message is three lines long
     reason = "address already in use" if is_in_use else (error.strerror or str(error)).lower()
-    return OSError(error.errno, f"cannot listen on {address[0]}:{address[1]}: {reason}")
+    host, port, *_ = address
+    return OSError(error.errno, f"cannot listen on {host}:{port}: {reason}")
 
 
 class TcpListening:

@@ -54,7 +54,8 @@ async def _listen(
     def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         container.background(serve_and_close(reader, writer))
 
-    for listening in container.ports.sockets(port)[1]:
+    _, sockets = container.ports.sockets(port)
+    for listening in sockets:
         container.resources.callback((await asyncio.start_server(connected, sock=listening)).close)
     container.open_ports.add(port)
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.system.port_map import look_up
-from klamm.system.tcp import BACKLOG, bind_loopback
+from klamm.system.tcp import BACKLOG, bind_loopback, port_of
 
 HOST_ALIASES = ("host.docker.internal", "host.containers.internal")
 _HOST_NAMES = ("localhost", DEFAULT_HOST)
@@ -60,13 +60,13 @@ class Ports:
                 except (LookupError, OSError):
                     sockets = _listening(number)
                 self._sockets.setdefault(port, []).extend(sockets)
-                self.published[port].append(sockets[0].getsockname()[1])
+                self.published[port].append(port_of(sockets[0]))
 
     def sockets(self, port: int) -> tuple[int, list[socket.socket]]:
         with self._lock:
             if port not in self._sockets:
                 sockets = _listening(port if self._is_on_host else 0)
-                port = port or sockets[0].getsockname()[1]
+                port = port or port_of(sockets[0])
                 self._sockets[port] = sockets
             self.used.add(port)
             return port, [each.dup() for each in self._sockets[port]]
@@ -76,7 +76,7 @@ class Ports:
         table: dict[str, int] = {}
         for host, ports in self._reachable().items():
             with ports._lock:
-                table |= {f"{host}:{port}": ports._sockets[port][0].getsockname()[1] for port in ports.used}
+                table |= {f"{host}:{port}": port_of(ports._sockets[port][0]) for port in ports.used}
             if ports.advertises_machine:
                 for number in ports.served_on_host():
                     table |= {f"{name}:{number}": number for name in _HOST_NAMES}
@@ -91,7 +91,7 @@ class Ports:
         """Return the ports on this machine that lead to a service of the container."""
         with self._lock:
             if self._is_on_host:
-                return [self._sockets[port][0].getsockname()[1] for port in self.used]
+                return [port_of(self._sockets[port][0]) for port in self.used]
             return [number for port in self.used for number in self.published.get(port, ())]
 
     def address(self, host: str, port: int) -> tuple[str, int]:

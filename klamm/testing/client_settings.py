@@ -74,7 +74,8 @@ def _iam_token() -> tuple[str, int]:
 
 def _token(preset: Preset) -> str:
     if preset.is_iam:
-        return _iam_token()[0]
+        token, _ = _iam_token()
+        return token
     form = urlencode({"grant_type": "client_credentials", "client_id": USER, "client_secret": USERS[USER]})
     with build_opener(ProxyHandler({})).open(preset.token_url, form.encode(), _TOKEN_S) as response:
         return str(json.load(response)["access_token"])

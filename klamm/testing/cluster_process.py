@@ -222,7 +222,8 @@ def main() -> None:
                 result = started[0].preset, started[0].control_url
             else:
                 if method == "control":
-                    arguments = arguments[0], _unpickled(*arguments[:2]), arguments[2]
+                    name, pickled, variant = arguments
+                    arguments = name, _unpickled(name, pickled), variant
                 result = running[number].run(lambda: getattr(started[0], method)(*arguments))
         except Exception as error:
             result = error if isinstance(error, ClusterError) else RuntimeError(f"{type(error).__name__}: {error}")

@@ -129,17 +129,19 @@ def _description(client: Client, group_id: str) -> Row:
         for member in sorted(group.members, key=lambda member: member.member_id)
     ]
     lag = client.run(groups.lag_in_topics(group))
-    partitions: list[Row] = [
-        {
-            "topic": one.partition[0],
-            "partition": one.partition[1],
-            "offset": one.committed and one.committed.offset,
-            "end_offset": one.end,
-            "lag": one.lag,
-            "member": one.member and one.member.member_id,
-        }
-        for one in lag.partitions
-    ]
+    partitions: list[Row] = []
+    for one in lag.partitions:
+        topic, index = one.partition
+        partitions.append(
+            {
+                "topic": topic,
+                "partition": index,
+                "offset": one.committed and one.committed.offset,
+                "end_offset": one.end,
+                "lag": one.lag,
+                "member": one.member and one.member.member_id,
+            }
+        )
     row = {"group": group_id, "type": group.type, "state": group.state, "assignor": group.assignor}
     totals = {"lag": lag.total(counts_deleted=True), "unknown_lags": lag.unknown_count}
     return {**row, "coordinator": group.coordinator, **totals, "members": members, "partitions": partitions}

@@ -45,7 +45,8 @@ def hint_for_produce(client: Client, args: argparse.Namespace, topic: str) -> st
 
 def hint_for_consume(client: Client, args: argparse.Namespace, consumed: Consumed) -> str:
     """Return what to pass if the record appears to have a schema. Otherwise return ""."""
-    evidence = _record_evidence(consumed.record, consumed.partition[0])
+    topic, _ = consumed.partition
+    evidence = _record_evidence(consumed.record, topic)
     if _has_chosen(args) or not evidence:
         return ""
     registry = None

@@ -192,10 +192,11 @@ def _print_offsets(client: Client, group: Group) -> None:
         ("GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID")
     ]
     for one in client.run(group_lag(group)):
+        topic, index = one.partition
         member, offset = one.member, one.committed and one.committed.offset
-        numbers = ["-" if value is None else str(value) for value in (one.partition[1], offset, one.end, one.lag)]
+        numbers = ["-" if value is None else str(value) for value in (index, offset, one.end, one.lag)]
         owner = ("-", "-", "-") if member is None else (member.member_id, member.host, member.client_id)
-        rows.append((group.group_id, one.partition[0], *numbers, *owner))
+        rows.append((group.group_id, topic, *numbers, *owner))
     least = (15, 15, 10, 15, 15, 15, 15, 15, 0)
     widths = [max(least[column], *(len(row[column]) for row in rows)) for column in range(8)]
     if len(rows) > 1:

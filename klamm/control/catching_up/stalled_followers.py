@@ -108,7 +108,8 @@ def _placements(context: NodeContext, partitions: set[TopicPartition]) -> Work[l
     settings = yield from context.run(configs.describe_configs(configs.TOPIC, names, keys=[_MIN_ISR]))
     placements = []
     for topic in (yield from context.run(topics.list_topics(settings))):
-        min_isr = int(settings[topic.name][0].value or 1)
+        setting = settings[topic.name][0]  # only one key was requested
+        min_isr = int(setting.value or 1)
         for partition in topic.partitions:
             if (topic.name, partition.index) in partitions:
                 placements.append(_Placement(topic.name, partition, min_isr))  # noqa: PERF401

@@ -179,11 +179,15 @@ def _marks(
     marks: dict[tuple[bytes | None, int], tuple[Mark, ...]] = {}
     for key, epoch in epochs.items():
         leader, before = leaders.get(key), ages.marks.get(key, ())
-        end = (epoch, INT64_MAX) if leader is None else (leader.leader_epoch, leader.next_offset)
-        if before and before[-1][:2] == end:
-            marks[key] = (*before[:-1], Mark(*end, before[-1].span_ms + step_ms))
-        elif end[1]:
-            marks[key] = (*before, Mark(*end, step_ms))
+        if leader is None:
+            new = Mark(epoch, INT64_MAX, step_ms)
+        else:
+            new = Mark(leader.leader_epoch, leader.next_offset, step_ms)
+        last = before[-1] if before else None
+        if last is not None and (last.leader_epoch, last.end_offset) == (new.leader_epoch, new.end_offset):
+            marks[key] = (*before[:-1], new._replace(span_ms=last.span_ms + step_ms))
+        elif new.end_offset:
+            marks[key] = (*before, new)
     return marks
 
 

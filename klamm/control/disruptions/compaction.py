@@ -113,7 +113,7 @@ def _check_done(context: NodeContext, topic: str) -> None:
     for log in _logs(context, topic):
         key = topic, log.partition
         if key in cleaner.uncleanable:
-            raise ControlError(CONFLICT, f"broker {broker.node_id} cannot compact {topic}-{key[1]}: see its log")
+            raise ControlError(CONFLICT, f"broker {broker.node_id} cannot compact {topic}-{log.partition}: see its log")
         if cleaner.is_ordered(key):
             cleaner.wake()  # the cleaner backs off after a pass that could not begin or was aborted
-            raise NotYet(f"broker {broker.node_id} is compacting {topic}-{key[1]}")
+            raise NotYet(f"broker {broker.node_id} is compacting {topic}-{log.partition}")

@@ -102,7 +102,8 @@ def _check_supported(cluster: ControlledCluster, rule: Rule) -> None:
             message = "the cluster has one broker, and so no followers: start it with brokers=3, or with --brokers 3"
             raise ControlError(CONFLICT, message)
     if rule.do == rules.RUN:
-        cluster.check_offered(control_of(rule)[0])
+        name, _ = control_of(rule)
+        cluster.check_offered(name)
 
 
 async def _await_next_fetch(call: ControlCall, rule: Rule) -> None:
@@ -325,9 +326,9 @@ class FaultLedger:
         for rows in await cluster.run_on_running_brokers(_rule_misses, [rule.id for rule in chosen]):
             for rule_id, count, near_misses, others in rows:
                 underway += count
-                kept = self._misses.setdefault(rule_id, ({}, {}))
-                kept[0].update(dict.fromkeys(near_misses))
-                kept[1].update(dict.fromkeys(others))
+                kept_near_misses, kept_others = self._misses.setdefault(rule_id, ({}, {}))
+                kept_near_misses.update(dict.fromkeys(near_misses))
+                kept_others.update(dict.fromkeys(others))
         return underway
 
     async def describe_since(self, cluster: ControlledCluster, time_ms: int) -> list[results.RuleState]:

@@ -39,10 +39,11 @@ class _Shard:
         """
         if member in self._known:
             return self._known[member]
-        is_alive, group = self._tracker.is_alive(member, self._loaded_ms), self._groups.get(member[0])
-        if is_alive is None and isinstance(group, ClassicGroup) and member[1] in group.members:
+        group_id, member_id = member
+        is_alive, group = self._tracker.is_alive(member, self._loaded_ms), self._groups.get(group_id)
+        if is_alive is None and isinstance(group, ClassicGroup) and member_id in group.members:
             # The first JoinGroup of a static member, or of an old client, has no member id.
-            return True if group.members[member[1]].join_reply is not None else None
+            return True if group.members[member_id].join_reply is not None else None
         return is_alive
 
     def ageing_timers(self) -> dict[Hashable, float]:
@@ -50,13 +51,15 @@ class _Shard:
         return {key: delay_ms for key, delay_ms in self.timers.delays_ms().items() if not self._is_kept(key)}
 
     def _is_kept(self, key: Any) -> bool:
-        if len(key) == 3:
-            return bool(self.is_alive(key[1:]))
-        group = self._groups.get(key[1])
-        if key[0] not in ("join", "sync") or not isinstance(group, ClassicGroup):
+        """Return whether a live member depends on this timer: (kind, group id) or (kind, group id, member id)."""
+        kind, group_id, *member_ids = key
+        if len(member_ids) == 1:
+            return bool(self.is_alive((group_id, member_ids[0])))
+        group = self._groups.get(group_id)
+        if kind not in ("join", "sync") or not isinstance(group, ClassicGroup):
             return False
         not_joined = (member_id for member_id, member in group.members.items() if member.join_reply is None)
-        missing = not_joined if key[0] == "join" else group.rebalance.pending_sync
+        missing = not_joined if kind == "join" else group.rebalance.pending_sync
         return any(self.is_alive((group.group_id, member_id)) for member_id in missing)
 
 
@@ -89,7 +92,8 @@ def check_known(context: NodeContext, by_ms: int) -> Work[None]:
             delays_ms = shard.timers.delays_ms()
             for member in shard.members:
                 if shard.is_alive(member) is None and delays_ms.get(("session", *member), 0) <= by_ms + SILENCE_MS:
-                    raise NotYet(f"member {member[1]} of group {member[0]} has not found its new coordinator")
+                    group_id, member_id = member
+                    raise NotYet(f"member {member_id} of group {group_id} has not found its new coordinator")
             yield
 
 

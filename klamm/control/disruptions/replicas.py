@@ -27,7 +27,12 @@ class LeaderPosition(NamedTuple):
 async def positions(call: ControlCall, topic: str | None = None) -> dict[PartitionKey, LeaderPosition]:
     """Return the positions of the partitions that running brokers lead, for one topic or for all."""
     rows = [row for of_broker in await call.retry(lambda: call.run_on_brokers(_led, topic)) for row in of_broker]
-    return dict(sorted(rows, key=lambda row: row[1].leader_epoch))
+    return dict(sorted(rows, key=_leader_epoch))  # if two brokers claim a partition, the newer epoch wins
+
+
+def _leader_epoch(row: tuple[PartitionKey, LeaderPosition]) -> int:
+    _, position = row
+    return position.leader_epoch
 
 
 async def await_followers(call: ControlCall, leaders: Mapping[PartitionKey, LeaderPosition]) -> None:

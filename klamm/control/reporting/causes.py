@@ -196,21 +196,22 @@ class Diagnosis:
         ends: dict[str, dict[TopicPartition, tuple[int, float]]] = {}
         for each in await self._traffic.of("ListOffsets"):
             for row in each.content.offsets:
-                key, offset, is_end = (row.topic, row.partition), row.offset, row.is_latest and not row.error_code
-                if is_end and key in ranges and key[0] not in self._errors.topics and offset > ranges[key][0]:
-                    ends.setdefault(each.client_id or "", {}).setdefault(key, (offset, each.time))
+                key, is_end = (row.topic, row.partition), row.is_latest and not row.error_code
+                if not is_end or key not in ranges or row.topic in self._errors.topics:
+                    continue
+                start, _ = ranges[key]
+                if row.offset > start:
+                    ends.setdefault(each.client_id or "", {}).setdefault(key, (row.offset, each.time))
         for client_id, of_client in ends.items():
             own = [
                 each for each in await self._traffic.of("Fetch", "OffsetFetch") if (each.client_id or "") == client_id
             ]
             resumed = {((row.topic, row.partition), row.offset) for each in own for row in each.content.offsets}
             for key, offset, time_ms in _first_fetches(own):
-                if (
-                    key in of_client
-                    and of_client[key][0] == offset
-                    and time_ms > of_client[key][1]
-                    and (key, offset) not in resumed
-                ):
+                if key not in of_client:
+                    continue
+                end_offset, asked_ms = of_client[key]
+                if offset == end_offset and time_ms > asked_ms and (key, offset) not in resumed:
                     skipped.setdefault(client_id, {})[key] = offset
         return [
             f"Consumer {client_id or 'without a client id'} has started at the end of {partition_names(offsets)}, "

@@ -188,14 +188,15 @@ class ClientErrors:
         ranges = {key: each for topic in overview.topics.values() for key, each in topic.ranges.items()}
         for each in reversed([each for each in own if error.name in each.errors]):
             for key, offset in each.fetch_offsets.items():
+                topic, index = key
                 start, end = ranges.get(key, (0, 0))
                 # After a reset, a consumer is ahead of its empty topic, and misses nothing.
-                if f"{key[0]}-{key[1]}" in error.places and key not in read and end:
-                    self.topics.add(key[0])
+                if f"{topic}-{index}" in error.places and key not in read and end:
+                    self.topics.add(topic)
                     yield self._about(
-                        [key[0]],
+                        [topic],
                         f"Consumer {each.client_id} has got OFFSET_OUT_OF_RANGE for offset {offset} of "
-                        f"{key[0]}-{key[1]}, which now begins at {start} and ends at {end}. "
+                        f"{topic}-{index}, which now begins at {start} and ends at {end}. "
                         f"{advice.FOR_ERROR[error.name]}",
                     )
                     return

@@ -39,10 +39,11 @@ class Recoveries:
         """Return whether a connection has got past the refused login or the connection limit in `row`."""
         rejection = row["facts"]
         if rejection.problem is Problem.LIMIT:  # the client is unknown, because it could not send a request
-            first_requests = [
-                each for each in await self._traffic.of("ApiVersions") if each.connection[0] == row["node"]
-            ]
-            return any(each.time >= row["time"] + 1 and each.has_response for each in first_requests)
+            for request in await self._traffic.of("ApiVersions"):
+                node_id, *_ = request.connection
+                if node_id == row["node"] and request.time >= row["time"] + 1 and request.has_response:
+                    return True
+            return False
         if rejection.problem is not Problem.LOGIN or not self._is_identified(row):
             return False
         users = {each["principal"] for each in self._logins if _follows(each, row)}

@@ -182,7 +182,8 @@ async def _diagnose(
 def _is_log_complete(cluster: ControlledCluster, since_ms: int, served: Sequence[ReportRow]) -> bool:
     """Return whether the request log has seen all clients. A crashed broker's log is lost, and REST is not logged."""
     has_crashed = any(not node.is_ready and node.serving.node_id not in cluster.down for node in cluster.brokers)
-    uses_rest = any(row["request"][0] == "REST API" for row in served)
+    requests = [row["request"] for row in served]
+    uses_rest = any(service == "REST API" for service, *_ in requests)
     return not has_crashed and not uses_rest and cluster.unsaved_ms <= since_ms
 
 

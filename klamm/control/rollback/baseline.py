@@ -46,7 +46,7 @@ async def remember_metadata(call: ControlCall) -> None:
 
 def _without_topics(context: NodeContext) -> MetadataImage:
     image = context.broker.metadata.image
-    configs = {resource: values for resource, values in image.configs.items() if resource[0] != TOPIC_RESOURCE}
+    configs = {(kind, name): values for (kind, name), values in image.configs.items() if kind != TOPIC_RESOURCE}
     for name in sorted(INTERNAL_TOPICS):
         if name in image.topics.by_name:
             configs[TOPIC_RESOURCE, name] = image.config(TOPIC_RESOURCE, name)
@@ -118,11 +118,11 @@ def _restore(context: NodeContext, wanted: MetadataImage, keep: Collection[KeptK
 
 
 def _changes(current: MetadataImage, wanted: MetadataImage) -> Iterator[Message]:
-    for resource in {**current.configs, **wanted.configs}:
-        is_internal_topic = resource[1] in INTERNAL_TOPICS and resource[1] in current.topics.by_name
-        if resource[0] != TOPIC_RESOURCE or is_internal_topic:
-            for name, value in _different(current.config(*resource), wanted.config(*resource)):
-                yield m.ConfigRecord(resource_type=resource[0], resource_name=resource[1], name=name, value=value)
+    for kind, resource in {**current.configs, **wanted.configs}:
+        is_internal_topic = resource in INTERNAL_TOPICS and resource in current.topics.by_name
+        if kind != TOPIC_RESOURCE or is_internal_topic:
+            for name, value in _different(current.config(kind, resource), wanted.config(kind, resource)):
+                yield m.ConfigRecord(resource_type=kind, resource_name=resource, name=name, value=value)
     for entity in {**current.client_quotas, **wanted.client_quotas}:
         rows = [m.ClientQuotaRecord.EntityData(entity_type=kind, entity_name=name) for kind, name in entity]
         for key, rate in _different(current.client_quotas.get(entity, {}), wanted.client_quotas.get(entity, {})):

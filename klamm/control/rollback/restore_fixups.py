@@ -265,7 +265,9 @@ class FormerMembers:
             rejoined = Counter(
                 group_id for members in await call.run_on_brokers(group_timers.members) for group_id, _ in members
             )
-            missing = [member for member in deadlines_ms if rejoined[member[0]] < sizes[member[0]]]
+            missing = [
+                (group_id, member_id) for group_id, member_id in deadlines_ms if rejoined[group_id] < sizes[group_id]
+            ]
             now_ms = clock.monotonic_ms()
             for member in set(missing) - self._unaware:
                 deadlines_ms[member] = min(deadlines_ms[member], now_ms + _JOIN_MS)

@@ -144,7 +144,8 @@ def _topics_of(api_key: int, request: Any, response: Any) -> Sequence[str | byte
 
     if request.protocol_type == "consumer" and request.protocols:
         with contextlib.suppress(ProtocolError):  # the coordinator does not check the bytes either
-            return ConsumerProtocolSubscription.decode_from(request.protocols[0].metadata, 2, 0)[0].topics
+            subscription, _ = ConsumerProtocolSubscription.decode_from(request.protocols[0].metadata, 2, 0)
+            return subscription.topics
     return []
 
 

@@ -33,7 +33,8 @@ def last_error(output: str) -> str:
     """Return the exception line of the last stack trace in `output`, or "" if it has none."""
     lines = [line[:_LINE_MAX].rstrip() for line in output.strip().splitlines()[-_LINES_MAX:]]
     panics = [(index, line) for index, line in enumerate(lines) if line.startswith(_GO_PANIC)]
-    return max([*_python_errors(lines), *_java_and_node_errors(lines), *panics], default=(0, ""))[1]
+    _, last_error = max([*_python_errors(lines), *_java_and_node_errors(lines), *panics], default=(0, ""))
+    return last_error
 
 
 def _python_errors(lines: Sequence[str]) -> Iterator[tuple[int, str]]:

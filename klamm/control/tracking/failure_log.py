@@ -130,7 +130,7 @@ class _Warnings(logging.Handler):
         self._count = 0
 
     def emit(self, record: logging.LogRecord) -> None:
-        error = record.exc_info and record.exc_info[1]
+        _, error, _ = record.exc_info or (None, None, None)
         try:
             text = record.getMessage() + (f": {error!r}" if error else "")
         except Exception:

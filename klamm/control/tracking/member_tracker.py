@@ -177,7 +177,8 @@ class MemberTracker:
         for the coordinator.
         """
         runtime, heard = self._broker.groups.runtime, self._heard.get(member)
-        shard = runtime.shard(member[0])
+        group_id, _ = member
+        shard = runtime.shard(group_id)
         loaded_ms = next(active.loaded_ms for active in runtime.active if active.shard is shard)
         if heard is None or heard.at_ms < loaded_ms:
             return loaded_ms + SILENCE_MS
@@ -263,7 +264,12 @@ class MemberTracker:
             if not is_join:
                 self._refused[member] = context.client_id
         elif is_join:  # a classic member rejoins with a new member id
-            same = [key for key, each in self._refused.items() if (key[0], each) == (member[0], context.client_id)]
+            joined_group_id, _ = member
+            same = [
+                (group_id, member_id)
+                for (group_id, member_id), client_id in self._refused.items()
+                if group_id == joined_group_id and client_id == context.client_id
+            ]
             self._refused.pop(member if member in same else next(iter(same), member), None)
 
 

@@ -81,4 +81,5 @@ async def warn_if_skipped(call: ControlCall, state: results.GroupLag) -> None:
 
 
 async def _logged(call: ControlCall, api: str) -> list[Request]:
-    return (await request_facts(call, api=api, since=0, complete=True))[0]
+    requests, _ = await request_facts(call, api=api, since=0, complete=True)
+    return requests

@@ -211,7 +211,8 @@ async def _check_fetched(call: ControlCall, group_id: str, stable: _Stable) -> N
     """Raise NotYet unless the members have fetched the partitions for which they have no committed offset."""
     rivals: set[str] = set()
     if stable.state["type"] == groups.SHARE:
-        missing = {key[1] for key in stable.unplaced}.difference(*await call.run_on_brokers(_shared, group_id))
+        unplaced = {partition for _, partition in stable.unplaced}
+        missing = unplaced.difference(*await call.run_on_brokers(_shared, group_id))
     else:
         fetched = sum(await call.run_on_brokers(fetched_since, id(call), stable.changed_ms), Counter())
         readers = sum(await call.run_on_brokers(_readers, stable.unplaced), Counter())
@@ -252,7 +253,8 @@ def _not_fetched(
     for key in unplaced:
         anonymous = fetched[PartitionReader(*key, None)]
         if not fetched[PartitionReader(*key, group_id)] and anonymous <= others[key].total():
-            missing.add(key[1])
+            _, partition = key
+            missing.add(partition)
             rivals.update(others[key] if anonymous else ())
     return missing, rivals
 
@@ -306,20 +308,21 @@ def _stable(
         awaited = yield from _subscribed(context, group_id)
     else:
         awaited = set((yield from _partitions(context, topic)))
-        held = {key for key in held if key[1] in awaited}
-    free = awaited - {key[1] for key in held}
+        held = {(client_id, partition) for client_id, partition in held if partition in awaited}
+    held_partitions = {partition for _, partition in held}
+    free = awaited - held_partitions
     if described.state != "Stable" or free:
         what = "its partitions" if described.state != "Stable" else partition_names(free)
         raise NotYet(f"group {group_id} has not assigned {what}", state)
     committed = yield from context.run(groups.committed_offsets(group_id, described.type))
-    ranges = yield from context.run(offsets.log_ranges(committed.keys() & {key[1] for key in held}))
+    ranges = yield from context.run(offsets.log_ranges(committed.keys() & held_partitions))
     placed = {
         partition_key
         for partition_key, (start, end) in ranges.items()
         if start <= committed[partition_key].offset <= end
     }
     # An absent static member is no exception: its replacement could skip records that are written before it fetches.
-    unplaced = {key for key in held if key[1] not in placed}
+    unplaced = {(client_id, partition) for client_id, partition in held if partition not in placed}
     warning = ""
     if disconnected_ok:
         unplaced -= {(each.client_id, key) for each in members if each.member_id in absent for key in each.partitions}
@@ -364,7 +367,7 @@ def _readers(context: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Wor
 
     Only the (client id, partition) pairs in `keys` are counted.
     """
-    readers, clients = Counter[PartitionReader](), {key[0] for key in keys}
+    readers, clients = Counter[PartitionReader](), {client_id for client_id, _ in keys}
     for group in [group for shard in context.broker.groups.runtime.shards for group in shard.groups.values()]:
         if group.type_name != groups.SHARE and any(each.client_id in clients for each in group.members.values()):
             for each in (yield from context.run(groups.describe_group(group.group_id, [group.type_name]))).members:
@@ -450,8 +453,10 @@ async def _check_lag(
     else:
         partitions = await partitions_read(call, group_id, topic)
     if partitions:
-        if partition is not None and not (partitions := {each for each in partitions if each[1] == partition}):
-            raise NotYet(f"topic {topic} has no partition {partition}")
+        if partition is not None:
+            partitions = {(name, index) for name, index in partitions if index == partition}
+            if not partitions:
+                raise NotYet(f"topic {topic} has no partition {partition}")
         return await on_coordinator(call, group_id, _lag, allowed, partitions)
     await on_coordinator(call, group_id, _partitions_in_use)  # report a missing group rather than a missing topic
     lack = f"group {group_id} has neither offsets nor a subscription to a topic that exists"
@@ -483,8 +488,8 @@ def group_lags(
 def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[results.GroupLag]:
     lags = yield from group_lags(context, group_id, partitions, allowed + _COUNTED_MAX)
     rows: list[results.PartitionLag] = [
-        {"topic": partition[0], "partition": partition[1], "offset": lag.offset, "lag": lag.total}
-        for partition, lag in lags.items()
+        {"topic": topic, "partition": index, "offset": lag.offset, "lag": lag.total}
+        for (topic, index), lag in lags.items()
     ]
     total = sum(lag.total for lag in lags.values())
     state: results.GroupLag = {"group": group_id, "lag": total, "partitions": rows}

@@ -78,7 +78,8 @@ class EpochGroup(Group, Generic[M]):
         """The ids of the members to which this coordinator has sent a shorter heartbeat interval than the configured
         one.
         """
-        self._checked: tuple[TopicsImage, int] = EMPTY_TOPICS, 0
+        self._checked_topics: TopicsImage = EMPTY_TOPICS
+        self._checked_epoch = 0
 
     @classmethod
     def named(cls, groups: Groups, group_id: str, message: str = "Group {} not found.") -> Self:
@@ -127,13 +128,13 @@ class EpochGroup(Group, Generic[M]):
         - `topics` differs from the image in the last call of `checked_topics`.
         - The group has not reached the epoch in that call, because the epoch's record was not written.
         """
-        return self._checked[0] is not topics or self.epoch < self._checked[1]
+        return self._checked_topics is not topics or self.epoch < self._checked_epoch
 
     def checked_topics(self, topics: TopicsImage, epoch: int) -> None:
         """Record that the group's metadata hash was checked against the image `topics`, and is up to date as of
         `epoch`.
         """
-        self._checked = topics, epoch
+        self._checked_topics, self._checked_epoch = topics, epoch
 
     # The `Group` interface
 

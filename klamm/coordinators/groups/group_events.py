@@ -83,4 +83,9 @@ class GroupEvents:
         """Return the events after event `number`, oldest first, optionally for one group only."""
         if number >= self.last:
             return []
-        return [GroupEvent(*event) for event in self._events if event[0] > number and group_id in (None, event[2])]
+        events = []
+        for fields in self._events:
+            event_number, _, event_group_id = fields[:3]
+            if event_number > number and group_id in (None, event_group_id):
+                events.append(GroupEvent(*fields))
+        return events

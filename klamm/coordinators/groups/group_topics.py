@@ -42,10 +42,11 @@ class GroupTopics:
         return xxh3_64(data) if data else 0
 
     def _hash(self, topic: TopicImage) -> int:
-        cached = self._hashes.get(topic.name)
-        if cached is None or cached[0] is not topic:
-            cached = self._hashes[topic.name] = topic, xxh3_64(self._description(topic))
-        return cached[1]
+        hashed_topic, value = self._hashes.get(topic.name, (None, 0))
+        if hashed_topic is not topic:
+            value = xxh3_64(self._description(topic))
+            self._hashes[topic.name] = topic, value
+        return value
 
     def _description(self, topic: TopicImage) -> bytes:
         """Serialize a topic's id, name, partitions and racks for hashing.

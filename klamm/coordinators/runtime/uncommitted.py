@@ -58,8 +58,11 @@ class Uncommitted:
     def _forget(self) -> int:
         """Drop the changes that have been committed, and return the high watermark."""
         high_watermark, order = self._high_watermark(), self._order
-        while order and order[0][0] <= high_watermark:
-            _, group_id = order.popleft()
+        while order:
+            end_offset, group_id = order[0]
+            if end_offset > high_watermark:
+                break
+            order.popleft()
             changes = self._before[group_id]
             changes.popleft()
             if not changes:

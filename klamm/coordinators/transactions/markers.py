@@ -146,7 +146,8 @@ class TransactionMarkers:
             for name, rows in groupby(partitions, _TOPIC):
                 known = topics[name].partitions if name in topics else {}
                 for partition in rows:
-                    if (state := known.get(partition[1])) is None:
+                    _, index = partition
+                    if (state := known.get(index)) is None:
                         ending.remaining.discard(partition)  # the topic was deleted
                     else:
                         by_leader.setdefault(state.leader, []).append(partition)

@@ -56,7 +56,7 @@ def observe_test(cluster: Cluster, *, is_batch: bool = False, ignored: Collectio
         (each.response_time or 0, topic) for each in requests_of(cluster, FETCHES) for topic in delivered_topics(each)
     ]
     writes = requests_of(cluster, "Produce")
-    began_ms = min(deliveries, default=(0, ""))[0]
+    began_ms, _ = min(deliveries, default=(0, ""))
     early = {topic for each in writes if each.time <= began_ms for topic in each.topics}
     late = {topic for each in writes for topic in each.topics} - early
     inputs = {topic for _, topic in deliveries} - late

@@ -46,7 +46,8 @@ def rule_of(row: AccessControlEntryRecord) -> Rule:
 class AclControl:
     def __init__(self, state: Callable[[], MetadataImage], entropy: Entropy) -> None:
         self._state, self._entropy = state, entropy
-        self._known: tuple[Mapping[bytes, AccessControlEntryRecord], set[Rule]] | None = None
+        self._cached_acls: Mapping[bytes, AccessControlEntryRecord] | None = None
+        self._cached_rules: set[Rule] = set()
 
     def create(self, request: CreateAclsRequest) -> Work[Decision[CreateAclsResponse, Message]]:
         """Create ACLs, skipping those that already exist. Raises KafkaError if there are too many."""
@@ -128,14 +129,14 @@ class AclControl:
     def _rules(self) -> Work[set[Rule]]:
         """Return the set of existing ACLs, cached until they change."""
         acls = self._state().acls
-        if self._known is None or self._known[0] is not acls:
+        if self._cached_acls is not acls:
             rules, pace = set(), Pace(_RULES_PER_STEP)
             for acl in acls.values():
                 if pace.is_over():
                     yield
                 rules.add(rule_of(acl))
-            self._known = acls, rules
-        return self._known[1]
+            self._cached_acls, self._cached_rules = acls, rules
+        return self._cached_rules
 
 
 def _invalid(row: CreateAclsRequest.AclCreation) -> str | None:

@@ -115,7 +115,7 @@ class ConfigControl:
             failure = (
                 _DUPLICATE if resource in duplicates else malformed(changes) or _invalid_resource(resource, is_direct)
             )
-            if failure is None and is_direct and resource[0] == BROKER_RESOURCE:
+            if failure is None and is_direct and row.resource_type == BROKER_RESOURCE:
                 failure = self._check_cordoned_dirs(resource, changes)
             if failure is None:
                 named = {change.key for change in changes}
@@ -158,15 +158,16 @@ class ConfigControl:
 
         `deleted` lists further keys to reset. `is_new` means that the same batch creates the topic.
         """
+        resource_type, _ = resource
         current = self._state().config(*resource)
         altered: list[ConfigRecord] = []
         for change in changes:
             try:
-                new = value_after(self._rules, resource[0], current, change)
+                new = value_after(self._rules, resource_type, current, change)
             except KafkaError as error:
                 return ApiError(error.code, error.message)
             # A broker reloads what a config refers to, such as a key store, even with the same value (KAFKA-14136).
-            if new != current.get(change.key) or resource[0] == BROKER_RESOURCE:
+            if new != current.get(change.key) or resource_type == BROKER_RESOURCE:
                 altered.append(_record(resource, change.key, new))
         implied = [_record(resource, key, None) for key in deleted]
         failure = self._error_after(resource, altered, implied, current, is_new)
@@ -184,9 +185,10 @@ class ConfigControl:
         current: Mapping[str, str],
         is_new: bool,
     ) -> ApiError | None:
+        resource_type, _ = resource
         after = dict(current)
         for record in (*altered, *implied):
-            if resource[0] == BROKER_RESOURCE and (forbidden := self._forbidden_by_level(record)) is not None:
+            if resource_type == BROKER_RESOURCE and (forbidden := self._forbidden_by_level(record)) is not None:
                 return ApiError(errors.INVALID_CONFIG, forbidden)
             if record.value is None:
                 after.pop(record.name, None)
@@ -233,7 +235,8 @@ class ConfigControl:
         """
         if not self._state().is_elr_enabled:
             return []
-        topic = resource[1] if resource[0] == TOPIC_RESOURCE else ""
+        resource_type, resource_name = resource
+        topic = resource_name if resource_type == TOPIC_RESOURCE else ""
         return [ClearElrRecord(topic_name=topic) for record in altered if record.name == MIN_INSYNC_REPLICAS]
 
 
@@ -242,7 +245,8 @@ def _entries(text: str) -> set[str]:
 
 
 def _record(resource: ConfigResource, key: str, value: str | None) -> ConfigRecord:
-    return ConfigRecord(resource_type=resource[0], resource_name=resource[1], name=key, value=value)
+    resource_type, resource_name = resource
+    return ConfigRecord(resource_type=resource_type, resource_name=resource_name, name=key, value=value)
 
 
 def _duplicates(resources: Iterable[ConfigResource]) -> Work[set[ConfigResource]]:

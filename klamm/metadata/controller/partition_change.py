@@ -85,9 +85,11 @@ def change_partition(
     removing = tuple(partition.removing_replicas if target.removing is None else target.removing)
     adding = tuple(partition.adding_replicas if target.adding is None else target.adding)
     done = completed(replicas, removing, adding, isr)
-    if done is not None and not _are_all_lost(partition, target, done[1]):
-        replicas, isr = done
-        removing = adding = ()
+    if done is not None:
+        final_replicas, final_isr = done
+        if not _are_all_lost(partition, target, final_isr):
+            replicas, isr = final_replicas, final_isr
+            removing = adding = ()
     elr = _target_elr(partition, isr, rules, target.unclean_shutdown)
     elected = _elect(partition, replicas, isr, elr, rules)
     if elected.leader != partition.leader:

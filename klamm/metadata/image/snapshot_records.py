@@ -16,9 +16,8 @@ def image_records(image: MetadataImage) -> Iterator[Message]:
     metadata.version comes first, because it determines how the rest is read. Topics precede the records that refer to
     them.
     """
-    levels = sorted(image.features.items(), key=lambda item: (item[0] != METADATA_VERSION, item[0]))
-    for name, level in levels:
-        yield m.FeatureLevelRecord(name=name, feature_level=level)
+    for name in sorted(image.features, key=lambda name: (name != METADATA_VERSION, name)):
+        yield m.FeatureLevelRecord(name=name, feature_level=image.features[name])
     for broker in image.cluster.brokers.values():
         yield broker.to_record()
     for controller in image.cluster.controllers.values():

@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import TypeAlias
 
 from klamm.kproto import errors
-from klamm.kproto.schema import Message
 from klamm.metadata.features import VersionRange
+from klamm.metadata.raft.history import Control
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterEndpoint
 from klamm.tuples import NamedTuple
@@ -120,7 +120,7 @@ class FetchedBatch(NamedTuple):
     base_offset: int
     next_offset: int
     epoch: int
-    control: tuple[tuple[int, int, Message], ...] = ()
+    control: tuple[Control, ...] = ()
     data: object = b""
 
 

@@ -14,7 +14,7 @@ from klamm.kproto.formats.control_records import Voter as VoterId
 from klamm.kproto.schema import Message
 from klamm.metadata.raft.election_state import NO_NODE, ElectionState
 from klamm.metadata.raft.events import DEFAULTS, AppendControl, Commit, NotLeader, Persist, RaftSettings, RoleChanged
-from klamm.metadata.raft.history import BOOTSTRAP_OFFSET, QuorumHistory
+from klamm.metadata.raft.history import BOOTSTRAP_OFFSET, Control, QuorumHistory
 from klamm.metadata.raft.leader import CHECK_QUORUM_FACTOR, Leader
 from klamm.metadata.raft.log_index import LogIndex
 from klamm.metadata.raft.roles import Role, RoleState, Unattached
@@ -273,7 +273,7 @@ class RaftReplica:
         start = self.log.end_offset
         self.log.append(leader.epoch, start + len(control))
         self.effects.append(AppendControl(leader.epoch, control))
-        if self.history.add((start + i, kind, body) for i, (kind, body) in enumerate(control)):
+        if self.history.add(Control(start + i, kind, body) for i, (kind, body) in enumerate(control)):
             leader.update_voters(self.voters)
             self.voters_batch_offset = start
         return self.log.end_offset - 1

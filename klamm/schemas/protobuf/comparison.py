@@ -34,7 +34,7 @@ class Change(NamedTuple):
 def compare(old: TypeResolver, new: TypeResolver) -> list[Change]:
     """Return the breaking changes from `old` to `new`."""
     packages = old.file.package, new.file.package
-    changes = [Change("PACKAGE_CHANGED", ())] if packages[0] != packages[1] else []
+    changes = [Change("PACKAGE_CHANGED", ())] if old.file.package != new.file.package else []
     return changes + _Comparison(old, new).messages(old.file.messages, new.file.messages, _Place(packages, ()))
 
 

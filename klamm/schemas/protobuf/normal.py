@@ -30,10 +30,17 @@ from klamm.schemas.protobuf.tree import (
     Value,
     merged,
 )
+from klamm.tuples import NamedTuple
 
 _INTEGER: Final = re.compile(r"[-+]?(0[xX][0-9a-fA-F]{1,32}|0[0-7]{0,40}|[1-9]\d{0,40})", re.ASCII)
 _FRACTION: Final = re.compile(r"([-+]?(?:\d+\.\d*|\.\d+|\d+(?=[eEfF]))(?:[eE][-+]?\d+)?)[fF]?", re.ASCII)
 _Numbered = TypeVar("_Numbered", Field, Group)
+
+
+class _OptionRow(NamedTuple):
+    option: Option
+    is_single: bool
+    """Whether the option is a custom one that is not repeated, so that its occurrences are merged."""
 
 
 def normal(names: TypeResolver, *, is_former: bool = False) -> File:
@@ -152,11 +159,15 @@ class _Form:
         rows = []
         for option in options:
             extension = self._names.extension(option.head, scope) if option.is_custom else None
-            is_single = extension is not None and extension[1].label != "repeated"
-            rows.append((Option(f"({extension[0]})", option.nested()) if extension else option, is_single))
+            if extension is None:
+                rows.append(_OptionRow(option, is_single=False))
+            else:
+                full_name, field = extension
+                renamed = Option(f"({full_name})", option.nested())
+                rows.append(_OptionRow(renamed, is_single=field.label != "repeated"))
         normalized = []
-        rows.sort(key=lambda row: row[0].head)
-        for (_, is_single), group in groupby(rows, lambda row: (row[0].head, row[1])):
+        rows.sort(key=lambda row: row.option.head)
+        for (_, is_single), group in groupby(rows, lambda row: (row.option.head, row.is_single)):
             same = [option for option, _ in group]
             if is_single:
                 same = [Option(same[0].name, merged(option.value for option in same))]
@@ -173,7 +184,11 @@ class _Form:
         for name, item in value.items():
             extension = self._names.extension(name[1:-1], scope) if name.startswith("[") else None
             if item != []:
-                fields.setdefault(f"[{extension[0]}]" if extension else name, self._value(item, scope))
+                key = name
+                if extension is not None:
+                    full_name, _ = extension
+                    key = f"[{full_name}]"
+                fields.setdefault(key, self._value(item, scope))
         return dict(sorted(fields.items()))
 
 

@@ -87,7 +87,8 @@ async def _lines(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
 
 
 async def _cat(shell: Shell, words: list[str], streams: Streams) -> int:
-    reader = _input(shell, options(words, "")[1], streams)
+    _, paths = options(words, "")
+    reader = _input(shell, paths, streams)
     while chunk := await reader.read(65536):
         streams.out(chunk)
     return 0
@@ -133,7 +134,8 @@ async def _wc(shell: Shell, words: list[str], streams: Streams) -> int:
 
 
 async def _sort(shell: Shell, words: list[str], streams: Streams) -> int:
-    lines = [line async for line in _lines(_input(shell, options(words, "")[1], streams))]
+    _, paths = options(words, "")
+    lines = [line async for line in _lines(_input(shell, paths, streams))]
     streams.out(b"".join(line + b"\n" for line in sorted(lines)))
     return 0
 

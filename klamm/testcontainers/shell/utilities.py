@@ -255,7 +255,8 @@ def _holds(shell: Shell, name: str, terms: list[str]) -> bool:
 
 
 async def _date(shell: Shell, words: list[str], streams: Streams) -> int:
-    form = " ".join(options(words, "u")[1]) or "+%a %b %e %T %Z %Y"
+    _, operands = options(words, "u")
+    form = " ".join(operands) or "+%a %b %e %T %Z %Y"
     if not re.fullmatch(r"\+([^%]|%[abdeFHmMsSTYzZ])*", form):
         raise only(words, "date '+%F %T'")
     now = datetime.now(UTC)
@@ -264,19 +265,22 @@ async def _date(shell: Shell, words: list[str], streams: Streams) -> int:
 
 
 async def _mkdir(shell: Shell, words: list[str], streams: Streams) -> int:
-    for path in options(words, "p")[1]:
+    _, paths = options(words, "p")
+    for path in paths:
         shell.container.files.writable(shell.path(path)).mkdir(exist_ok=True)
     return 0
 
 
 async def _touch(shell: Shell, words: list[str], streams: Streams) -> int:
-    for path in options(words, "")[1]:
+    _, paths = options(words, "")
+    for path in paths:
         shell.container.files.writable(shell.path(path)).touch()
     return 0
 
 
 async def _hostname(shell: Shell, words: list[str], streams: Streams) -> int:
-    is_address = bool(options(words, "iIfs")[0].keys() & {"-i", "-I"})
+    flags, _ = options(words, "iIfs")
+    is_address = "-i" in flags or "-I" in flags
     streams.out(f"{shell.container.ip if is_address else shell.container.hostname}\n".encode())
     return 0
 

@@ -12,12 +12,20 @@ from typing import Any, Generic, TypeVar
 T = TypeVar("T")
 
 
+class _Entry(Generic[T]):
+    __slots__ = ("item", "priority")
+
+    def __init__(self, priority: Any, item: T) -> None:
+        self.priority = priority
+        self.item = item
+
+
 class JavaQueue(Generic[T]):
     """A binary heap. The priority of an element is computed when it is added."""
 
     def __init__(self, priority: Callable[[T], Any], items: Iterable[T] = ()) -> None:
         self._priority = priority
-        self._heap: list[tuple[Any, T]] = []
+        self._heap: list[_Entry[T]] = []
         for item in items:
             self.add(item)
 
@@ -25,10 +33,13 @@ class JavaQueue(Generic[T]):
         return bool(self._heap)
 
     def add(self, item: T) -> None:
-        entry, heap = (self._priority(item), item), self._heap
+        entry, heap = _Entry(self._priority(item), item), self._heap
         index = len(heap)
         heap.append(entry)
-        while index and heap[parent := (index - 1) // 2][0] > entry[0]:
+        while index:
+            parent = (index - 1) // 2
+            if heap[parent].priority <= entry.priority:
+                break
             heap[index] = heap[parent]
             index = parent
         heap[index] = entry
@@ -40,11 +51,11 @@ class JavaQueue(Generic[T]):
         if heap:
             index, end = 0, len(heap)
             while (child := 2 * index + 1) < end:
-                if child + 1 < end and heap[child][0] > heap[child + 1][0]:
+                if child + 1 < end and heap[child].priority > heap[child + 1].priority:
                     child += 1
-                if last[0] <= heap[child][0]:
+                if last.priority <= heap[child].priority:
                     break
                 heap[index] = heap[child]
                 index = child
             heap[index] = last
-        return lowest[1]
+        return lowest.item

@@ -14,12 +14,13 @@ def assign_ranges(group: GroupSpec) -> dict[str, Assignment]:
 
     This order lets static members keep their ranges when they rejoin with a new member id.
     """
-    members = sorted(group.members.items(), key=lambda item: _rank(item[0], item[1].instance_id))
+    members = group.members
+    ranked_ids = sorted(members, key=lambda member_id: _rank(member_id, members[member_id].instance_id))
     subscribers: dict[bytes, list[str]] = {}
-    for member_id, member in members:
-        for topic_id in member.topic_ids:
+    for member_id in ranked_ids:
+        for topic_id in members[member_id].topic_ids:
             subscribers.setdefault(topic_id, []).append(member_id)
-    assignments: dict[str, dict[bytes, frozenset[int]]] = {member_id: {} for member_id, _ in members}
+    assignments: dict[str, dict[bytes, frozenset[int]]] = {member_id: {} for member_id in ranked_ids}
     for topic_id, member_ids in subscribers.items():
         quota, extra = divmod(group.partition_counts[topic_id], len(member_ids))
         start = 0

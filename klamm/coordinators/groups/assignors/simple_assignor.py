@@ -47,8 +47,13 @@ def assign_shares(
         for topic_id in topics:
             readers = [number for number, member in enumerate(specs) if topic_id in member.topic_ids]
             keys = [(topic_id, index) for index in partitions.get(topic_id, ())]
-            _Sharing(keys, readers, lambda key: key[1]).balance(owned, [topic_id])
+            _Sharing(keys, readers, _index_of).balance(owned, [topic_id])
     return dict(zip(members, owned, strict=True))
+
+
+def _index_of(key: Key) -> int:
+    _, index = key
+    return index
 
 
 class _Sharing:
@@ -100,7 +105,8 @@ class _Sharing:
     def _take(self, owned: Sequence[dict[bytes, set[int]]], number: int, key: Key) -> None:
         del self._held[number][key]
         del self._sharers[key][number]
-        owned[number][key[0]].discard(key[1])
+        topic_id, index = key
+        owned[number][topic_id].discard(index)
 
     def _assign(self, owned: Sequence[dict[bytes, set[int]]]) -> None:
         """Assign partitions that have too few members, round-robin, to members below their quota."""
@@ -117,7 +123,8 @@ class _Sharing:
                 turn += 1
                 if number in self._sharers[key]:
                     continue
-                owned[number].setdefault(key[0], set()).add(key[1])
+                topic_id, index = key
+                owned[number].setdefault(topic_id, set()).add(index)
                 self._held[number][key] = None
                 missing, has_given = missing - 1, True
                 if len(self._held[number]) >= self._quotas[number]:

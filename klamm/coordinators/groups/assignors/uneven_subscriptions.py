@@ -91,17 +91,20 @@ class _Builder:
         for partition, owner in enumerate(self._owners[topic_id]):
             owned.setdefault(owner, []).append(partition)
         takers = self._least_loaded_first(topic_id)
+        # Loads and ranks are negated, so that the heap's first entry is the most loaded member.
         givers = [(-load, -rank, number) for load, rank, number in takers if number in owned]
         heapify(givers)
         has_moved = False
-        while givers and -givers[0][0] - takers[0][0] > 1:
-            load, rank, giver = givers[0]
+        while givers:
+            minus_load, minus_rank, giver = givers[0]
+            taker_load, taker_rank, taker = takers[0]
+            if -minus_load - taker_load <= 1:
+                break
             if not owned[giver]:
                 heappop(givers)
                 continue
-            heapreplace(givers, (load + 1, rank, giver))
-            load, rank, taker = takers[0]
-            heapreplace(takers, (load + 1, rank, taker))
+            heapreplace(givers, (minus_load + 1, minus_rank, giver))
+            heapreplace(takers, (taker_load + 1, taker_rank, taker))
             self._assign(topic_id, owned[giver].pop(), taker)
             has_moved = True
         return has_moved

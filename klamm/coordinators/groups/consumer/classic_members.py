@@ -68,7 +68,7 @@ class ClassicMembers:
                 error_code=errors.NONE,
                 generation_id=member.epoch,
                 protocol_type=embedded.CONSUMER,
-                protocol_name=member.classic.protocols[0][0],
+                protocol_name=member.classic.preferred_name,
                 leader="",
                 member_id=member_id,
                 members=[],
@@ -104,7 +104,8 @@ class ClassicMembers:
         else:
             member = replace_member(changes, group, replaced, member_id)
         protocols = tuple(protocols_of(request).items())
-        subscription = embedded.subscription(protocols[0][1])
+        _, preferred_metadata = protocols[0]
+        subscription = embedded.subscription(preferred_metadata)
         updated = member._replace(
             instance_id=instance_id or member.instance_id,
             rack_id=subscription.rack_id or member.rack_id,
@@ -149,7 +150,7 @@ class ClassicMembers:
             member, classic = self._member(group, request)
         except KafkaError as error:
             return changes.decide(sync_error(error.code))
-        protocol = classic.protocols[0][0]
+        protocol = classic.preferred_name
         if request.protocol_type not in (None, embedded.CONSUMER) or request.protocol_name not in (None, protocol):
             return changes.decide(sync_error(errors.INCONSISTENT_GROUP_PROTOCOL))
         if group.target_epoch > member.epoch and member.state != MemberState.UNREVOKED:

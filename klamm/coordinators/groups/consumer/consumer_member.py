@@ -30,6 +30,11 @@ class ClassicProtocol(NamedTuple):
     session_timeout_ms: int
     protocols: tuple[tuple[str, bytes], ...]
 
+    @property
+    def preferred_name(self) -> str:
+        name, _ = self.protocols[0]
+        return name
+
 
 class ConsumerMember(NamedTuple):
     """A member's state. It may consume the `assigned` partitions, and has yet to give up those in `revoking`."""

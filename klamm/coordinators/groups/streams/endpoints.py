@@ -26,7 +26,7 @@ def endpoint_rows(
     others = [peer for peer in group.members.values() if peer.member_id != member.member_id and peer is not replaced]
     return [
         EndpointRow(
-            user_endpoint=Endpoint(host=peer.endpoint[0], port=peer.endpoint[1]),
+            user_endpoint=Endpoint(host=peer.endpoint.host, port=peer.endpoint.port),
             active_partitions=list(_partitions(peer.assigned.active, topology, topics)),
             standby_partitions=list(_partitions(peer.assigned.standby, topology, topics)),
         )

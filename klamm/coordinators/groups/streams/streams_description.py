@@ -89,7 +89,7 @@ def _member(group: StreamsGroup, member: StreamsMember) -> DescribedStreamsGroup
         client_host=member.client_host,
         topology_epoch=member.topology_epoch,
         process_id=member.process_id,
-        user_endpoint=None if endpoint is None else Endpoint(host=endpoint[0], port=endpoint[1]),
+        user_endpoint=None if endpoint is None else Endpoint(host=endpoint.host, port=endpoint.port),
         client_tags=[KeyValue(key=key, value=value) for key, value in member.client_tags],
         task_offsets=_offsets(offsets.current),
         task_end_offsets=_offsets(offsets.end),

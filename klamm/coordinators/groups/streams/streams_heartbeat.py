@@ -29,7 +29,7 @@ from klamm.coordinators.groups.streams.configured_topology import ConfiguredTopo
 from klamm.coordinators.groups.streams.endpoints import endpoint_rows
 from klamm.coordinators.groups.streams.streams_checks import check_size, check_tasks, owned_tasks
 from klamm.coordinators.groups.streams.streams_group import StreamsGroup, TaskOffsets
-from klamm.coordinators.groups.streams.streams_member import StreamsMember
+from klamm.coordinators.groups.streams.streams_member import StreamsMember, UserEndpoint
 from klamm.coordinators.groups.streams.streams_response import (
     StreamsResult,
     heartbeat_error,
@@ -350,7 +350,7 @@ def _updated(member: StreamsMember, context: RequestContext, request: StreamsGro
         rebalance_timeout_ms=member.rebalance_timeout_ms if timeout_ms == -1 else timeout_ms,
         topology_epoch=member.topology_epoch if request.topology is None else request.topology.epoch,
         process_id=member.process_id if request.process_id is None else request.process_id,
-        endpoint=known_endpoint if endpoint is None else (endpoint.host, endpoint.port),
+        endpoint=known_endpoint if endpoint is None else UserEndpoint(endpoint.host, endpoint.port),
         client_tags=member.client_tags if tags is None else tuple(sorted({tag.key: tag.value for tag in tags}.items())),
         client_id=context.client_id or "",
         client_host=f"/{context.client_host}",  # as Java formats addresses

@@ -24,6 +24,13 @@ class MemberState(IntEnum):
 NO_EPOCHS: Final[Mapping[Task, int]] = {}
 
 
+class UserEndpoint(NamedTuple):
+    """The address at which an application instance answers interactive queries."""
+
+    host: str
+    port: int
+
+
 class StreamsMember(NamedTuple):
     """A member's state. It may run the `assigned` tasks, and has yet to give up those in `revoking`."""
 
@@ -38,7 +45,7 @@ class StreamsMember(NamedTuple):
     client_host: str = ""
     topology_epoch: int = -1
     process_id: str = ""
-    endpoint: tuple[str, int] | None = None
+    endpoint: UserEndpoint | None = None
     """The host and port at which the application serves interactive queries."""
     client_tags: tuple[tuple[str, str], ...] = ()
     """(key, value) pairs, sorted by key."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from sys import intern
 
 from klamm.coordinators.groups.shared_values import shared_set
-from klamm.coordinators.groups.streams.streams_member import MemberState, StreamsMember
+from klamm.coordinators.groups.streams.streams_member import MemberState, StreamsMember, UserEndpoint
 from klamm.coordinators.groups.streams.tasks import Task, TaskRow, Tasks, TaskSet, by_subtopology, task_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto.formats import streams_group_records as s
@@ -59,6 +59,7 @@ def topology_record(group_id: str, topology: s.StreamsGroupTopologyValue) -> Coo
 
 def member_record(group_id: str, member: StreamsMember) -> CoordinatorRecord:
     """Build the record with a member's metadata."""
+    endpoint = member.endpoint
     value = s.StreamsGroupMemberMetadataValue(
         instance_id=member.instance_id,
         rack_id=member.rack_id,
@@ -67,7 +68,7 @@ def member_record(group_id: str, member: StreamsMember) -> CoordinatorRecord:
         rebalance_timeout_ms=member.rebalance_timeout_ms,
         topology_epoch=member.topology_epoch,
         process_id=member.process_id,
-        user_endpoint=None if member.endpoint is None else s.Endpoint(host=member.endpoint[0], port=member.endpoint[1]),
+        user_endpoint=None if endpoint is None else s.Endpoint(host=endpoint.host, port=endpoint.port),
         client_tags=[s.KeyValue(key=key, value=text) for key, text in member.client_tags],
     )
     return CoordinatorRecord(s.StreamsGroupMemberMetadataKey(group_id=group_id, member_id=member.member_id), value)
@@ -84,7 +85,7 @@ def with_metadata(member: StreamsMember, value: s.StreamsGroupMemberMetadataValu
         rebalance_timeout_ms=value.rebalance_timeout_ms,
         topology_epoch=value.topology_epoch,
         process_id=value.process_id,
-        endpoint=None if endpoint is None else (endpoint.host, endpoint.port),
+        endpoint=None if endpoint is None else UserEndpoint(endpoint.host, endpoint.port),
         client_tags=tuple(sorted((tag.key, tag.value) for tag in value.client_tags)),
     )
 

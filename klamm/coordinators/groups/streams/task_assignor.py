@@ -104,7 +104,7 @@ class _Assignment:
         self._group = group
         members = group.members
         self._all = [(name, index) for name, count in group.counts.items() for index in range(count)]
-        self._stateful = [task for task in self._all if task[0] in group.stateful]
+        self._stateful = [(name, index) for name, index in self._all if name in group.stateful]
         self._active_share = _Quota(len(self._all), len(members))
         self._share = _Quota(len(self._all) + len(self._stateful) * group.standbys, len(members))
         processes: dict[str, _Process] = {}
@@ -164,13 +164,13 @@ class _Assignment:
         If a `standby` task is given, skip the members whose process already has that task. A member counts as less
         loaded than the best one so far only if both its own load and its process's load are lower.
         """
-        best, lowest = None, (0.0, 0)
+        best, best_process_load, best_task_count = None, 0.0, 0
         for member_id in member_ids:
             process = self._process_of[member_id]
             if standby not in process.tasks:
-                load = process.load, process.counts[member_id]
-                if best is None or (load[0] < lowest[0] and load[1] < lowest[1]):
-                    best, lowest = member_id, load
+                process_load, task_count = process.load, process.counts[member_id]
+                if best is None or (process_load < best_process_load and task_count < best_task_count):
+                    best, best_process_load, best_task_count = member_id, process_load, task_count
         return best
 
     # Standbys
@@ -228,16 +228,17 @@ def _with_state(members: Mapping[str, TaskMember]) -> dict[Task, Sequence[str]]:
 
     Members that have the task as a standby come first. Members that only report changelog offsets for it follow.
     """
-    candidates: dict[Task, list[tuple[bool, int, str]]] = {}
+    ranks: dict[Task, dict[str, tuple[bool, int]]] = {}
     for member_id, member in members.items():
         standbys = member.assigned.standby | member.assigned.warmup
         for task in standbys:
-            candidates.setdefault(task, []).append((False, -member.offsets.get(task, 0), member_id))
+            ranks.setdefault(task, {})[member_id] = False, -member.offsets.get(task, 0)
         for task, offset in member.offsets.items():
             if task not in standbys:
-                candidates.setdefault(task, []).append((True, -offset, member_id))
-    return {task: [row[2] for row in sorted(rows, key=lambda row: row[:2])] for task, rows in candidates.items()}
+                ranks.setdefault(task, {})[member_id] = True, -offset
+    return {task: sorted(rank_of, key=rank_of.__getitem__) for task, rank_of in ranks.items()}
 
 
 def _by_partition(task: Task) -> tuple[int, str]:
-    return task[1], task[0]
+    subtopology, partition = task
+    return partition, subtopology
