@@ -24,6 +24,8 @@ class Endpoint:
         pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         self.process = subprocess.Popen(words, text=True, **pipes)
         self.address = self.process.stdout.readline().strip()
+        # With an empty address, the Docker client would connect to this machine's own engine.
+        assert self.address, f"the endpoint did not start: {self.process.communicate(timeout=60)[1]}"
         self.docker = docker.DockerClient(self.address, timeout=100)
 
     def run(self, image="apache/kafka:4.1.0", files=None, **options):
