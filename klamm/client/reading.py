@@ -14,11 +14,10 @@ from klamm.client.offsets import EARLIEST, list_offsets
 from klamm.client.operation import Backoff, FindLeaders, Offload, Operation
 from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, LeaderRequest, is_retried, send_once, send_to_leaders
 from klamm.kproto import errors, records
-from klamm.kproto.compression import DecompressedTooLarge
+from klamm.kproto.compression import CompressionError, DecompressedTooLarge
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest
-from klamm.kproto.record_encoding import decode_records
-from klamm.kproto.records import Batch, Record
+from klamm.kproto.records import Batch, CorruptBatch, Record, RecordCursor
 from klamm.kproto.request import TopicPartition
 from klamm.tuples import NamedTuple
 
@@ -36,6 +35,20 @@ _RECORD_BYTES: Final = 650
 
 Because of this cost, one event loop step handles at most about 50 records, even if they are tiny.
 """
+_NO_END: Final = 1 << 63
+
+
+class StepSize(NamedTuple):
+    """How much is decoded at once. A step ends at `records`, or with the record that reaches `size_bytes`."""
+
+    records: int
+    size_bytes: int
+
+
+SHORT_STEP: Final = StepSize(50, _STEP_BYTES)
+"""For a caller on the event loop that may do much with each record, such as applying a schema."""
+BULK_STEP: Final = StepSize(250, _STEP_BYTES)
+"""For a caller that takes a few microseconds per record, or that has no event loop."""
 
 
 class RecordPace:
@@ -72,8 +85,46 @@ class Fetched(NamedTuple):
                 aborted.discard(batch.producer_id)
             if not batch.is_transactional:
                 yield batch, None
+            elif batch.producer_id in aborted:
+                yield batch, ABORTED
             else:
-                yield batch, ABORTED if batch.producer_id in aborted else None if self.is_stable else PENDING
+                yield batch, None if self.is_stable else PENDING
+
+
+class LegacyCursor:
+    """Offers the decoded messages of formats 0 and 1 as a `RecordCursor` does."""
+
+    def __init__(self, messages: Iterable[Record]) -> None:
+        self._messages = deque(messages)
+        self.position = 0
+
+    def __iter__(self) -> Iterator[Record]:
+        return iter(self._messages)
+
+    def take(self, count_max: int, size_bytes: int) -> list[Record]:
+        taken: list[Record] = []
+        stop = self.position + size_bytes
+        while self._messages and len(taken) < count_max and self.position < stop:
+            message = self._messages.popleft()
+            self.position += len(message.key or b"") + len(message.value or b"")
+            taken.append(message)
+        return taken
+
+
+def open_cursor(batch: Batch) -> Operation[RecordCursor | LegacyCursor]:
+    """Decompress a batch, and return a cursor that decodes its records.
+
+    Raises CompressionError, or CorruptBatch for a wrong CRC.
+    """
+    records.check_crc(batch)
+    if batch.magic != records.MAGIC:
+        cursor: LegacyCursor = yield Offload(lambda: LegacyCursor(records.iter_records(batch, _BATCH_BYTES_MAX)))
+        return cursor
+    try:
+        data = records.payload(batch, _SMALL_BYTES)
+    except DecompressedTooLarge:
+        data = yield Offload(partial(records.payload, batch, _BATCH_BYTES_MAX))
+    return records.cursor_over(batch, data)
 
 
 def open_batch(batch: Batch) -> Operation[Iterator[Record]]:
@@ -81,16 +132,8 @@ def open_batch(batch: Batch) -> Operation[Iterator[Record]]:
 
     Raises CompressionError, or CorruptBatch for a wrong CRC. The iterator raises CorruptBatch too.
     """
-    records.check_crc(batch)
-    if batch.magic != records.MAGIC:
-        rows: list[Record] = yield Offload(lambda: list(records.iter_records(batch, _BATCH_BYTES_MAX)))
-        return iter(rows)
-    try:
-        data = records.payload(batch, _SMALL_BYTES)
-    except DecompressedTooLarge:
-        data = yield Offload(partial(records.payload, batch, _BATCH_BYTES_MAX))
-    append_time = batch.max_timestamp if batch.is_log_append_time else None
-    return decode_records(data, batch.count, batch.base_offset, batch.base_timestamp, append_time, batch.base_sequence)
+    cursor = yield from open_cursor(batch)
+    return iter(cursor)
 
 
 def fetch_marked(partition: TopicPartition, offset: int, max_bytes: int) -> Operation[Fetched]:
@@ -174,6 +217,12 @@ class Consumed(NamedTuple):
     is_log_append_time: bool
 
 
+class _OpenBatch(NamedTuple):
+    partition: TopicPartition
+    batch: Batch
+    cursor: RecordCursor | LegacyCursor
+
+
 class Reader:
     """Reads partitions from `positions` up to `ends`, or indefinitely if `ends` is None. Control records are skipped.
 
@@ -181,6 +230,7 @@ class Reader:
     - With `is_committed`, the reader skips aborted records and waits for open transactions.
     - `reset` (EARLIEST or LATEST) applies when a position is out of range. With None, that is an error.
     - `on_warning` is called after such a reset.
+    - `step` limits how much one `read` returns.
     """
 
     def __init__(
@@ -191,7 +241,9 @@ class Reader:
         is_committed: bool = False,
         reset: int | None = EARLIEST,
         on_warning: Callable[[str], object] = lambda text: None,
+        step: StepSize = SHORT_STEP,
     ) -> None:
+        self._step = step
         self._on_warning = on_warning
         self.positions = dict(positions)
         self._ends = ends
@@ -203,7 +255,9 @@ class Reader:
         """
         self._topic_ids: dict[str, bytes] = {}
         self._batches: deque[tuple[TopicPartition, Iterator[tuple[Batch, str | None]]]] = deque()
-        self._open: tuple[TopicPartition, Batch, Iterator[Record]] | None = None
+        self._open: _OpenBatch | None = None
+        self._damage: CorruptBatch | CompressionError | None = None
+        """The error for the next `read`, if the last one has returned the records before a damaged batch."""
         self._had_records = True
         self._backoff = Backoff()
 
@@ -218,25 +272,58 @@ class Reader:
         The result has at most `limit` records, and only as many as can be decoded in one event loop step. Raises
         KafkaError, for example if a topic was deleted or a batch is corrupt.
         """
-        if self._open is None and not self._batches:
-            yield from self._fetch(wait_ms)
+        if self._damage is not None:
+            raise self._damage
+        count_max = min(limit or self._step.records, self._step.records)
+        if self._open is not None or self._batches:
+            consumed = yield from self._read_fetched(count_max)
+            if consumed or self.is_done:
+                return consumed
+        yield from self._fetch(wait_ms)
+        return (yield from self._read_fetched(count_max))
+
+    def _read_fetched(self, count_max: int) -> Operation[list[Consumed]]:
+        """Return the next records of the fetched batches. The result is empty only if they have no more."""
         consumed: list[Consumed] = []
-        pace = RecordPace()
-        while self._open is not None or (yield from self._open_next()):
-            assert self._open is not None
-            partition, batch, rest = self._open
-            for record in rest:
-                if record.offset >= self.positions[partition] and partition in self._unfinished:
-                    if self._ends is None or record.offset < self._ends[partition]:
-                        consumed.append(Consumed(partition, record, batch.is_log_append_time))
-                    self._advance(partition, record.offset + 1)
-                if pace.is_over(record) or len(consumed) == limit:
-                    if consumed:
-                        return consumed
+        try:
+            while not consumed and (self._open is not None or self._batches):
+                yield from self._decode_step(consumed, count_max)
+                if not consumed:  # the step had only records before the position
                     yield
-            self._advance(partition, batch.next_offset)
-            self._open = None
+        except (CorruptBatch, CompressionError) as error:
+            if not consumed:
+                raise
+            self._damage = error
         return consumed
+
+    def _decode_step(self, consumed: list[Consumed], count_max: int) -> Operation[None]:
+        """Decode one step's worth of the fetched batches, and add the wanted records to `consumed`."""
+        records_left, bytes_left = self._step
+        while len(consumed) < count_max and records_left > 0 and bytes_left > 0:
+            if self._open is None:
+                self._open = yield from self._open_next()
+            if self._open is None:
+                return
+            partition, batch, cursor = self._open
+            start = cursor.position
+            decoded = cursor.take(min(records_left, count_max - len(consumed)), bytes_left)
+            records_left -= len(decoded)
+            bytes_left -= cursor.position - start
+            if decoded:
+                consumed += self._wanted(partition, decoded, batch.is_log_append_time)
+                self._advance(partition, decoded[-1].offset + 1)
+            if not decoded or partition not in self._unfinished:
+                self._advance(partition, batch.next_offset)
+                self._open = None
+
+    def _wanted(self, partition: TopicPartition, decoded: list[Record], is_log_append_time: bool) -> list[Consumed]:
+        """Return the records between the partition's position and its end. A batch can reach beyond both."""
+        start = self.positions[partition]
+        end = _NO_END if self._ends is None else self._ends[partition]
+        new = tuple.__new__  # faster than calling the class
+        return [
+            new(Consumed, (partition, record, is_log_append_time)) for record in decoded if start <= record.offset < end
+        ]
 
     def _advance(self, partition: TopicPartition, offset: int) -> None:
         if self._ends is not None and offset >= self._ends[partition]:
@@ -244,21 +331,19 @@ class Reader:
             self._unfinished.pop(partition, None)
         self.positions[partition] = max(self.positions[partition], offset)
 
-    def _open_next(self) -> Operation[bool]:
-        """Start decoding the next fetched batch, skipping aborted batches and control batches.
-
-        Returns False if no batch is left.
-        """
+    def _open_next(self) -> Operation[_OpenBatch | None]:
+        """Open the next fetched batch, skipping aborted batches and control batches. Returns None if none is left."""
         while self._batches:
             partition, batches = self._batches[0]
-            for batch, state in batches if partition in self._unfinished else ():
-                if not batch.is_control and state != ABORTED:
-                    self._open = partition, batch, (yield from open_batch(batch))
-                    return True
-                self._advance(partition, batch.next_offset)
-                yield
+            if partition in self._unfinished:
+                for batch, state in batches:
+                    if not batch.is_control and state != ABORTED:
+                        cursor = yield from open_cursor(batch)
+                        return _OpenBatch(partition, batch, cursor)
+                    self._advance(partition, batch.next_offset)
+                    yield
             self._batches.popleft()
-        return False
+        return None
 
     def _fetch(self, wait_ms: int) -> Operation[None]:
         yield from self._check_topics()

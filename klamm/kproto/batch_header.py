@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterator
 from typing import Final
 
 from klamm.kproto.record_encoding import NO_SEQUENCE
@@ -120,6 +121,18 @@ class BatchHeader(NamedTuple):
 def read_header(data: bytes | bytearray | memoryview, position: int = 0) -> BatchHeader:
     """Read the header of a version 2 batch, without checking it. Raises struct.error if the header is incomplete."""
     return tuple.__new__(BatchHeader, HEADER.unpack_from(data, position))  # faster than calling the class
+
+
+def complete_headers(data: bytes | bytearray | memoryview) -> Iterator[BatchHeader]:
+    """Yield the headers of the batches in `data`, up to the first that is incomplete or not of version 2."""
+    position = 0
+    while len(data) - position >= HEADER_SIZE:
+        header = read_header(data, position)
+        size_bytes = header.size_bytes
+        if header.magic != MAGIC or not HEADER_SIZE <= size_bytes <= len(data) - position:
+            return
+        yield header
+        position += size_bytes
 
 
 class Batch(NamedTuple):

@@ -58,7 +58,6 @@ def read_keys(batch: Batch) -> BatchKeys:
     if not 0 <= batch.base_offset <= BASE_OFFSET_MAX:
         raise CorruptBatch(f"a batch has the invalid base offset {batch.base_offset}")
     payload = records.payload(batch) if batch.compression else batch.view[HEADER_SIZE:].tobytes()
-    scan_keys = native.c.scan_keys if native.IS_ON else scan_keys_in_python
     try:
         offsets, keys, is_tombstone = scan_keys(payload, batch.count, batch.base_offset)
     except ValueError:
@@ -74,6 +73,12 @@ def _read_legacy_keys(batch: Batch) -> BatchKeys:
         is_tombstone=[message.value is None for message in messages],
         payload=b"",
     )
+
+
+def scan_keys(data: bytes, count: int, base_offset: int) -> tuple[list[int], list[bytes | None], list[bool]]:
+    """Return the offsets, keys and tombstone flags of `count` records, which must fill `data`. Raises ValueError."""
+    scan = native.c.scan_keys if native.IS_ON else scan_keys_in_python
+    return scan(data, count, base_offset)
 
 
 def with_records(batch: Batch, payload: bytes, is_kept: list[bool], delete_horizon_ms: int | None) -> bytes:
@@ -116,7 +121,6 @@ def without_records(batch: Batch) -> bytes:
 
 # C twin: `native_scan_keys` in native/record_compaction.c.
 def scan_keys_in_python(data: bytes, count: int, base_offset: int) -> tuple[list[int], list[bytes | None], list[bool]]:
-    """Return the offsets, keys and tombstone flags of `count` records, which must fill `data`. Raises ValueError."""
     offsets: list[int] = []
     keys: list[bytes | None] = []
     is_tombstone: list[bool] = []

@@ -1,15 +1,16 @@
 """Reads and writes the records of version 2 batches, and defines the errors for corrupt batches.
 
-The loops run once per record, so for speed they use local variables and inline one-byte varints. Import this module's
-functions and classes from `records.py`, not from here.
+Both loops over records have C twins. These stop at a malformed record, or decline invalid input, so that every error
+message comes from the Python code. Import this module's functions and classes from `records.py`, not from here.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+from klamm import native
 from klamm.kproto import errors
-from klamm.kproto.varint import ONE_BYTE, read_varint, read_varlong, write_varint
+from klamm.kproto.varint import VARINT, read_varint, read_varlong, write_varint
 from klamm.tuples import NamedTuple
 
 NO_SEQUENCE = -1
@@ -18,6 +19,11 @@ NO_TIMESTAMP = -1
 Headers = tuple[tuple[str, bytes | None], ...]
 
 _INT64_MAX = (1 << 63) - 1
+_SEQUENCE_MASK = 0x7FFFFFFF
+_NO_ATTRIBUTES = b"\0"
+_AHEAD_RECORDS = 64
+_AHEAD_BYTES = 32 * 1024
+"""With `_AHEAD_RECORDS`, how much an iteration over a `RecordCursor` decodes at once."""
 
 
 class CorruptBatch(errors.ProtocolError, errors.KafkaError):
@@ -54,7 +60,14 @@ class Record(NamedTuple):
     sequence: int = NO_SEQUENCE
 
 
-_new = tuple.__new__  # takes a third of the time of the constructor
+class RecordBases(NamedTuple):
+    """The values from a batch's header to which its records' deltas are added."""
+
+    offset: int
+    timestamp: int
+    sequence: int
+    log_append_time: int | None
+    """If set, the timestamp of all records."""
 
 
 def wrap(value: int) -> int:
@@ -62,125 +75,153 @@ def wrap(value: int) -> int:
     return ((value + _INT64_MAX + 1) & 0xFFFFFFFFFFFFFFFF) - _INT64_MAX - 1
 
 
-def decode_records(
-    data: bytes, count: int, base_offset: int, base_timestamp: int, append_time: int | None, base_sequence: int
-) -> Iterator[Record]:
-    """Yield `count` records, which must fill `data` exactly. Raises InvalidRecord.
+class RecordCursor:
+    """Decodes the `count` records of a batch, which must fill `data` exactly. Call `take` repeatedly, or iterate.
 
-    If `append_time` is set, it replaces every record's timestamp.
+    Both raise InvalidRecord only when they reach the malformed record, so the caller gets all records before it.
     """
-    one = ONE_BYTE
-    size = len(data)
-    sequence = NO_SEQUENCE
-    headers: Headers
-    p = 0
+
+    __slots__ = ("_bases", "_count", "_data", "position", "records_left")
+
+    def __init__(self, data: bytes, count: int, bases: RecordBases) -> None:
+        self._data = data
+        self._count = count
+        self._bases = bases
+        self.position = 0
+        self.records_left = count
+
+    def __iter__(self) -> Iterator[Record]:
+        while self.records_left > 0:
+            yield from self.take(_AHEAD_RECORDS, _AHEAD_BYTES)
+
+    def take(self, count_max: int, size_bytes: int) -> list[Record]:
+        """Return up to `count_max` records, and stop after the one that reaches `size_bytes`.
+
+        Both limits must be positive. The result is empty only if no record is left.
+        """
+        if self.records_left <= 0:
+            return []
+        decode = native.c.decode_records if native.IS_ON else decode_records_in_python
+        count = min(count_max, self.records_left)
+        records, position = decode(self._data, self.position, count, size_bytes, self._bases, Record)
+        if not records:
+            _decode_record(self._data, self.position, self._bases, Record)  # raises the error that names the cause
+            raise AssertionError("a valid record was not decoded")
+        extra_bytes = len(self._data) - position
+        if len(records) == self.records_left and extra_bytes:  # Kafka counts the last record as malformed
+            if len(records) == 1:
+                raise InvalidRecord(f"{extra_bytes} extra bytes after {self._count} records")
+            return self.take(len(records) - 1, size_bytes)
+        self.position = position
+        self.records_left -= len(records)
+        return records
+
+
+# C twin: `native_decode_records` in native/record_decoding.c.
+def decode_records_in_python(
+    data: bytes, position: int, count: int, size_bytes: int, bases: RecordBases, record_class: type[Record], /
+) -> tuple[list[Record], int]:
+    """Decode up to `count` records from `position` on. Return them, and the position after them.
+
+    Decoding stops before a malformed record, and after the record that reaches `size_bytes`.
+    """
+    records: list[Record] = []
+    start = position
+    while len(records) < count and position - start < size_bytes:
+        try:
+            record, position = _decode_record(data, position, bases, record_class)
+        except InvalidRecord:
+            break
+        records.append(record)
+    return records, position
+
+
+def _decode_record(data: bytes, start: int, bases: RecordBases, record_class: type[Record]) -> tuple[Record, int]:
+    """Return the record at `start`, and the position after it. Raises InvalidRecord."""
     try:
-        for left in range(count - 1, -1, -1):
-            if (n := data[p]) < 128:
-                p += 1
-                end = p + one[n]
-            else:
-                n, p = read_varint(data, p)
-                end = p + n
-            if end > size:
-                raise InvalidRecord(f"record ends at {end}, after the batch's {size} bytes")
-            p += 1  # the attributes of a record have no meaning yet
-            if (n := data[p]) < 128:
-                timestamp = base_timestamp + one[n]
-                p += 1
-            else:
-                n, p = read_varlong(data, p)
-                timestamp = wrap(base_timestamp + n)
-            if append_time is not None:
-                timestamp = append_time
-            if (n := data[p]) < 128:
-                delta = one[n]
-                p += 1
-            else:
-                delta, p = read_varint(data, p)
-            if base_sequence >= 0:
-                sequence = (base_sequence + delta) & 0x7FFFFFFF
-            key = value = None
-            if (n := data[p]) < 128:
-                n = one[n]
-                p += 1
-            else:
-                n, p = read_varint(data, p)
-            if n >= 0:
-                key = data[p : p + n]
-                p += n
-            if (n := data[p]) < 128:
-                n = one[n]
-                p += 1
-            else:
-                n, p = read_varint(data, p)
-            if n >= 0:
-                value = data[p : p + n]
-                p += n
-            if data[p]:
-                headers, p = _decode_headers(data, p, end)
-            else:
-                headers = ()
-                p += 1
-            if p != end:
-                raise InvalidRecord(f"the fields of a record end at {p}, but its length at {end}")
-            if not left and p != size:
-                raise InvalidRecord(f"{size - p} extra bytes after {count} records")
-            yield _new(Record, (base_offset + delta, timestamp, key, value, headers, sequence))
+        length, attributes_at = read_varint(data, start)
+        end = attributes_at + length
+        if end > len(data):
+            raise InvalidRecord(f"record ends at {end}, after the batch's {len(data)} bytes")
+        timestamp_delta, position = read_varlong(data, attributes_at + 1)  # the attributes have no meaning yet
+        offset_delta, position = read_varint(data, position)
+        key, position = _decode_bytes(data, position)
+        value, position = _decode_bytes(data, position)
+        headers, position = _decode_headers(data, position, end)
     except (IndexError, ValueError) as error:
         raise InvalidRecord(f"truncated record or invalid number: {error}") from None
+    if position != end:
+        raise InvalidRecord(f"the fields of a record end at {position}, but its length at {end}")
+    timestamp = bases.log_append_time
+    if timestamp is None:
+        timestamp = wrap(bases.timestamp + timestamp_delta)
+    sequence = NO_SEQUENCE
+    if bases.sequence >= 0:
+        sequence = (bases.sequence + offset_delta) & _SEQUENCE_MASK
+    return record_class(wrap(bases.offset + offset_delta), timestamp, key, value, headers, sequence), end
 
 
-def _decode_headers(data: bytes, p: int, end: int) -> tuple[Headers, int]:
-    count, p = read_varint(data, p)
-    if not 0 <= count <= end - p:  # a header has at least two bytes; Kafka assumes one
-        raise InvalidRecord(f"{count} headers, but only {end - p} bytes are left in the record")
-    headers: list[tuple[str, bytes | None]] = []
+def _decode_bytes(data: bytes, position: int) -> tuple[bytes | None, int]:
+    """Read a length and that many bytes. A negative length means null."""
+    length, start = read_varint(data, position)
+    if length < 0:
+        return None, start
+    return data[start : start + length], start + length
+
+
+def _decode_headers(data: bytes, position: int, record_end: int) -> tuple[Headers, int]:
+    count, position = read_varint(data, position)
+    if count == 0:
+        return (), position
+    if not 0 < count <= record_end - position:  # a header has at least two bytes; Kafka assumes one
+        raise InvalidRecord(f"{count} headers, but only {record_end - position} bytes are left in the record")
+    headers = []
     for _ in range(count):
-        n, p = (ONE_BYTE[n], p + 1) if (n := data[p]) < 128 else read_varint(data, p)
-        if n < 0:
+        name, position = _decode_bytes(data, position)
+        if name is None:
             raise InvalidRecord("header without a key")
-        key = str(data[p : p + n], "utf-8", "replace")
-        p += n
-        n, p = (ONE_BYTE[n], p + 1) if (n := data[p]) < 128 else read_varint(data, p)
-        if n < 0:
-            headers.append((key, None))
-        else:
-            headers.append((key, data[p : p + n]))
-            p += n
-        if p > end:
+        value, position = _decode_bytes(data, position)
+        if position > record_end:
             raise InvalidRecord("header exceeds its record")
-    return tuple(headers), p
+        headers.append((name.decode("utf-8", "replace"), value))
+    return tuple(headers), position
 
 
 def encode_records(rows: list[Record], base_offset: int, base_timestamp: int) -> bytes:
+    """Encode the records of a batch. Raises ValueError if their offsets do not ascend, or a timestamp is invalid."""
+    if native.IS_ON:
+        encoded = native.c.encode_records(rows, base_offset, base_timestamp)
+        if encoded is not None:
+            return encoded
+    return encode_records_in_python(rows, base_offset, base_timestamp)
+
+
+# C twin: `native_encode_records` in native/record_encoding.c.
+def encode_records_in_python(rows: list[Record], base_offset: int, base_timestamp: int) -> bytes:
     parts: list[bytes] = []
-    varint = write_varint
-    before = base_offset - 1
-    for offset, timestamp, key, value, headers, _ in rows:
-        if offset <= before:
-            raise ValueError(f"offset {offset} after {before}: offsets must ascend")
+    previous_offset = base_offset - 1
+    for offset, timestamp, key, value, headers, _sequence in rows:
+        if offset <= previous_offset:
+            raise ValueError(f"offset {offset} after {previous_offset}: offsets must ascend")
         if timestamp < NO_TIMESTAMP:
             raise ValueError(f"invalid timestamp {timestamp}")
-        before = offset
-        fields = [b"\x00", varint(wrap(timestamp - base_timestamp)), varint(offset - base_offset)]
-        for field in (key, value):
-            if field is None:
-                fields.append(b"\x01")
-            else:
-                fields.append(varint(len(field)))
-                fields.append(field)
-        fields.append(varint(len(headers)))
-        for name, content in headers:
-            encoded = name.encode()
-            fields.append(varint(len(encoded)))
-            fields.append(encoded)
-            if content is None:
-                fields.append(b"\x01")
-            else:
-                fields.append(varint(len(content)))
-                fields.append(content)
+        previous_offset = offset
+        fields = [_NO_ATTRIBUTES, write_varint(wrap(timestamp - base_timestamp)), VARINT[offset - base_offset]]
+        _encode_bytes(fields, key)
+        _encode_bytes(fields, value)
+        fields.append(VARINT[len(headers)])
+        for name, header_value in headers:
+            _encode_bytes(fields, name.encode())
+            _encode_bytes(fields, header_value)
         record = b"".join(fields)
-        parts.append(varint(len(record)))
+        parts.append(VARINT[len(record)])
         parts.append(record)
     return b"".join(parts)
+
+
+def _encode_bytes(fields: list[bytes], data: bytes | None) -> None:
+    if data is None:
+        fields.append(VARINT[-1])
+    else:
+        fields.append(VARINT[len(data)])
+        fields.append(data)

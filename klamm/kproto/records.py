@@ -49,6 +49,7 @@ from klamm.kproto.batch_header import TRANSACTIONAL as TRANSACTIONAL
 from klamm.kproto.batch_header import Batch as Batch
 from klamm.kproto.batch_header import BatchHeader as BatchHeader
 from klamm.kproto.batch_header import add_sequence as add_sequence
+from klamm.kproto.batch_header import complete_headers as complete_headers
 from klamm.kproto.batch_header import read_header as read_header
 from klamm.kproto.record_encoding import NO_SEQUENCE as NO_SEQUENCE
 from klamm.kproto.record_encoding import NO_TIMESTAMP as NO_TIMESTAMP
@@ -56,7 +57,8 @@ from klamm.kproto.record_encoding import CorruptBatch as CorruptBatch
 from klamm.kproto.record_encoding import Headers as Headers
 from klamm.kproto.record_encoding import InvalidRecord as InvalidRecord
 from klamm.kproto.record_encoding import Record as Record
-from klamm.kproto.record_encoding import decode_records, encode_records, wrap
+from klamm.kproto.record_encoding import RecordBases, encode_records
+from klamm.kproto.record_encoding import RecordCursor as RecordCursor
 from klamm.kproto.varint import VARINT
 
 _PREFIX = struct.Struct(">qiibI")
@@ -68,7 +70,6 @@ _INT64 = struct.Struct(">q")
 _UINT32 = struct.Struct(">I")
 _CONTROL_KEY = struct.Struct(">hh")
 _SIZE_MIN: Final = 14  # the smallest size that Kafka's reader accepts: an empty message of version 0
-_SAFE: Final = 1 << 62
 
 RecordBytes = bytes | bytearray | memoryview
 
@@ -255,19 +256,18 @@ def iter_records(batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BY
         raise InvalidRecord(f"invalid number of records: {batch.count}")
     if batch.count == 0:
         return
-    decoded = decode_records(
-        payload(batch, size_bytes_max),
-        batch.count,
-        batch.base_offset,
-        batch.base_timestamp,
-        batch.max_timestamp if batch.attributes & LOG_APPEND_TIME else None,
-        batch.base_sequence,
-    )
-    if batch.attributes & COMPRESSION_MASK:
-        decoded = iter(list(decoded))
-    if batch.base_offset >= _SAFE or not -_SAFE < batch.base_timestamp < _SAFE:  # sums can exceed int64
-        decoded = (r._replace(offset=wrap(r.offset), timestamp=wrap(r.timestamp)) for r in decoded)
-    yield from decoded
+    cursor = cursor_over(batch, payload(batch, size_bytes_max))
+    if batch.compression:
+        yield from list(cursor)
+    else:
+        yield from cursor
+
+
+def cursor_over(batch: Batch, data: bytes) -> RecordCursor:
+    """Return a cursor over the records of a version 2 batch, whose `payload` is `data`."""
+    log_append_time = batch.max_timestamp if batch.is_log_append_time else None
+    bases = RecordBases(batch.base_offset, batch.base_timestamp, batch.base_sequence, log_append_time)
+    return RecordCursor(data, batch.count, bases)
 
 
 def control_type(key: bytes | None) -> int:
@@ -369,7 +369,7 @@ def build_plain_batch(
 ) -> bytes:
     """Build a batch from (key, value) pairs. All records get the same `timestamp`, and the base offset is 0.
 
-    Coordinators use this function because it is twice as fast as `build_batch`. `producer` is the (id, epoch) of a
+    Coordinators use this function because it needs no `Record` objects. `producer` is the (id, epoch) of a
     transactional batch, or None. As in Kafka, the base sequence is 0 even if there is no producer.
     """
     parts: list[bytes] = []

@@ -13,6 +13,9 @@ Set KLAMM_PURE_PYTHON=1 to disable the extension.
 | `fetch.c` | Reads up to 60 KB for a reader that has caught up. | `server/handlers/fetch.py`, `server/fetching/` |
 | `request_log.c` | Records requests and responses. | `server/network/request_log.py`, `produce.c` |
 | `record_walk.c`, `crc32c.c` | Check records and checksums. | `kproto/` |
+| `record_decoding.c`, `record_encoding.c` | Convert between bytes and `Record` tuples. | `kproto/record_encoding.py` |
+| `record_search.c` | Finds the records that may contain a word. | `kproto/record_search.py` |
+| `murmur2.c` | Hashes a key, to choose its partition. | `client/murmur2.py` |
 | `record_compaction.c` | Reads a batch's keys, and copies its kept records. | `kproto/record_compaction.py` |
 | `offset_table.c` | Stores and looks up a batch's keys for compaction. | `log/cleaner/offset_table.py` |
 
@@ -31,7 +34,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Final
 
-FORM: Final = 18
+FORM: Final = 19
 """The version of the C extension. A build with a different version is ignored.
 
 Increase it here and in `module.c` whenever the C code changes.

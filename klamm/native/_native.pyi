@@ -1,6 +1,7 @@
 from mmap import mmap
 from typing import TypeVar
 
+from klamm.kproto.record_encoding import Record, RecordBases
 from klamm.kproto.record_walk import Walked
 from klamm.kproto.schema import RecordBytes
 
@@ -57,6 +58,14 @@ def produce_outline(frame: memoryview, /) -> tuple[bytes, bytes] | None:
 def batch_headers(records: RecordBytes, count_max: int, /) -> tuple[bytes, bytes]:
     """Return an outline that keeps only the headers of the first batches."""
 
+def decode_records(
+    data: bytes, position: int, count: int, size_bytes: int, bases: RecordBases, record_class: type[Record], /
+) -> tuple[list[Record], int]: ...
+def encode_records(rows: list[Record], base_offset: int, base_timestamp: int, /) -> bytes | None:
+    """Return the encoded records, or None to decline."""
+
+def find_candidates(records: list[Record], words: tuple[bytes, ...], /) -> list[int]: ...
+def murmur2(data: bytes, /) -> int: ...
 def scan_keys(data: bytes, count: int, base_offset: int, /) -> tuple[list[int], list[bytes | None], list[bool]]: ...
 def copy_records(
     data: bytes, is_kept: list[bool], base_timestamp: int, log_append_time: int | None, delete_horizon_ms: int | None, /

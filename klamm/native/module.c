@@ -1,7 +1,7 @@
 /* The module `klamm.native._native`. `_native.pyi` has the signatures. */
 #include "native.h"
 
-#define FORM 18 /* as in __init__.py */
+#define FORM 19 /* as in __init__.py */
 #define FUNCTION(name) {#name, (PyCFunction)(void (*)(void))native_##name, METH_FASTCALL, NULL}
 
 static PyMethodDef methods[] = {
@@ -9,6 +9,7 @@ static PyMethodDef methods[] = {
     FUNCTION(fetch_small), FUNCTION(log_requests), FUNCTION(log_response), FUNCTION(produce_outline),
     FUNCTION(batch_headers),
     FUNCTION(scan_keys), FUNCTION(copy_records), FUNCTION(put_offsets), FUNCTION(get_offsets),
+    FUNCTION(decode_records), FUNCTION(encode_records), FUNCTION(find_candidates), FUNCTION(murmur2),
     {NULL, NULL, 0, NULL},
 };
 

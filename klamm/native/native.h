@@ -8,6 +8,8 @@
 #include <stdint.h>
 
 #define GIL_BYTES 65536 /* the GIL is released for buffers of at least this size */
+#define VARLONG_BYTES_MAX 10
+#define NO_TIMESTAMP (-1)
 
 #ifdef _WIN32 /* on Windows, file and socket I/O goes through Python */
 #define HAS_DESCRIPTORS 0
@@ -68,6 +70,33 @@ static inline int skip_bytes(Reader *reader, int64_t *length) {
     return 1;
 }
 
+/* Moves `records` past its next record, and sets `record` to that record's fields, of which the first byte exists. */
+static inline int next_record(Reader *records, Reader *record) {
+    int64_t length;
+    if (read_number(records, 32, &length) != 1 || length < 1 || length > records->end - records->at)
+        return 0;
+    record->at = records->at;
+    record->end = records->at + length;
+    records->at = record->end;
+    return 1;
+}
+
+/* Appends `item` to `list` and consumes it. `item` is NULL after an error. Returns whether it succeeded. */
+static inline int append_new(PyObject *list, PyObject *item) {
+    int is_appended = item && PyList_Append(list, item) == 0;
+    Py_XDECREF(item);
+    return is_appended;
+}
+
+/* Writes a zigzag varint, and returns the position after it. */
+static inline uint8_t *write_varlong(uint8_t *out, int64_t number) {
+    uint64_t zigzag = number < 0 ? ~((uint64_t)number << 1) : (uint64_t)number << 1;
+    for (; zigzag > 127; zigzag >>= 7)
+        *out++ = (uint8_t)(zigzag | 128);
+    *out++ = (uint8_t)zigzag;
+    return out;
+}
+
 /* Adds as Java does, where an overflow wraps around. */
 static inline int64_t wrapping_add(int64_t one, int64_t other) {
     return (int64_t)((uint64_t)one + (uint64_t)other);
@@ -94,6 +123,20 @@ PyObject *native_scan_keys(PyObject *module, PyObject *const *arguments, Py_ssiz
 PyObject *native_copy_records(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 PyObject *native_put_offsets(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 PyObject *native_get_offsets(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+
+/* record_decoding.c, record_encoding.c, record_search.c and murmur2.c */
+/* The fields of a `Record`, and of a header's pair, in kproto/record_encoding.py. */
+enum { RECORD_OFFSET, RECORD_TIMESTAMP, RECORD_KEY, RECORD_VALUE, RECORD_HEADERS, RECORD_SEQUENCE, RECORD_FIELDS };
+enum { HEADER_NAME, HEADER_VALUE, HEADER_FIELDS };
+
+static inline int is_tuple_of(PyObject *object, Py_ssize_t size) {
+    return PyTuple_Check(object) && PyTuple_Size(object) == size;
+}
+
+PyObject *native_decode_records(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+PyObject *native_encode_records(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+PyObject *native_find_candidates(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+PyObject *native_murmur2(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 
 /* crc32c.c. `prepare_crc32c` returns whether the CPU has a CRC-32C instruction. */
 int prepare_crc32c(void);

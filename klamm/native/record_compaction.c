@@ -6,32 +6,12 @@
 #include "native.h"
 
 #define NULL_LENGTH 1 /* the varint for -1 */
-#define NO_TIMESTAMP (-1)
-#define VARLONG_BYTES_MAX 10
 #define GROWTH_BYTES_MAX (2 * VARLONG_BYTES_MAX) /* a copied record gets a new length and a new timestamp delta */
 
 /* Sets the error, and returns 0. */
 static int malformed(void) {
     PyErr_SetString(PyExc_ValueError, "malformed record");
     return 0;
-}
-
-/* Moves `records` past its next record, and sets `record` to that record's fields, of which the first byte exists. */
-static int next_record(Reader *records, Reader *record) {
-    int64_t length;
-    if (read_number(records, 32, &length) != 1 || length < 1 || length > records->end - records->at)
-        return 0;
-    record->at = records->at;
-    record->end = records->at + length;
-    records->at = record->end;
-    return 1;
-}
-
-/* Appends `item` to `list` and consumes it. `item` is NULL after an error. Returns whether it succeeded. */
-static int append_new(PyObject *list, PyObject *item) {
-    int is_appended = item && PyList_Append(list, item) == 0;
-    Py_XDECREF(item);
-    return is_appended;
 }
 
 /* -- scan_keys -- */
@@ -99,14 +79,6 @@ typedef struct {
     int64_t base_timestamp, log_append_time, new_base_timestamp, max_timestamp;
     int has_log_append_time, has_new_base_timestamp;
 } Copying;
-
-static uint8_t *write_varlong(uint8_t *out, int64_t number) {
-    uint64_t zigzag = number < 0 ? ~((uint64_t)number << 1) : (uint64_t)number << 1;
-    for (; zigzag > 127; zigzag >>= 7)
-        *out++ = (uint8_t)(zigzag | 128);
-    *out++ = (uint8_t)zigzag;
-    return out;
-}
 
 static uint8_t *write_bytes(uint8_t *out, const uint8_t *begin, const uint8_t *end) {
     __builtin_memcpy(out, begin, (size_t)(end - begin));

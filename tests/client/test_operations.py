@@ -19,13 +19,14 @@ from klamm.client.consumer import Consumer
 from klamm.client.offsets import EARLIEST, LATEST, Position, find_positions, list_offsets
 from klamm.client.operation import Offload
 from klamm.client.producing import Appended, NewRecord, Producer
-from klamm.client.reading import Reader, fetch_marked, open_batch
+from klamm.client.reading import Reader, StepSize, fetch_marked, open_batch
 from klamm.client.routing import partitions_of
 from klamm.client.wire_client import WireClient
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.fetch import FetchResponse
 from klamm.kproto.messages.produce import ProduceRequest
-from klamm.kproto.records import Record, batches, build_batch
+from klamm.kproto.records import COUNT_AT, Record, batches, build_batch
 from klamm.testing import Cluster
 
 NOW_MS = int(time.time() * 1000)
@@ -146,6 +147,43 @@ def test_a_reader_stops_within_a_batch_and_notices_deletions(client):
     client.run(topics.delete_topics(["steps"]))
     fill(client, "steps", [b"new"])
     assert refusal(client, reader.read(0)).endswith("topic steps was deleted")
+
+
+@pytest.mark.parametrize("step", [StepSize(1, 1000), StepSize(5, 1000), StepSize(7, 40), StepSize(250, 1 << 20)])
+@pytest.mark.parametrize("limit", [None, 3])
+def test_steps_of_any_size_return_each_record_of_a_range_once(client, step, limit):
+    topic = f"step-{step.records}-{limit}"
+    fill(client, topic, [b"x"] * 10)
+    for size in (1, 14, 5):
+        client.run(Producer(topic, 0).produce([NewRecord(0, None, b"x")] * size, NOW_MS))
+    reader, offsets = Reader({(topic, 0): 8}, {(topic, 0): 27}, step=step), []
+    while not reader.is_done:
+        read = [each.record.offset for each in client.run(reader.read(0, limit))]
+        assert 0 < len(read) <= min(step.records, limit or step.records)
+        assert reader.positions == {(topic, 0): read[-1] + 1}
+        offsets += read
+    assert offsets == list(range(8, 27))
+
+
+def test_a_reader_returns_the_records_before_a_damaged_one(client):
+    def with_wrong_count(operation):
+        """Run an operation, and make each fetched batch of three records claim to have four."""
+        result = None
+        while True:
+            try:
+                result = yield operation.send(result)
+            except StopIteration as done:
+                return done.value
+            if isinstance(result, list) and isinstance(result[0], FetchResponse):
+                (row,) = result[0].responses[0].partitions
+                data = bytearray(row.records)
+                data[COUNT_AT : COUNT_AT + 4] = (4).to_bytes(4)
+                row.records = data
+
+    fill(client, "damaged", [b"a", b"b", b"c"])
+    reader = Reader({("damaged", 0): 0})
+    assert [each.record.value for each in client.run(with_wrong_count(reader.read(0)))] == [b"a", b"b", b"c"]
+    assert "truncated record" in refusal(client, reader.read(0))
 
 
 def test_large_batches_are_opened_outside_the_steps():

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 import klamm.native
 from klamm.kproto import record_walk, records
-from klamm.kproto.record_encoding import Record, decode_records, encode_records
+from klamm.kproto.record_encoding import Record, RecordBases, RecordCursor, encode_records
 from klamm.kproto.record_walk import (
     BROKEN,
     OUT_OF_ORDER,
@@ -187,7 +187,7 @@ def test_what_is_sound_can_be_read(arguments: tuple[Any, ...]) -> None:
         return
     verdict = record_walk.walk(data, 0, 0, count, base_timestamp, *ANY, False, True)[0]
     try:
-        read = list(decode_records(data, count, 0, base_timestamp, None, -1))
+        read = list(RecordCursor(data, count, RecordBases(0, base_timestamp, -1, None)))
     except records.InvalidRecord:
         assert verdict in (BROKEN, OVERLONG)
     else:

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from klamm.kproto import batch_json, compression, records
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.kproto.record_encoding import decode_records
+from klamm.kproto.record_encoding import RecordBases, RecordCursor
 from klamm.kproto.records import Record
 from klamm.kproto.varint import read_varint, read_varlong, write_varint
 
@@ -87,7 +87,7 @@ def test_damaged_batches(data: bytes, flips: list[tuple[int, int]], mend: bool) 
 @example(1, b"\x0c\x00\x00\x00\x01\x01\xfe\xff\xff\xff\x0f", 0, 0, -1)  # 2^31 headers
 def test_any_record_bytes(count: int, data: bytes, base_offset: int, base_timestamp: int, base_sequence: int) -> None:
     try:
-        found = list(decode_records(data, count, base_offset, base_timestamp, None, base_sequence))
+        found = list(RecordCursor(data, count, RecordBases(base_offset, base_timestamp, base_sequence, None)))
     except ProtocolError:
         return
     assert len(found) == max(count, 0)

@@ -18,7 +18,9 @@ def test_the_twins_agree_on_sound_and_damaged_input(check, monkeypatch):
     totals = twins.run(range(40))
     if f"{check.__name__} unsupported CPU" in totals:
         pytest.skip("not applicable: this CPU cannot run the C twin")
-    assert totals[f"{check.__name__} accepted"] > 2 and totals[f"{check.__name__} refused"] > 2
+    assert totals[f"{check.__name__} accepted"] > 2
+    if check is not twins.check_murmur2:  # any bytes have a hash
+        assert totals[f"{check.__name__} refused"] > 2
 
 
 @pytest.mark.parametrize("name", ["scan_keys", "copy_records", "put_offsets", "get_offsets"])

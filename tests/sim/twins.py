@@ -16,8 +16,18 @@ from collections import Counter
 
 from compat.harness.counts import at_least_one
 from klamm import native
+from klamm.client.murmur2 import murmur2_in_python
 from klamm.kproto.record_compaction import BASE_OFFSET_MAX, copy_records_in_python, scan_keys_in_python
-from klamm.kproto.record_encoding import Record, encode_records
+from klamm.kproto.record_encoding import (
+    InvalidRecord,
+    Record,
+    RecordBases,
+    RecordCursor,
+    decode_records_in_python,
+    encode_records,
+    encode_records_in_python,
+)
+from klamm.kproto.record_search import WORDS_MAX, find_candidates_in_python
 from klamm.log.cleaner import offset_table
 from tests.log.cleaner.generated_logs import compact_generated_log, without_native_code
 from tests.sim.sanitizers import run_sanitized
@@ -56,7 +66,7 @@ def random_records(chance: random.Random) -> list[Record]:
 
     rows, offset = [], 0
     for _ in range(chance.choice([1, 1, 2, 3, 8])):
-        headers = tuple(("h", field()) for _ in range(chance.choice([0, 0, 0, 2])))
+        headers = tuple((chance.choice(["h", "", "größe"]), field()) for _ in range(chance.choice([0, 0, 0, 2])))
         rows.append(Record(offset, chance.choice(TIMESTAMPS), field(), field(), headers))
         offset += chance.choice([1, 1, 1, 63, 9000, 1 << 27])
     return rows
@@ -97,6 +107,93 @@ def check_copy_records(chance: random.Random) -> str:
     return compare(native.c.copy_records, copy_records_in_python, data, *arguments)
 
 
+def _random_bases(chance: random.Random) -> RecordBases:
+    return RecordBases(
+        offset=chance.choice([0, 1000, INT64_MAX, -INT64_MAX - 1]),
+        timestamp=chance.choice([*TIMESTAMPS, -INT64_MAX - 1]),
+        sequence=chance.choice([-1, -5, 0, (1 << 31) - 1]),
+        log_append_time=chance.choice([None, None, chance.choice(TIMESTAMPS)]),
+    )
+
+
+def check_decode_records(chance: random.Random) -> str:
+    data, count = _encoded_records(chance)
+    position = chance.choice([0, 0, 0, 0, chance.randint(0, len(data))])
+    arguments = position, count, chance.choice([0, 1, 70, 1 << 20, 1 << 20]), _random_bases(chance), Record
+    compare(native.c.decode_records, decode_records_in_python, data, *arguments)
+    records, end = native.c.decode_records(data, *arguments)
+    assert all(type(record) is Record for record in records)
+    return "accepted" if end == len(data) else "refused"
+
+
+def _taken(cursor: RecordCursor, count_max: int, size_bytes: int) -> tuple[list[Record], str]:
+    """Return the records before the damage, and its error message."""
+    records = []
+    try:
+        while taken := cursor.take(count_max, size_bytes):
+            records += taken
+    except InvalidRecord as error:
+        return records, str(error)
+    return records, ""
+
+
+def check_cursor(chance: random.Random) -> str:
+    """Read a batch in steps with C, and one record at a time with Python."""
+    data, count = _encoded_records(chance)
+    bases = _random_bases(chance)
+    with without_native_code():
+        records, error = _taken(RecordCursor(data, count, bases), 1, 1)
+    limits = chance.choice([1, 2, 100]), chance.choice([1, 100, 1 << 20])
+    assert _taken(RecordCursor(data, count, bases), *limits) == (records, error), (data, count, bases, limits)
+    return "refused" if error else "accepted"
+
+
+def check_encode_records(chance: random.Random) -> str:
+    """Check that C encodes the valid records of the usual types as Python does, and declines all others."""
+    rows = random_records(chance)
+    oddities = [
+        {"offset": -1}, {"offset": 1 << 70}, {"timestamp": -2}, {"timestamp": 1 << 63}, {"key": bytearray(b"k")},
+        {"value": "text"}, {"headers": [("h", b"")]}, {"headers": (["h", b""],)}, {"headers": (("\ud800", b""),)},
+        {"headers": ((b"h", b""),)}, {"headers": (("h",),)},
+    ]  # fmt: skip
+    base_offset, base_timestamp = 0, chance.choice([*TIMESTAMPS, -INT64_MAX - 1])
+    if chance.random() < 0.3:
+        index = chance.randrange(len(rows))
+        repeated_offset = [*rows, rows[-1]]
+        odd_row = [*rows[:index], rows[index]._replace(**chance.choice(oddities)), *rows[index + 1 :]]
+        odd_rows = chance.choice([repeated_offset, odd_row, odd_row, odd_row])
+        assert native.c.encode_records(odd_rows, base_offset, base_timestamp) is None, odd_rows
+        return "refused"
+    base_offset = chance.choice([0, 5, 1 << 62])
+    rows = [row._replace(offset=row.offset + base_offset) for row in rows]
+    expected = encode_records_in_python(rows, base_offset, base_timestamp)
+    assert native.c.encode_records(rows, base_offset, base_timestamp) == expected, rows
+    return "accepted"
+
+
+def check_find_candidates(chance: random.Random) -> str:
+    """Search short texts of few letters, so that words often nearly match, also at a field's end."""
+
+    def text(letters: bytes, size_min: int) -> bytes:
+        return bytes(chance.choices(letters, k=chance.randint(size_min, 4)))
+
+    def field() -> bytes | None:
+        return chance.choice([None, text(b"azAZ@[`{ ", 0), text(b"azAZ", 0), text(b"a", 0) + chance.randbytes(1)])
+
+    records = []
+    for offset in range(chance.randrange(4)):
+        names = chance.choices(["h", "Az", "", "ü"], k=chance.choice([0, 0, 2]))
+        records.append(Record(offset, 0, field(), field(), tuple((name, field()) for name in names)))
+    words = tuple(text(b"aazz@[`{", 1) for _ in range(chance.choice([0, 1, 1, 2, WORDS_MAX])))
+    expected = find_candidates_in_python(records, words)
+    assert native.c.find_candidates(records, words) == expected, (records, words)
+    return "accepted" if expected else "refused"
+
+
+def check_murmur2(chance: random.Random) -> str:
+    return compare(native.c.murmur2, murmur2_in_python, chance.randbytes(chance.choice([*range(10), 1001])))
+
+
 def check_offset_table(chance: random.Random) -> str:
     """Fill two small tables, so that keys collide, probing wraps around, and the tables may run out of entries."""
     if not offset_table.is_native():
@@ -124,7 +221,17 @@ def check_compaction(chance: random.Random) -> str:
     return "refused" if expected[-1].error else "accepted"
 
 
-CHECKS = {check_scan_keys: 100, check_copy_records: 100, check_offset_table: 20, check_compaction: 1}
+CHECKS = {
+    check_scan_keys: 100,
+    check_copy_records: 100,
+    check_decode_records: 100,
+    check_cursor: 30,
+    check_encode_records: 30,
+    check_find_candidates: 50,
+    check_murmur2: 10,
+    check_offset_table: 20,
+    check_compaction: 1,
+}
 """Each check, and how often it runs for one seed."""
 
 
