@@ -217,7 +217,11 @@ def _are_last_records(group: str, last: Sequence[Commit]) -> Operation[bool]:
 
 def _observation(last: Sequence[Commit]) -> Observation:
     sent = min((commit.sent for commit in last), key=lambda sent: (sent.topic, sent.partition))
-    others = f", and likewise in {len(last) - 1} more partition{'s' * (len(last) > 2)}" * (len(last) > 1)
+    others = ""
+    if len(last) == 2:
+        others = ", and likewise in 1 more partition"
+    elif len(last) > 2:
+        others = f", and likewise in {len(last) - 1} more partitions"
     return Observation(
         kind="commit-too-low",
         text=f"Group {sent.group} ({shown_client(sent.client)}) has received the last record of "

@@ -162,7 +162,9 @@ class _Extraction:
             yield
 
     def _membership(self, entry: Entry, client: str, content: Content) -> Iterator[None]:
-        for member in content.member_ids if content.is_joining or content.is_leaving else ():
+        if not content.is_joining and not content.is_leaving:
+            return
+        for member in content.member_ids:
             self._facts.memberships.append(
                 Membership(entry.time_s, client, content.group_id, member, content.is_leaving)
             )

@@ -166,7 +166,9 @@ def _may_have_seen_fewer_partitions(
 
 
 def _observation(topic: str, key: bytes, one: _Writer, other: _Writer) -> Observation:
-    shown = repr(key[:_SHOWN_MAX].decode(errors="backslashreplace")) + "..." * (len(key) > _SHOWN_MAX)
+    shown = repr(key[:_SHOWN_MAX].decode(errors="backslashreplace"))
+    if len(key) > _SHOWN_MAX:
+        shown += "..."
     return Observation(
         kind="key-in-two-partitions",
         text=f"Key {shown} of topic {topic} is {one.describe(key)}, and {other.describe(key)}, so its records have no "

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client.libraries import library_of
 from klamm.client.offsets import LATEST
 from klamm.kproto import apis
-from klamm.kproto.batch_header import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, TRANSACTIONAL
+from klamm.kproto.batch_header import HEADER_SIZE, MAGIC, complete_headers, read_header
 from klamm.runtime.steps import Pace
 from klamm.tuples import NamedTuple
 
@@ -174,7 +174,9 @@ class Reader:
 
     def _offset_fetch(self, content: Content, request: Any, response: Any) -> Iterator[None]:
         content.offsets = offsets = []
-        for group in () if response is None else response.groups or [response]:  # version 8 has added `groups`
+        if response is None:
+            return
+        for group in response.groups or [response]:  # version 8 has added `groups`
             group_id = request.group_id if group is response else group.group_id
             for partition, row in self._rows(group.topics):
                 offsets.append(OffsetRow(*partition, row.committed_offset, row.error_code, group_id))
@@ -182,7 +184,9 @@ class Reader:
 
     def _metadata(self, content: Content, request: Any, response: Any) -> Iterator[None]:
         content.partition_counts = counts = []
-        for topic in () if response is None else response.topics:
+        if response is None:
+            return
+        for topic in response.topics:
             if topic.name and topic.partitions:
                 counts.append((topic.name, len(topic.partitions)))
             yield
@@ -222,7 +226,9 @@ class Reader:
         """Collect the names in the request's lists, such as the resources of DescribeConfigs."""
         content.names = names = []
         for field in request.__schema__.fields:
-            for row in (getattr(request, field.name) or ()) if field.array else ():
+            if not field.array:
+                continue
+            for row in getattr(request, field.name) or ():
                 if isinstance(name := getattr(row, "resource_name", None) or getattr(row, "name", row), str):
                     names.append(name)
                 yield
@@ -251,22 +257,20 @@ def _batch(partition: TopicPartition, records: RecordBytes, result: Any) -> Batc
     """Describe the first batch in `records`. A valid request has only one for each partition."""
     if len(records) < HEADER_SIZE:
         return BatchRow(*partition)
-    _, _, _, magic, _, bits, _, timestamp_ms, _, producer_id, _, _, count = HEADER.unpack_from(records)
-    if magic != MAGIC:
+    header = read_header(records)
+    if header.magic != MAGIC:
         return BatchRow(*partition)
-    offset = -1
+    offset, timestamp_ms = -1, header.base_timestamp
     if result is not None and not result.error_code:
         offset = result.base_offset
-        timestamp_ms = timestamp_ms if result.log_append_time_ms < 0 else result.log_append_time_ms
-    return BatchRow(*partition, count, offset, timestamp_ms, producer_id, bool(bits & TRANSACTIONAL))
+        if result.log_append_time_ms >= 0:
+            timestamp_ms = result.log_append_time_ms
+    return BatchRow(*partition, header.record_count, offset, timestamp_ms, header.producer_id, header.is_transactional)
 
 
 def _end_of(records: RecordBytes) -> int:
     """Return the offset after the last complete batch whose header the log has kept, or 0."""
-    at = end = 0
-    while len(records) - at >= HEADER_SIZE:
-        offset, size, _, magic, _, _, delta = HEADER.unpack_from(records, at)[:7]
-        if magic != MAGIC or not HEADER_SIZE <= size + LOG_OVERHEAD <= len(records) - at:
-            break
-        at, end = at + size + LOG_OVERHEAD, offset + delta + 1
+    end = 0
+    for header in complete_headers(records):
+        end = header.next_offset
     return end

@@ -56,8 +56,10 @@ def resumes_too_high(facts: Facts, groups: dict[str, GroupCommits]) -> Operation
         too_high = [each for _, each in sorted(latest.items()) if each.read.offset == each.expected + 1]
         if not too_high or any(each.read.offset == each.expected > 0 for each in latest.values()):
             continue  # a consumer that adds 1 does so in every partition
+        if group and _commits_processed_offsets(groups.get(group, {}), too_high):
+            continue
         # Without a group, the expected offset is only inferred, so one partition could be a deliberate seek.
-        if _commits_processed_offsets(groups.get(group, {}), too_high) if group else len(too_high) < 2:
+        if not group and len(too_high) < 2:
             continue
         for resume in sorted(too_high, key=lambda each: each.read.error_code)[:_CHECKED_MAX]:
             if (yield from _is_harmful(resume)):

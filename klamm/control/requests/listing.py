@@ -123,7 +123,8 @@ async def run_in_turns(clock: Clock, work: Work[R]) -> R:
             result: R = done.value
             return result
         if clock.monotonic_ms() >= pause_ms:
-            clock.call_soon(partial((pause := Reply[None]()).resolve, None))
+            pause = Reply[None]()
+            clock.call_soon(partial(pause.resolve, None))
             await pause
             pause_ms = clock.monotonic_ms() + MS_PER_TURN
 

@@ -12,7 +12,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import compression, errors
-from klamm.kproto.batch_header import COMPRESSION_MASK, CONTROL, HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, TRANSACTIONAL
+from klamm.kproto.batch_header import complete_headers
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.schema import ZERO_UUID, Field, Message, Schema, Struct
@@ -238,33 +238,29 @@ class PlainForm:
     def _batches(self, records: RecordBytes) -> Work[list[dict[str, Any]]]:
         """Summarize each batch. Bytes whose batch headers were not kept get one summary that has only their size."""
         batches: list[dict[str, Any]] = []
-        at, end = 0, len(records)
-        while end - at >= HEADER_SIZE:
-            offset, size, _, magic, _, bits, delta, _, _, producer, epoch, sequence, count = HEADER.unpack_from(
-                records, at
-            )
-            size += LOG_OVERHEAD
-            if magic != MAGIC or not HEADER_SIZE <= size <= end - at:
-                break
-            codec = bits & COMPRESSION_MASK
+        unknown_bytes = len(records)
+        for header in complete_headers(records):
+            codec = header.compression
             batches.append(
                 {
-                    "base_offset": offset,
-                    "last_offset": offset + delta,
-                    "count": count,
-                    "producer_id": producer,
-                    "producer_epoch": epoch,
-                    "base_sequence": sequence,
-                    "transactional": bool(bits & TRANSACTIONAL),
-                    "control": bool(bits & CONTROL),
+                    "base_offset": header.base_offset,
+                    "last_offset": header.last_offset,
+                    "count": header.record_count,
+                    "producer_id": header.producer_id,
+                    "producer_epoch": header.producer_epoch,
+                    "base_sequence": header.base_sequence,
+                    "transactional": header.is_transactional,
+                    "control": header.is_control,
                     "compression": compression.NAMES[codec] if codec < len(compression.NAMES) else str(codec),
-                    "bytes": size,
+                    "bytes": header.size_bytes,
                 }
             )
-            at += size
+            unknown_bytes -= header.size_bytes
             if self._pace.is_over():
                 yield
-        return [*batches, {**_UNKNOWN_BATCH, "bytes": end - at}] if at < end else batches
+        if unknown_bytes:
+            batches.append({**_UNKNOWN_BATCH, "bytes": unknown_bytes})
+        return batches
 
     def _payload(self, name: str, data: bytes) -> Work[dict[str, Any]]:
         """Decode a consumer's subscription or assignment. Return only the size of any other bytes."""
