@@ -14,7 +14,7 @@ from klamm.client.offsets import EARLIEST, LATEST, Position, find_positions
 from klamm.client.open_transactions import find_stable_ends
 from klamm.client.operation import Backoff, FindLeaders, Operation
 from klamm.client.positions import locate
-from klamm.client.reading import Consumed, Reader
+from klamm.client.reading import BULK_STEP, Consumed, Reader
 from klamm.client.routing import by_topic, partitions_of, send_to_coordinator
 from klamm.client.topics import await_topics
 from klamm.kproto import errors
@@ -138,7 +138,12 @@ class Consumer:
         self._committed = dict(self._processed)
         reset = LATEST if self._start.kind == "latest" else EARLIEST
         self._reader = Reader(
-            self._processed, ends, is_committed=self._is_committed, reset=reset, on_warning=self._on_warning
+            self._processed,
+            ends,
+            is_committed=self._is_committed,
+            reset=reset,
+            on_warning=self._on_warning,
+            step=BULK_STEP,
         )
 
     def _find_start(self, partitions: list[TopicPartition]) -> Operation[dict[TopicPartition, int]]:

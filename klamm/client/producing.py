@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from functools import partial
+from itertools import count
 from typing import Any, Final
 
 from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, Offload, Operation, Send, check
@@ -47,6 +48,8 @@ _REFUSALS: Final = _TOO_LARGE | {
     errors.INVALID_RECORD, errors.INVALID_TIMESTAMP, errors.TOPIC_AUTHORIZATION_FAILED, errors.INVALID_TOPIC_EXCEPTION,
 }  # fmt: skip
 """The errors after which a record is certainly not stored."""
+_new: Final = tuple.__new__
+"""Builds a named tuple in half the time of calling its class."""
 
 
 class NewRecord(NamedTuple):
@@ -84,24 +87,37 @@ def may_be_stored(error: KafkaError) -> bool:
 class _Batch:
     """A batch of records for one partition.
 
-    `numbers` has each record's index in the list that was passed to `produce`.
+    `numbers` has each record's index in the list that was passed to `produce`. `now_ms` is the default timestamp.
     """
 
-    def __init__(self) -> None:
+    __slots__ = ("now_ms", "numbers", "records", "size")
+
+    def __init__(self, now_ms: int) -> None:
+        self.now_ms = now_ms
         self.numbers: list[int] = []
-        self.rows: list[Record] = []
+        self.records: list[NewRecord] = []
         self.size = 0
 
-    def add(self, number: int, record: Record, size: int) -> None:
-        self.numbers.append(number)
-        self.rows.append(record._replace(offset=len(self.rows)))
-        self.size += size
+    def timestamps(self) -> list[int]:
+        return [self.now_ms if record.timestamp_ms is None else record.timestamp_ms for record in self.records]
+
+    def rows(self) -> list[Record]:
+        timestamps = self.timestamps()
+        return [
+            _new(Record, (offset, timestamps[offset], record.key, record.value, record.headers, NO_SEQUENCE))
+            for offset, record in enumerate(self.records)
+        ]
 
     def halves(self) -> list[_Batch]:
-        halves = [_Batch(), _Batch()]
-        for position, (number, record) in enumerate(zip(self.numbers, self.rows, strict=True)):
-            halves[position >= len(self.rows) // 2].add(number, record, record_size(record))
-        return halves
+        middle = len(self.records) // 2
+        return [self._part(0, middle), self._part(middle, len(self.records))]
+
+    def _part(self, start: int, stop: int) -> _Batch:
+        part = _Batch(self.now_ms)
+        part.numbers = self.numbers[start:stop]
+        part.records = self.records[start:stop]
+        part.size = sum(map(record_size, part.records))
+        return part
 
 
 class Producer:
@@ -167,20 +183,26 @@ class Producer:
         available = [index for index, leader in leaders.items() if leader >= 0] or list(leaders)
         any_partition = available[self._any_partition % len(available)]
         self._any_partition += 1
+        partition_count = len(leaders)
         indexes = []
-        hashed = 0
-        for record in records:
-            if record.partition is not None:
-                indexes.append(record.partition)
-            elif record.key is None:
-                indexes.append(any_partition)
-            elif len(record.key) < _HASHED_BYTES_PER_STEP:
-                indexes.append(self._hash(record.key) % len(leaders))
-                hashed += len(record.key)
-            else:
-                indexes.append((yield Offload(partial(self._hash, record.key))) % len(leaders))
-            if hashed >= _HASHED_BYTES_PER_STEP or not len(indexes) % _RECORDS_PER_STEP:
-                hashed = 0
+        hashed_bytes = 0
+        for start in range(0, len(records), _RECORDS_PER_STEP):
+            part = records[start : start + _RECORDS_PER_STEP]
+            for record in part:
+                if record.partition is not None:
+                    indexes.append(record.partition)
+                elif record.key is None:
+                    indexes.append(any_partition)
+                elif len(record.key) >= _HASHED_BYTES_PER_STEP:
+                    key_hash = yield Offload(partial(self._hash, record.key))
+                    indexes.append(key_hash % partition_count)
+                else:
+                    indexes.append(self._hash(record.key) % partition_count)
+                    hashed_bytes += len(record.key)
+                    if hashed_bytes >= _HASHED_BYTES_PER_STEP:
+                        hashed_bytes = 0
+                        yield
+            if len(part) == _RECORDS_PER_STEP:
                 yield
         return indexes
 
@@ -216,12 +238,15 @@ class Producer:
         Returns whether the partition's next sequence number is now unknown.
         """
         if not isinstance(row, KafkaError):
-            self._sequences[partition] = add_sequence(self._sequences.get(partition, 0), len(batch.rows))
-            for number, record in zip(batch.numbers, batch.rows, strict=True):
-                timestamp_ms = record.timestamp if row.log_append_time_ms < 0 else row.log_append_time_ms
-                results[number] = Appended(partition[1], row.base_offset + record.offset, timestamp_ms)
+            self._sequences[partition] = add_sequence(self._sequences.get(partition, 0), len(batch.records))
+            _, index = partition
+            timestamps = batch.timestamps()
+            if row.log_append_time_ms >= 0:
+                timestamps = [row.log_append_time_ms] * len(timestamps)
+            for number, offset, timestamp_ms in zip(batch.numbers, count(row.base_offset), timestamps):
+                results[number] = _new(Appended, (index, offset, timestamp_ms))
             return False
-        if row.code in _TOO_LARGE and len(batch.rows) > 1:  # smaller batches may be accepted
+        if row.code in _TOO_LARGE and len(batch.records) > 1:  # smaller batches may be accepted
             queue.extendleft(reversed(batch.halves()))
         elif row.code in _FORGOTTEN and partition in self._sequences and self._transaction is None:
             queue.appendleft(batch)
@@ -240,13 +265,17 @@ class Producer:
     def _batches(self, records: Sequence[NewRecord], now_ms: int) -> Operation[dict[TopicPartition, deque[_Batch]]]:
         indexes = yield from self.place(records)
         queues: dict[TopicPartition, deque[_Batch]] = {}
-        for number, (_, key, value, headers, timestamp_ms) in enumerate(records):
-            partition = self._topic, indexes[number]
-            record = Record(0, now_ms if timestamp_ms is None else timestamp_ms, key, value, headers)
-            queue, size = queues.setdefault(partition, deque()), record_size(record)
-            if not queue or queue[-1].size + size > _BATCH_BYTES or len(queue[-1].rows) == _BATCH_RECORDS:
-                queue.append(_Batch())
-            queue[-1].add(number, record, size)
+        last_batches: dict[int, _Batch] = {}
+        for number, record in enumerate(records):
+            index = indexes[number]
+            size = record_size(record)
+            batch = last_batches.get(index)
+            if batch is None or batch.size + size > _BATCH_BYTES or len(batch.records) == _BATCH_RECORDS:
+                batch = last_batches[index] = _Batch(now_ms)
+                queues.setdefault((self._topic, index), deque()).append(batch)
+            batch.records.append(record)
+            batch.numbers.append(number)
+            batch.size += size
             if not (number + 1) % _RECORDS_PER_STEP:
                 yield
         return queues
@@ -257,7 +286,7 @@ class Producer:
         encoded = {}
         for partition, batch in batches.items():
             sequence = self._sequences.get(partition, 0) if is_idempotent else NO_SEQUENCE
-            encode = partial(self._encode, batch.rows, sequence)
+            encode = partial(self._encode, batch, sequence)
             encoded[partition] = encode() if batch.size <= _BATCH_BYTES else (yield Offload(encode))
             yield
         topic = ProduceRequest.TopicProduceData
@@ -280,9 +309,9 @@ class Producer:
         retried = LEADER_MOVED | NO_RESPONSE if is_idempotent else LEADER_MOVED
         return (yield from send_to_leaders(batches, plan, retried))
 
-    def _encode(self, rows: list[Record], sequence: int) -> bytes:
+    def _encode(self, batch: _Batch, sequence: int) -> bytes:
         return build_batch(
-            rows,
+            batch.rows(),
             compression=self._compression,
             producer_id=self._producer_id,
             producer_epoch=self._epoch,
@@ -291,7 +320,9 @@ class Producer:
         )
 
 
-def record_size(record: Record) -> int:
+def record_size(record: Record | NewRecord) -> int:
     """Estimate the bytes that a record takes in a batch."""
-    headers = sum(len(name) + len(value or b"") + _HEADER_BYTES for name, value in record.headers)
-    return len(record.key or b"") + len(record.value or b"") + headers + _RECORD_BYTES
+    size = _RECORD_BYTES + len(record.key or b"") + len(record.value or b"")
+    for name, value in record.headers:
+        size += _HEADER_BYTES + len(name) + len(value or b"")
+    return size

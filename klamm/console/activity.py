@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from klamm.console.rebalances import Rebalances
     from klamm.console.request_observer import RequestObserver
     from klamm.metadata.image.image import MetadataDelta
-    from klamm.record_tools.record_filter import RecordPredicate
+    from klamm.record_tools.record_filter import RecordFilter
     from klamm.runtime.steps import Work
     from klamm.schemas.lookup import Schemas
 
@@ -50,7 +50,7 @@ class Activity:
             for watcher in self._watchers:
                 watcher(row)
 
-    def stream(self, stream: EventStream, parameters: Parameters, test: RecordPredicate | None) -> Work[None]:
+    def stream(self, stream: EventStream, parameters: Parameters, test: RecordFilter | None) -> Work[None]:
         """Send activity rows until the client disconnects."""
         tail = Tail(
             self._cluster.for_user(parameters.request),

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.positions import parse_time
 from klamm.console.errors import ConsoleError
-from klamm.record_tools.record_filter import FilterError, RecordPredicate, parse_filter
+from klamm.record_tools.record_filter import FilterError, RecordFilter, parse_filter
 from klamm.schemas.exact_json import read_exact
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ class Parameters:
             raise ConsoleError(400, f"{name} must be a string")
         return value
 
-    def filter(self, schemas: Schemas) -> Work[RecordPredicate | None]:
+    def filter(self, schemas: Schemas) -> Work[RecordFilter | None]:
         """Return the compiled parameter `filter`, or None if it is empty. Its doubts go to `filter_warnings`."""
         text = self.text("filter", "")
         parse = partial(parse_filter, text, self.filter_warnings.append)

@@ -15,7 +15,7 @@ from klamm.client.partitioners import JAVA
 from klamm.client.permissions import MAY_WRITE, with_permissions
 from klamm.client.positions import Located, locate_in_log
 from klamm.client.producing import NewRecord, Producer, may_be_stored, record_size
-from klamm.client.reading import Consumed, Reader
+from klamm.client.reading import BULK_STEP, SHORT_STEP, Consumed, Reader
 from klamm.client.routing import partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -130,7 +130,8 @@ class Copy:
             self._sources[each[1]] = SourceProgress(
                 partition=each[1], next_offset=starts[each], end_offset=ends[each], sent_later=0
             )
-        self._reader = Reader(starts, ends, is_committed=True, reset=None)
+        step = SHORT_STEP if self._selection.has_filter else BULK_STEP  # a filter may apply a schema to each record
+        self._reader = Reader(starts, ends, is_committed=True, reset=None, step=step)
         hashing = JAVA if self._partitioner == SAME else self._partitioner
         self._producer = Producer(
             plan.target, 0, partitioner=hashing, compression=plan.compression, stops_at_failure=True
@@ -231,10 +232,11 @@ class Copy:
         while not self._reader.is_done and len(chosen) < room and read_count < _CHUNK_RECORDS and size < _CHUNK_BYTES:
             records = yield from self._run(self._reader.read(_WAIT_MS, room - len(chosen)))
             read_count += len(records)
-            wanted = [each for each in records if each.record.offset in self._wanted_offsets(each.partition[1])]
-            for each in (yield from self._selection.matching(wanted)):
-                chosen.append(each)
-                size += record_size(each.record)
+            if (offsets := self._plan.source_offsets) is not None:
+                records = [each for each in records if each.record.offset in offsets[each.partition[1]]]
+            matching = yield from self._selection.matching(records)
+            chosen += matching
+            size += sum([record_size(each.record) for each in matching])
             yield
         return chosen
 
@@ -250,10 +252,12 @@ class Copy:
 
     def _send(self, chosen: list[Consumed], now_ms: int) -> Work[Sequence[int | KafkaError]]:
         """Return each record's new partition, or its error."""
+        keeps_partitions = self._partitioner == SAME
+        keeps_timestamps = self._plan.keeps_timestamps
         records = []
-        for partition, record, _ in chosen:
-            index = partition[1] if self._partitioner == SAME else None
-            timestamp = record.timestamp if self._plan.keeps_timestamps else None
+        for (_, source_index), record, _ in chosen:
+            index = source_index if keeps_partitions else None
+            timestamp = record.timestamp if keeps_timestamps else None
             records.append(NewRecord(index, record.key, record.value, record.headers, timestamp))
         if not records:
             return []
@@ -266,20 +270,22 @@ class Copy:
     def _count(self, chosen: list[Consumed], results: Sequence[int | KafkaError]) -> None:
         first_failed: dict[int, int] = {}
         unconfirmed = []
+        targets = []
         for each, result in zip(chosen, results, strict=True):
-            index = each.partition[1]
+            _, index = each.partition
             if isinstance(result, KafkaError):
                 self.error = self.error or self._describe_failure(each, result)
                 first_failed.setdefault(index, each.record.offset)
                 if may_be_stored(result):
                     unconfirmed.append(each)
                 continue
-            self._sent[result] += 1
+            targets.append(result)
             if index in first_failed:
                 self._sources[index]["sent_later"] += 1
                 self._sent_later[index].append(each.record.offset)
             if len(self.examples) < _EXAMPLES:
                 self.examples.append((each, result))
+        self._sent.update(targets)
         for (_, index), offset in self._reader.positions.items():
             self._sources[index]["next_offset"] = first_failed.get(index, offset)
         self._unconfirmed = unconfirmed

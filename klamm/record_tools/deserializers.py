@@ -10,7 +10,15 @@ from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID
 
 from klamm.kproto.record_decoders import decoder_of_topic, record_decoder
-from klamm.schemas.exact_json import Number, is_json, json_bytes, parse_integer, read_exact, write_exact
+from klamm.schemas.exact_json import (
+    Number,
+    is_json,
+    json_bytes,
+    parse_integer,
+    read_exact,
+    read_small_object,
+    write_exact,
+)
 from klamm.schemas.exported_records import SCHEMA_KINDS
 from klamm.schemas.lookup import naming_header
 from klamm.schemas.record_json import PARTS, apparent_schema_id, as_base64
@@ -38,7 +46,7 @@ NUMBERS: Final = {"short": ">h", "int": ">i", "long": ">q", "float": ">f", "doub
 DECODERS: Final = ("auto", "text", "json", *NUMBERS, "uuid", "hex", "base64")
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 _OPENING: Final = re.compile(r"\s*+[{\[]")
-_BINARY: Final = (b"\0", b"\xff")
+_BINARY: Final = (0x00, 0xFF)
 """The first bytes that suggest that a key or value is binary data.
 
 They are the magic byte of a value with a schema, and the high byte of a small positive or negative number.
@@ -92,7 +100,7 @@ class _PendingError(Exception):
 class ShownRecord:
     """A record whose key (part 0) and value (part 1) are decoded lazily, because most filters only need the bytes.
 
-    Call `shown`, `tree`, `unescaped` and `is_opaque` only from a function that is passed to `evaluate`.
+    Call `shown`, `tree`, `unescaped` and `is_opaque` only from a function that is passed to `evaluate` or `test_now`.
     """
 
     __slots__ = ("_decoders", "_shown", "_trees", "_unescaped", "is_undecoded", "partition", "record", "topic")
@@ -117,6 +125,13 @@ class ShownRecord:
                 work = pending.work
             yield from work
 
+    def test_now(self, test: Callable[[ShownRecord], bool]) -> bool | None:
+        """Return `test(self)`, or None if decoding would have to wait. `evaluate` can do that."""
+        try:
+            return test(self)
+        except _PendingError:
+            return None
+
     def row(self, *, is_whole: bool = False) -> Work[dict[str, Any]]:
         """Return the record as a JSON row. Long strings are truncated unless `is_whole` is set."""
         key, value = yield from self.evaluate(lambda _: (self.shown(0), self.shown(1)))
@@ -139,10 +154,12 @@ class ShownRecord:
 
     def is_literal(self, part: int) -> bool:
         """Return whether the key or value can be searched as raw bytes, without decoding it."""
-        _, _, key, value, headers, _ = self.record
         if self._decoders.names[part] != "auto" or self.topic.startswith("__"):
             return False
-        return ((value if part else key) or b"")[:1] not in _BINARY and not (headers and self._has_header(part))
+        if self.record.headers and self._has_header(part):
+            return False
+        data = self.data(part)
+        return not data or data[0] not in _BINARY
 
     def is_opaque(self, part: int) -> bool:
         """Return whether no decoder was chosen or found for the key or value, so that it is only shown as hex."""
@@ -164,15 +181,22 @@ class ShownRecord:
 
     def tree(self, part: int) -> Any:
         """Return the key or value parsed as JSON, or as a string if it is not JSON."""
-        if self._trees[part] is _UNKNOWN:
-            data = self.data(part) or b""
-            if len(data) <= _LARGE_BYTES and data[:1] in (b"{", b"[") and self.is_literal(part):  # the common case
-                self._trees[part] = _parsed(data.decode("utf-8", "replace"))
-            elif len((shown := self.shown(part)).text) > _LARGE_BYTES:
-                raise _PendingError(self._parse(part, shown.text))
-            else:
-                self._trees[part] = None if shown is NULL else _parsed(shown.text)
-        return self._trees[part]
+        tree = self._trees[part]
+        if tree is _UNKNOWN:
+            tree = self._trees[part] = self._read_tree(part)
+        return tree
+
+    def _read_tree(self, part: int) -> Any:
+        data = self.data(part)
+        if data and self.is_literal(part):
+            if (tree := read_small_object(data)) is not None:  # the common case
+                return tree
+            if len(data) <= _LARGE_BYTES and data.startswith((b"{", b"[")):
+                return _parsed(data.decode("utf-8", "replace"))
+        shown = self.shown(part)
+        if len(shown.text) > _LARGE_BYTES:
+            raise _PendingError(self._parse(part, shown.text))
+        return None if shown is NULL else _parsed(shown.text)
 
     def unescaped(self, part: int) -> str:
         """Return `unescaped_json` of the decoded key or value."""

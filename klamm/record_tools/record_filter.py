@@ -1,4 +1,4 @@
-"""Compiles a filter into a predicate on records. `filter_syntax.py` has the grammar."""
+"""Compiles a filter into a test of records. `filter_syntax.py` has the grammar."""
 
 from __future__ import annotations
 
@@ -10,11 +10,13 @@ from decimal import Decimal
 from itertools import islice
 from typing import Any, Final, TypeVar
 
+from klamm.kproto.record_search import WORDS_MAX
 from klamm.record_tools.deserializers import ShownRecord, unescaped_json
 from klamm.record_tools.filter_mistakes import doubts_about, refuse_mistakes
 from klamm.record_tools.filter_syntax import FilterError as FilterError
 from klamm.record_tools.filter_syntax import Term, alternatives_of, read_terms
 from klamm.schemas.exact_json import Quantity, decimal_of, write_exact
+from klamm.tuples import NamedTuple
 
 _STEP: Final = re.compile(r"\.?([^.\[\]]+)|\[(\d+)\]")
 _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
@@ -25,10 +27,13 @@ _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 }
 _STEPS_MAX: Final = 100
 _DOUBTS_MAX: Final = 10
+_WORD_BYTES_MAX: Final = 64
+"""This limits the time of `find_candidates`, which may try each word at each byte."""
 _BACKSLASH: Final = ord("\\")
 _MISSES_CHECKED: Final = 100
 """How many records without a filter's field are searched for a similar name."""
 _MISSING: Final = object()
+_NUMERIC: Final = (int, float, Quantity)
 _NUMBER: Final = re.compile(r"-?(\d{1,300}|\d{0,300}\.\d{1,300})([eE][-+]?\d{1,3})?")
 _DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
 
@@ -36,8 +41,16 @@ RecordPredicate = Callable[[ShownRecord], bool]
 _Source = TypeVar("_Source")
 
 
-def parse_filter(text: str, on_doubt: Callable[[str], object] = lambda _: None) -> RecordPredicate | None:
-    """Compile a filter into a predicate. Returns None for an empty filter; raises FilterError for an invalid one.
+class RecordFilter(NamedTuple):
+    """A compiled filter. Pass `test` to `ShownRecord.evaluate`, or use a `Selection` for many records."""
+
+    test: RecordPredicate
+    words: tuple[bytes, ...]
+    """Lower-case ASCII words, of which every match shows at least one. It is empty if the filter has no such words."""
+
+
+def parse_filter(text: str, on_doubt: Callable[[str], object] = lambda _: None) -> RecordFilter | None:
+    """Compile a filter. Returns None for an empty filter; raises FilterError for an invalid one.
 
     `on_doubt` gets warnings of terms that may not do what their author means, now or when they meet a record.
     """
@@ -49,7 +62,27 @@ def parse_filter(text: str, on_doubt: Callable[[str], object] = lambda _: None) 
     groups = [_all([_compiled(term, on_doubt) for term in alternative]) for alternative in alternatives]
     for doubt in dict.fromkeys(islice(doubts_about(terms, alternatives), _DOUBTS_MAX)):
         on_doubt(doubt)
-    return groups[0] if len(groups) == 1 else lambda record: any(group(record) for group in groups)
+    return RecordFilter(_any(groups), _required_words(alternatives))
+
+
+def _required_words(alternatives: list[list[Term]]) -> tuple[bytes, ...]:
+    """Return the word that each alternative searches for first, or nothing if one of them begins otherwise.
+
+    Later terms do not count, because skipping a record would hide the warnings of the terms before them.
+    """
+    if len(alternatives) >= WORDS_MAX:  # `Selection` adds a word
+        return ()
+    words = []
+    for first, *_ in alternatives:
+        is_search = not first.field or (first.field in ("key", "value") and first.op == ":")
+        if not is_search or first.is_negated or not first.text.isascii() or not 0 < len(first.text) <= _WORD_BYTES_MAX:
+            return ()
+        words.append(first.text.lower().encode())
+    return tuple(words)
+
+
+def _any(tests: list[RecordPredicate]) -> RecordPredicate:
+    return tests[0] if len(tests) == 1 else lambda record: any(test(record) for test in tests)
 
 
 def _compiled(term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
@@ -243,14 +276,18 @@ def _compared(find: Callable[[_Source], Any], term: Term) -> Callable[[_Source],
     number, moment, folded = _number(wanted), _moment(wanted), wanted.casefold()
 
     def sides(value: Any) -> tuple[Any, Any]:
-        if number is not None and (op in _ORDERS or isinstance(value, Quantity | int | float)):
-            return value.number if isinstance(value, Quantity) else _number(value), number
+        if number is not None and (op in _ORDERS or isinstance(value, _NUMERIC)):
+            own_number = value.number if isinstance(value, Quantity) else _number(value)
+            return own_number, number
         if moment is not None and isinstance(value, str) and (own := _moment(value)) is not None:
             return own, moment
         return _text(value), wanted
 
-    def equals(value: Any) -> bool:
-        return value is not _MISSING and bool(operator.eq(*sides(value)))
+    def equals(candidate: _Source) -> bool:
+        if (value := find(candidate)) is _MISSING:
+            return False
+        own, other = sides(value)
+        return bool(own == other)
 
     def is_in_order(candidate: _Source) -> bool:
         if (value := find(candidate)) is _MISSING or value is None:
@@ -264,7 +301,7 @@ def _compared(find: Callable[[_Source], Any], term: Term) -> Callable[[_Source],
     if op == "=" and term.is_quoted:
         return lambda candidate: equals_as_text(find(candidate))
     if op == "=":
-        return lambda candidate: equals(find(candidate))
+        return equals
     if op == ":":
         return lambda candidate: (value := find(candidate)) is not _MISSING and folded in _text(value).casefold()
     return is_in_order

@@ -23,6 +23,8 @@ _AT_ONCE_MAX: Final = 400_000
 
 Parsing this much takes up to 10 ms.
 """
+_SMALL_BYTES: Final = 50_000
+_OPENING_BRACE: Final = ord("{")
 _DIGITS_MAX: Final = 4000
 """The maximum number of digits that are converted to an `int`. Python refuses to convert much longer integers."""
 _HOOKED: Final = re.compile(r"[}0-9],")
@@ -126,6 +128,21 @@ def read_exact(text: str) -> Any:
         return exact_decoder(text).decode(text)
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
+
+
+def read_small_object(data: bytes) -> dict[str, Any] | None:
+    """Parse a JSON object in UTF-8 like `read_exact`, but with less overhead, for a loop over many records.
+
+    Returns None if `data` is anything else, is large, or has whitespace around the object.
+    """
+    if not data or data[0] != _OPENING_BRACE or len(data) > _SMALL_BYTES:
+        return None
+    try:
+        text = data.decode()
+        tree, end = _SHORT.scan_once(text, 0)  # type: ignore[attr-defined]
+    except (ValueError, StopIteration, RecursionError):  # StopIteration means that a value is missing
+        return None
+    return tree if end == len(text) else None
 
 
 def is_json(text: str) -> bool:

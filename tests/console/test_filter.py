@@ -26,9 +26,9 @@ NUMBER = Record(6, 1000, (42).to_bytes(8, "big"), None)
 
 
 def matches(text: str, record: Record = RECORD) -> bool:
-    test = parse_filter(text)
-    assert test is not None
-    return run_to_completion(ShownRecord("t", 3, record, Decoders(Schemas(None))).evaluate(test))
+    record_filter = parse_filter(text)
+    assert record_filter is not None
+    return run_to_completion(ShownRecord("t", 3, record, Decoders(Schemas(None))).evaluate(record_filter.test))
 
 
 @pytest.mark.parametrize(

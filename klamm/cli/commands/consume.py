@@ -31,7 +31,6 @@ from klamm.client.blocking import Client
 from klamm.client.consumer import Consumer
 from klamm.client.offsets import Position
 from klamm.client.reading import Consumed
-from klamm.runtime.steps import run_to_completion
 from klamm.schemas.exact_json import json_bytes, write_exact
 from klamm.schemas.record_json import to_json
 from klamm.system.plain_text import plain
@@ -66,6 +65,8 @@ _FIELDS: Final[dict[bytes, Callable[[Consumed], bytes | None]]] = {
     b"%s": lambda one: one.record.value,  # kcat's letter
     b"%h": lambda one: b",".join(b"%s=%s" % (name.encode(), value or b"") for name, value in one.record.headers),
 }
+_VALUE_LINE: Final = [b"%v", b"\n"]
+"""The default format."""
 _DECODED: Final = {b"%k": "key", b"%v": "value", b"%s": "value"}
 _ESCAPES: Final = {b"%%": b"%", b"\\n": b"\n", b"\\r": b"\r", b"\\t": b"\t", b"\\\\": b"\\"}
 
@@ -151,22 +152,28 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
 def _chooser(
     args: argparse.Namespace, registry: RegistryClient | None, notices: Notices
 ) -> Callable[[list[Consumed]], list[Consumed]]:
-    selection = selection_of(args.filter, registry) if args.filter else None
+    def choose_all(records: list[Consumed]) -> list[Consumed]:
+        notices.on_poll(records, records)
+        return records
+
+    if not args.filter:
+        return choose_all
+    from klamm.runtime.steps import run_to_completion  # imports asyncio, which a plain `consume` does not need
+
+    selection = selection_of(args.filter, registry)
 
     def choose(records: list[Consumed]) -> list[Consumed]:
-        chosen = records
-        if selection is not None:
-            if registry is not None:  # its cache expires
-                selection.decoders = selection.decoders._replace(schemas=registry.schemas)
-            printed_count = len(selection.warnings)
-            chosen = run_to_completion(selection.matching(records))
-            for warning in selection.warnings[printed_count:]:
-                report(warning)
-            if selection.warnings and args.group:
-                raise ValueError(
-                    "that record may match, so the group has committed neither it nor the others of the same read. "
-                    "To skip offset N of partition P, use the filter 'offset!=N TERMS or partition!=P TERMS'"
-                )
+        if registry is not None:  # its cache expires
+            selection.decoders = selection.decoders._replace(schemas=registry.schemas)
+        printed_count = len(selection.warnings)
+        chosen = run_to_completion(selection.matching(records))
+        for warning in selection.warnings[printed_count:]:
+            report(warning)
+        if selection.warnings and args.group:
+            raise ValueError(
+                "that record may match, so the group has committed neither it nor the others of the same read. "
+                "To skip offset N of partition P, use the filter 'offset!=N TERMS or partition!=P TERMS'"
+            )
         notices.on_poll(records, chosen)
         return chosen
 
@@ -177,14 +184,26 @@ def _text(args: argparse.Namespace, registry: RegistryClient | None) -> Callable
     def for_terminal(data: bytes) -> bytes:
         return plain(data.decode(errors="backslashreplace")).encode()
 
-    shown: Callable[[bytes], bytes] = for_terminal if sys.stdout.isatty() else bytes
-    parts = args.format or [*([b"%k", args.key_separator] if args.key_separator else ()), b"%v", b"\n"]
+    is_terminal = sys.stdout.isatty()
+    shown: Callable[[bytes], bytes] = for_terminal if is_terminal else bytes
+    parts = args.format or _VALUE_LINE
+    if args.key_separator:
+        parts = [b"%k", args.key_separator, *_VALUE_LINE]
 
     def formatted(one: Consumed) -> bytes:
         return b"".join([shown(_FIELDS[part](one) or b"") if part in _FIELDS else part for part in parts])
 
+    def value_line(one: Consumed) -> bytes:
+        return (one.record.value or b"") + b"\n"
+
+    def json_line(one: Consumed) -> bytes:
+        return shown(to_json(one).encode()) + b"\n"
+
     if registry is None:
-        return (lambda one: shown(to_json(one).encode()) + b"\n") if args.json else formatted
+        if args.json:
+            return json_line
+        return value_line if parts == _VALUE_LINE and not is_terminal else formatted
+    from klamm.runtime.steps import run_to_completion
     from klamm.schemas.record_values import decode, decode_record
 
     def as_line(one: Consumed) -> bytes:

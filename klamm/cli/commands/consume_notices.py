@@ -18,6 +18,8 @@ from klamm.client.reading import Consumed
 
 _SCHEMA_CHECKS: Final = 1000
 """How many records are examined for a schema id."""
+_LINE_BREAK: Final = ord("\n")
+"""Searching bytes for a number is several times faster than searching for b"\\n"."""
 _WAITING_S: Final = 0.4
 """After this long without a record, a fetch has waited at the broker, and has not merely skipped a marker."""
 
@@ -68,8 +70,9 @@ class Notices:
                 return
 
     def _check_line_breaks(self, records: list[Consumed]) -> None:
-        for (topic, index), record, _ in records:
-            if record.value and b"\n" in record.value:
+        for each in records:
+            if _LINE_BREAK in (each.record.value or b""):
+                (topic, index), record, _ = each
                 self._checks_line_breaks = False
                 report(
                     f"{topic}-{index}, offset {record.offset} has a line break: for one line per record, pass --json"

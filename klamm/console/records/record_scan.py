@@ -12,16 +12,17 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
-from klamm.client.reading import RecordPace, fetch_marked, open_batch
+from klamm.client.reading import SHORT_STEP, RecordPace, fetch_marked, open_batch, open_cursor
 from klamm.console.errors import ConsoleError
 from klamm.console.records.export import raw_field
 from klamm.record_tools.deserializers import Decoders, Mark, ShownRecord, marked
+from klamm.record_tools.selection import Selection
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.kproto.records import Batch, Record
-    from klamm.record_tools.record_filter import RecordPredicate
+    from klamm.record_tools.record_filter import RecordFilter
     from klamm.runtime.reply import Reply
     from klamm.runtime.steps import Work
 
@@ -31,7 +32,6 @@ _FETCH_BYTES: Final = 512 * 1024
 _SPAN, _SPAN_MAX = 50, 5000
 """The initial and the maximum size of a span: the number of offsets that are read from one partition in one go."""
 _ROWS_PER_STEP: Final = 200
-_ALL: Final = 1 << 62
 _FEW_PARTITIONS: Final = 20
 """The partition count above which a scan begins by looking up the timestamp of each partition's next record.
 
@@ -51,7 +51,7 @@ class ScanQuery(NamedTuple):
     newest: bool = True
     offset: int | None = None
     time_ms: int | None = None
-    test: RecordPredicate | None = None
+    test: RecordFilter | None = None
     limit: int = 100
     is_whole: bool = False
     """Whether to return long values untruncated."""
@@ -59,6 +59,15 @@ class ScanQuery(NamedTuple):
     """Whether each row also has the bytes that `klamm produce` needs to send the record again."""
     keeps_offset_order: bool = False
     """Whether a forward scan keeps each partition's order, even where a timestamp is lower than the one before."""
+
+
+class _PendingRow(NamedTuple):
+    """A result row. The fields before it sort the rows, and are never all equal."""
+
+    sort_key: float
+    signed_offset: int
+    partition: int
+    row: Json
 
 
 class _Lane:
@@ -94,8 +103,9 @@ class RecordScan:
     ) -> None:
         self._cluster, self._decoders, self._query = cluster, decoders, query
         self._found, self._progress = found, progress
+        self._selection = Selection(query.test, decoders)
         self._sign = -1 if query.newest else 1
-        self._pending: list[tuple[float, int, int, Json]] = []
+        self._pending: list[_PendingRow] = []
         self._left = query.limit
         self._done = self._total = 0
         self.ends: dict[int, int] = {}
@@ -202,23 +212,21 @@ class RecordScan:
         Returns the timestamp of the last examined record in scan direction, which is the oldest one if the scan runs
         backwards. Returns None if no record was examined.
         """
-        test, topic, low, high = self._query.test, self._query.topic, lane.low, lane.high
-        most = _ALL if self._query.newest else self._query.limit
-        first = last = None
-        pace = RecordPace()
-        for record in (yield from self._cluster.run(open_batch(batch))):
-            if pace.is_over(record):
-                yield
-            if not low <= record.offset < high:
-                continue
-            last = record.timestamp
-            if first is None:
-                first = last
-            if test is None or (yield from ShownRecord(topic, lane.index, record, self._decoders).evaluate(test)):
-                matches.append((record, mark))
-            if len(matches) >= most:
-                break
-        return first if self._query.newest else last
+        query = self._query
+        first_ms = last_ms = None
+        cursor = yield from self._cluster.run(open_cursor(batch))
+        while decoded := cursor.take(SHORT_STEP.records, SHORT_STEP.size_bytes):
+            unread = [record for record in decoded if lane.low <= record.offset < lane.high]
+            for index in (yield from self._selection.matching_indexes((query.topic, lane.index), unread)):
+                matches.append((unread[index], mark))
+                if not query.newest and len(matches) >= query.limit:
+                    return unread[index].timestamp
+            if unread:
+                last_ms = unread[-1].timestamp
+                if first_ms is None:
+                    first_ms = unread[0].timestamp
+            yield
+        return first_ms if query.newest else last_ms
 
     def _add(self, lane: _Lane, matches: Iterable[tuple[Record, Mark]]) -> Work[None]:
         """Convert matches to rows, and buffer them until no unread record can come before them."""
@@ -232,7 +240,7 @@ class RecordScan:
                 row |= raw_field(row, record)
             lane.newest_ms = max(lane.newest_ms, record.timestamp)
             sort_key = lane.newest_ms if self._query.keeps_offset_order else self._sign * record.timestamp
-            entry = sort_key, self._sign * record.offset, lane.index, row | mark
+            entry = _PendingRow(sort_key, self._sign * record.offset, lane.index, row | mark)
             heapq.heappush(self._pending, entry)
         if len(self._pending) > 4 * self._query.limit:
             self._pending = heapq.nsmallest(self._left, self._pending)
@@ -244,8 +252,10 @@ class RecordScan:
         """
         while True:
             rows: list[Json] = []
-            while self._pending and self._left > 0 and self._pending[0][0] <= bound and len(rows) < _ROWS_PER_STEP:
-                rows.append(heapq.heappop(self._pending)[3])
+            while (
+                self._pending and self._left > 0 and self._pending[0].sort_key <= bound and len(rows) < _ROWS_PER_STEP
+            ):
+                rows.append(heapq.heappop(self._pending).row)
                 self._left -= 1
             if rows:
                 self._found(rows)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.console.request_observer import RequestObserver
     from klamm.kproto.request import TopicPartition
-    from klamm.record_tools.record_filter import RecordPredicate
+    from klamm.record_tools.record_filter import RecordFilter
     from klamm.runtime.steps import Work
     from klamm.schemas.lookup import Schemas
 
@@ -50,13 +50,13 @@ class Tail:
         observer: RequestObserver | None = None,
         *,
         topic: str | None = None,
-        test: RecordPredicate | None = None,
+        test: RecordFilter | None = None,
         internal: bool = False,
         decoders: tuple[str, str] = ("auto", "auto"),
     ) -> None:
         """Follow `topic`, or all topics if it is None. With an `observer`, rows include the producer's client id."""
         self._cluster, self._decoders, self._observer = cluster, Decoders(schemas, decoders), observer
-        self._topic, self._test, self._internal = topic, test, internal
+        self._topic, self._filter, self._internal = topic, test, internal
         self._ends: dict[TopicPartition, int] | None = None
 
     def begin(self, ends: dict[TopicPartition, int] | None = None) -> Work[None]:
@@ -73,7 +73,7 @@ class Tail:
         total = sum(end - start for _, start, end in grown)
         rows: list[Json] = []
         skipped: dict[str, int] = {}
-        share = max(min(_OFFSETS_MAX, limit * 50 if self._test is not None else limit) // max(len(grown), 1), 1)
+        share = max(min(_OFFSETS_MAX, limit * 50 if self._filter is not None else limit) // max(len(grown), 1), 1)
         for key, start, end in grown:
             first = max(start, end - share) if total > limit else start
             rows += yield from self._read(key, first, end)
@@ -139,6 +139,6 @@ class Tail:
 
     def _row(self, key: TopicPartition, record: Any) -> Work[Json | None]:
         shown = ShownRecord(*key, record, self._decoders)
-        if self._test is not None and not (yield from shown.evaluate(self._test)):
+        if self._filter is not None and not (yield from shown.evaluate(self._filter.test)):
             return None
         return (yield from shown.row())
