@@ -255,6 +255,7 @@ class ControlCall:
     def __init__(self, cluster: ControlledCluster, timeout_s: float) -> None:
         self.cluster = cluster
         self.timeout_s = timeout_s
+        self.has_default_timeout = False
         self._deadline_ms = cluster.clock.monotonic_ms() + 1000 * timeout_s
         self.missing: NotYet | None = None
         self.silence = "the nodes did not respond"
@@ -263,6 +264,12 @@ class ControlCall:
         self.hard_limit: asyncio.Timeout | None = None
         """Cancels the call if a step runs far beyond the deadline. `dispatch.py` sets it."""
         self._retry_depth = 0
+
+    def lengthen_default_timeout(self, time_s: float) -> None:
+        """Add to the timeout for an unusually large task, unless the user has chosen the timeout."""
+        if self.has_default_timeout:
+            self.timeout_s += time_s
+            self.extend(time_s)
 
     def extend(self, time_s: float) -> None:
         """Postpone the deadline."""

@@ -280,7 +280,8 @@ class Controls(ABC, Generic[FaultHandle]):
     ) -> results.Produced:
         """Write records to a topic. Fault rules do not apply.
 
-        A missing topic is created if the cluster creates topics automatically.
+        A missing topic is created if the cluster creates topics automatically. The default timeout grows by one second
+        for every 20,000 records.
 
         Args:
             topic: The topic's name.

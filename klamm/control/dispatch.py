@@ -65,6 +65,7 @@ async def run_control(
     if name != "wait":  # a control is listed before its effects, and a wait after what it has waited for
         add_control(cluster, name, given)
     call = cluster.new_call(timeout_s)
+    call.has_default_timeout = arguments.get("timeout") is None
     call.warnings += [f"{name}: {doubt}" for doubt in doubts_about_times(CONTROLS[name].parameters, given)]
     try:
         result = await _run(call, name, partial(function, **checked))
@@ -95,7 +96,7 @@ async def _run(call: ControlCall, name: str, function: Callable[[ControlCall], A
     except TimeoutError:
         missing = call.missing
         reason = call.silence if missing is None else missing.reason
-        message = f"timed out after {timeout_s:g} s: {reason}"
+        message = f"timed out after {call.timeout_s:g} s: {reason}"
         raise ControlTimeoutError(TIMED_OUT, message, missing and missing.saw, prefix=f"{name} ") from None
     except KafkaError as error:
         raise ControlError(CONFLICT, str(error), prefix=f"{name} failed: ") from None

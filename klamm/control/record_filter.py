@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.schemas.exact_json import read_small_object
 from klamm.schemas.json_matching import json_matches, read_like_python
 from klamm.schemas.lookup import NoSchemaError
 from klamm.schemas.record_json import PARTS, as_bytes, doubt_about_unit, from_python, json_text_of
@@ -42,7 +43,7 @@ class BlindSpots(NamedTuple):
 
 
 def checked_filter(where: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a filter in the form that `matches` needs. Raises ValueError."""
+    """Return a filter in the form that `Matcher` needs. Raises ValueError."""
     if unknown := [name for name in where if name not in _FIELDS]:
         example = f'to match a field of the value, use {{"value": {{"{unknown[0]}": ...}}}}'
         raise ValueError(f"a record has no field {unknown[0]!r}, only {', '.join(_FIELDS)}; {example}")
@@ -63,55 +64,90 @@ def checked_filter(where: Mapping[str, Any]) -> dict[str, Any]:
     return fields
 
 
-def matches(
-    schemas: Schemas | None, where: Mapping[str, Any], record: Record, blind: BlindSpots
-) -> Work[tuple[bool, BlindSpots]]:
-    """Return whether a record has all fields of a filter from `checked_filter`, and the updated blind spots.
+class Matcher:
+    """Compares records with a filter from `checked_filter`, and adds to `blind` what it could not compare."""
 
-    Raises NoSchemaError if the registry fails.
-    """
-    may_match = all(where[name] == getattr(record, name) for name in _NUMBERS if name in where)
-    may_match = may_match and all(header in record.headers for header in where["headers"])
-    undecoded, is_structured = "", False
-    for part in PARTS:
-        if part not in where:
-            continue
-        if not may_match and blind.misfits.get(part) == "":  # comparing would tell nothing new
-            continue
-        try:
-            is_same = yield from _is_same(schemas, record, part, where[part])
-        except MismatchError as error:
-            may_match = False
-            blind = blind._replace(misfits={part: f"{part}{error.path}: {error.reason}", **blind.misfits})
-        except NoSchemaError:
-            raise
-        except ValueError:
-            undecoded = f"the {part} at offset {record.offset} of {record.topic}-{record.partition}"
-            is_structured = getattr(record, part).lstrip().startswith((b"{", b"[", b"\0"))
-        else:
-            may_match = may_match and is_same
-            if getattr(record, part) is not None and blind.misfits.get(part) != "":
-                blind = blind._replace(misfits={**blind.misfits, part: ""})
-    if may_match and undecoded:
-        return False, blind._replace(
-            undecoded=blind.undecoded + 1,
-            first_undecoded=blind.first_undecoded or undecoded,
-            has_structured=blind.has_structured or is_structured,
+    def __init__(self, schemas: Schemas | None, where: Mapping[str, Any], blind: BlindSpots) -> None:
+        self._schemas = schemas
+        self._numbers: list[tuple[str, int]] = [(name, where[name]) for name in _NUMBERS if name in where]
+        self._headers: list[tuple[str, bytes | None]] = where["headers"]
+        self._parts: list[tuple[str, _Wanted]] = [(part, where[part]) for part in PARTS if part in where]
+        self.blind = blind
+
+    def matching(self, records: list[Record]) -> Work[list[Record]]:
+        """Return the records that have all fields of the filter. Raises NoSchemaError if the registry fails."""
+        found = []
+        for record in records:
+            if self._schemas is not None:  # applying a schema can take a whole step
+                yield
+            if (yield from self._matches(record)):
+                found.append(record)
+        return found
+
+    def _matches(self, record: Record) -> Work[bool]:
+        may_match = self._has_numbers_and_headers(record)
+        undecoded_part = ""
+        for part, wanted in self._parts:
+            has_fitted = self.blind.misfits.get(part) == ""
+            if has_fitted and not may_match:  # comparing would tell nothing new
+                continue
+            data: bytes | None = getattr(record, part)
+            try:
+                is_same = None
+                if data == wanted.data or data is None or wanted.data is None:
+                    is_same = data == wanted.data  # None matches only a missing key or value, and not JSON's `null`
+                elif self._schemas is not None:
+                    is_same = yield from _is_same_by_schema(self._schemas, record, part, wanted)
+                if is_same is None:
+                    is_same = _is_same_json(data or b"", wanted)
+            except MismatchError as error:
+                may_match = False
+                self._note_misfit(part, error)
+            except NoSchemaError:
+                raise
+            except ValueError:
+                undecoded_part = part
+            else:
+                may_match = may_match and is_same
+                if data is not None and not has_fitted:
+                    self.blind = self.blind._replace(misfits={**self.blind.misfits, part: ""})
+        if may_match and undecoded_part:
+            self._note_undecoded(record, undecoded_part)
+            return False
+        return may_match
+
+    def _has_numbers_and_headers(self, record: Record) -> bool:
+        for name, number in self._numbers:
+            if getattr(record, name) != number:
+                return False
+        for header in self._headers:  # noqa: SIM110  # `all` would add a generator for each record
+            if header not in record.headers:
+                return False
+        return True
+
+    def _note_misfit(self, part: str, error: MismatchError) -> None:
+        """Keep only a part's first reason. The part that has failed last comes first."""
+        reason = self.blind.misfits.get(part, f"{part}{error.path}: {error.reason}")
+        self.blind = self.blind._replace(misfits={part: reason, **self.blind.misfits})
+
+    def _note_undecoded(self, record: Record, part: str) -> None:
+        place = f"the {part} at offset {record.offset} of {record.topic}-{record.partition}"
+        is_structured = getattr(record, part).lstrip().startswith((b"{", b"[", b"\0"))
+        self.blind = self.blind._replace(
+            undecoded=self.blind.undecoded + 1,
+            first_undecoded=self.blind.first_undecoded or place,
+            has_structured=self.blind.has_structured or is_structured,
         )
-    return may_match, blind
 
 
-def _is_same(schemas: Schemas | None, record: Record, part: str, wanted: _Wanted) -> Work[bool]:
-    """Compare a key or value. None matches only a missing one, and not JSON's `null`, which is no tombstone.
+def _is_same_by_schema(schemas: Schemas, record: Record, part: str, wanted: _Wanted) -> Work[bool | None]:
+    """Compare a key or value through its schema. Returns None if it has no schema that can read it.
 
-    Raises MismatchError if the filter does not fit the record's schema, and ValueError if the data cannot be decoded.
-    Raises NoSchemaError if the registry fails.
+    Raises MismatchError if the filter does not fit the schema, and NoSchemaError if the registry fails.
     """
-    data: bytes | None = getattr(record, part)
-    if data == wanted.data or data is None or wanted.data is None:
-        return data == wanted.data
+    data: bytes = getattr(record, part)
     try:
-        if schemas is not None and (form := (yield from schemas.of_record(record.topic, part, data, record.headers))):
+        if form := (yield from schemas.of_record(record.topic, part, data, record.headers)):
             return (yield from schemas.convert(lambda: form.matches(data, wanted.content), len(data)))
     except MismatchError:
         if wanted.is_raw:  # the bytes have been compared, and differ
@@ -120,10 +156,15 @@ def _is_same(schemas: Schemas | None, record: Record, part: str, wanted: _Wanted
     except ValueError as error:  # the data may still be JSON, beside a header that names an unknown schema
         if isinstance(error, NoSchemaError) and error.status != _NOT_FOUND:
             raise
+    return None
+
+
+def _is_same_json(data: bytes, wanted: _Wanted) -> bool:
+    """Compare a key or value as JSON. Raises ValueError if data that is not JSON may hide the wanted value."""
     if isinstance(wanted.content, bytes):
         return False
     try:
-        stored = read_like_python(json_text_of(data))
+        stored = read_small_object(data) or read_like_python(json_text_of(data))
     except ValueError:
         # Text, such as the key `alice`, just differs from a wanted scalar. A zero byte begins a schema id or a number.
         may_hide_it = isinstance(wanted.content, dict | list) or data.startswith(b"\0")

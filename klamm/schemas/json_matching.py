@@ -25,10 +25,15 @@ def read_like_python(text: str) -> Any:
 
 def json_matches(stored: Any, wanted: Any) -> bool:
     """Compare JSON values. An object may have more fields than the wanted one. Raises MismatchError for bytes."""
+    if type(stored) is type(wanted) and type(wanted) in (int, str):  # the common case
+        return bool(stored == wanted)
     if isinstance(wanted, bytes):
         raise MismatchError("JSON has no bytes, so pass a string")
     if isinstance(stored, dict) and isinstance(wanted, dict):
-        return all(name in stored and json_matches(stored[name], each) for name, each in wanted.items())
+        for name, each in wanted.items():  # noqa: SIM110  # `all` would add a generator for each record
+            if name not in stored or not json_matches(stored[name], each):
+                return False
+        return True
     if isinstance(stored, list) and isinstance(wanted, list):
         return len(stored) == len(wanted) and all(map(json_matches, stored, wanted))
     if isinstance(stored, bool) or isinstance(wanted, bool):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from klamm.client import configs, offsets, transactions
@@ -14,8 +15,9 @@ from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX, NodeContext
 from klamm.control.seed import DECODED_LINE_ADVICE
+from klamm.control.topic_data.plain_rows import plain_record
 from klamm.control.topic_data.records import schemas_of
-from klamm.control.topic_data.topics import check_not_internal, existing_partitions
+from klamm.control.topic_data.topics import check_not_internal, existing_partitions, partitions_text
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.metadata import MetadataRequest
@@ -35,6 +37,8 @@ if TYPE_CHECKING:
     from klamm.schemas.lookup import Schemas
 
 _GAP_MAX: Final = 1_000_000_000
+_RECORDS_PER_SECOND: Final = 20_000
+"""The default timeout grows by one second for this many records, which even a busy machine writes in that time."""
 _RECORDS_PER_STEP: Final = 200
 _BYTES_PER_STEP: Final = 32 * 1024
 _NOT_FOUND: Final = 404
@@ -65,6 +69,17 @@ class Rows(NamedTuple):
     defaults: Mapping[str, Any] = {}
     serializes: bool = True
     line_numbers: Sequence[int] = ()
+
+    def shortcut(self, item: object) -> NewRecord | None:
+        """Return an item's record if it is already serialized or is plain, and otherwise None."""
+        if self.has_fields and isinstance(item, NewRecord):
+            return item
+        if not self.serializes:
+            return None
+        fields = item if self.has_fields else {"value": item}
+        if self.defaults and type(fields) is dict:
+            fields = {**self.defaults, **fields}
+        return plain_record(fields)
 
     def place(self, number: int, topic: str) -> str:
         """Name a record, counted from 1, for an error message."""
@@ -101,7 +116,12 @@ async def produce(
         raise ControlError(BAD_ARGUMENT, f"gap must be at most {_GAP_MAX}, not {gap}")
     if gap:
         call.cluster.require_klamm("gap", "it assigns the offsets itself, and cannot compact a log on request")
-    items = records if records is not None else [value] if values is None else values
+    items: Sequence[object] = [value]
+    if records is not None:
+        items = records
+    elif values is not None:
+        items = values
+    call.lengthen_default_timeout(len(items) // _RECORDS_PER_SECOND)
     rows = Rows(
         items, records is not None, {name: each for name, each in defaults.items() if each is not None}, serialize
     )
@@ -118,8 +138,9 @@ async def produce(
     await catch_up(call)
     partitions = await call.retry(prepare)
     await call.wait_for_metadata()
-    for partition in partitions if gap else ():
-        await call.retry(lambda: _skip_on_leader(call, partition, gap))  # noqa: B023  # awaited here
+    if gap:
+        for partition in partitions:
+            await call.retry(partial(_skip_on_leader, call, partition, gap))
     name = "" if transaction is None else call.cluster.singleton(_TransactionalIds).new()
     call.waits_for(f"topic {topic} has not acknowledged all records: they may or may not be written")
     broker = call.brokers[0]  # the write is not retried, because a second attempt could duplicate records
@@ -149,35 +170,51 @@ async def _skip_on_leader(call: ControlCall, partition: TopicPartition, count: i
 
 def encode_rows(context: NodeContext, topic: str, rows: Rows) -> Work[Encoded]:
     """Serialize records. Raises ControlError, which names the first invalid record."""
-    schemas, encoded, step_bytes = None, list[NewRecord](), 0
-    first_doubt = ""  # one warning is enough for many records of one kind
+    encoded: list[NewRecord] = []
+    serializer = _Serializer(context, topic, rows)
+    step_bytes = 0
     for number, item in enumerate(rows.items, 1):
+        record = rows.shortcut(item) or (yield from serializer.serialize(item, number))
+        encoded.append(record)
+        step_bytes += len(record.value or b"")
+        if step_bytes > _BYTES_PER_STEP or not number % _RECORDS_PER_STEP:
+            step_bytes = 0
+            yield
+    return Encoded(encoded, serializer.first_doubt)
+
+
+class _Serializer:
+    """Serializes records of any form, with the Schema Registry if they need it."""
+
+    def __init__(self, context: NodeContext, topic: str, rows: Rows) -> None:
+        self._context, self._topic, self._rows = context, topic, rows
+        self._schemas: Schemas | None = None
+        self.first_doubt = ""
+        """One warning is enough for many records of one kind."""
+
+    def serialize(self, item: object, number: int) -> Work[NewRecord]:
+        """Serialize the record with this number, counted from 1. Raises ControlError."""
         doubts: list[str] = []
         try:
-            if isinstance(item, NewRecord) and rows.has_fields:
-                encoded.append(item)
-                continue
-            row = _fields(item, rows, doubts)
-            if any(row.get(f"{part}_schema") not in (None, "none") for part in PARTS):
-                schemas = schemas or schemas_of(context, "a record with a schema")
-                encoded.append((yield from _with_schemas(schemas, topic, row, doubts, serializes=rows.serializes)))
-            elif not rows.serializes:
-                raise ValueError("serialize=false has no effect without value_schema")
-            else:
-                encoded.append(from_object(row))
+            record = yield from self._serialize_row(_fields(item, self._rows, doubts), doubts)
         except ValueError as error:
             status = getattr(error, "status", 0)
             if status >= _SERVER_ERROR:
                 raise NotYet(f"the Schema Registry is not available: {error}") from None
-            advice = f"; {DECODED_LINE_ADVICE}" if rows.line_numbers and status == _NOT_FOUND else ""
-            raise ControlError(BAD_ARGUMENT, f"{rows.place(number, topic)}: {error}{advice}") from None
-        if doubts and not first_doubt:
-            first_doubt = f"{rows.place(number, topic)}: {doubts[0]}"
-        step_bytes += len(encoded[-1].value or b"")
-        if step_bytes > _BYTES_PER_STEP or not number % _RECORDS_PER_STEP:
-            step_bytes = 0
-            yield
-    return Encoded(encoded, first_doubt)
+            advice = f"; {DECODED_LINE_ADVICE}" if self._rows.line_numbers and status == _NOT_FOUND else ""
+            raise ControlError(BAD_ARGUMENT, f"{self._rows.place(number, self._topic)}: {error}{advice}") from None
+        if doubts and not self.first_doubt:
+            self.first_doubt = f"{self._rows.place(number, self._topic)}: {doubts[0]}"
+        return record
+
+    def _serialize_row(self, row: dict[str, Any], doubts: list[str]) -> Work[NewRecord]:
+        serializes = self._rows.serializes
+        if any(row.get(f"{part}_schema") not in (None, "none") for part in PARTS):
+            self._schemas = self._schemas or schemas_of(self._context, "a record with a schema")
+            return (yield from _with_schemas(self._schemas, self._topic, row, doubts, serializes=serializes))
+        if not serializes:
+            raise ValueError("serialize=false has no effect without value_schema")
+        return from_object(row)
 
 
 def _fields(item: object, rows: Rows, doubts: list[str]) -> dict[str, Any]:
@@ -235,9 +272,7 @@ def _prepare_topic(
 
 def _check_partition(subject: str, count: int, index: int) -> None:
     if index >= count:
-        raise ControlError(
-            BAD_ARGUMENT, f"{subject} {count} partition{'s' * (count != 1)}, so it has no partition {index}"
-        )
+        raise ControlError(BAD_ARGUMENT, f"{subject} {partitions_text(count)}, so it has no partition {index}")
 
 
 def _broker_settings(node_id: int) -> Operation[dict[str, str]]:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from itertools import groupby
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
-from klamm.client.reading import Consumed
+from klamm.client.reading import BULK_STEP, Consumed
 from klamm.client.routing import find_topic
 from klamm.control.call import ControlCall
 from klamm.control.catching_up import scopes
@@ -21,7 +24,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.declarations import Decoding
-    from klamm.control.record_filter import BlindSpots
+    from klamm.control.record_filter import BlindSpots, Matcher
     from klamm.schemas.lookup import Schemas
     from klamm.schemas.record_json import DecodedRecord
 
@@ -114,8 +117,9 @@ def schemas_of(context: NodeContext, subject: str = "decode") -> Schemas:
     """Return the schema lookup that uses this node's Schema Registry. Raises ControlError if the registry is off."""
     if "registry" not in context.services:
         way_out = "start the cluster with --registry, or registry=True"
-        for_json = '; for plain JSON, use decode="json"' * (subject == "decode")
-        raise ControlError(CONFLICT, f"{subject} needs the Schema Registry: {way_out}{for_json}")
+        if subject == "decode":
+            way_out += '; for plain JSON, use decode="json"'
+        raise ControlError(CONFLICT, f"{subject} needs the Schema Registry: {way_out}")
     return context.schemas.fresh()
 
 
@@ -127,56 +131,58 @@ def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[
     partitions = yield from existing_partitions(context, query.topic, query.partition)
     topic_id = (yield from context.run(find_topic(query.topic))).topic_id
     _, positions, count, last, blind = before if topic_id == before.topic_id else _Progress()
-    reader = yield from context.run(committed_reader({each: positions.get(each, 0) for each in partitions}))
-    rows: dict[int, list[Any]] = {}
+    starts = {each: positions.get(each, 0) for each in partitions}
+    reader = yield from context.run(committed_reader(starts, BULK_STEP))
+    matcher = None
+    if query.where:
+        from klamm.control.record_filter import BlindSpots, Matcher
+
+        matcher = Matcher(schemas, query.where, blind or BlindSpots())
+    rows = defaultdict[int, list[Any]](list)
     while not reader.is_done:
-        for consumed in (yield from context.run(reader.read(1))):
-            count, last = count + 1, _record(consumed)
-            row, blind = (yield from _selected(schemas, query, last, blind)) if is_decoded else (last, None)
-            if row is not None:
-                rows.setdefault(last.partition, []).append(row)
+        read = _as_results((yield from context.run(reader.read(1))))
+        if read:
+            count += len(read)
+            last = read[-1]
+        selected = (yield from _selected(schemas, matcher, query.decode, read)) if is_decoded else read
+        for partition, of_partition in groupby(selected, attrgetter("partition")):
+            rows[partition].extend(of_partition)
         yield
-    return _Progress(topic_id, reader.positions, count, last, blind), rows
+    return _Progress(topic_id, reader.positions, count, last, matcher.blind if matcher else None), rows
 
 
 def _selected(
-    schemas: Schemas | None, query: _Query, record: Record, blind: BlindSpots | None
-) -> Work[tuple[Record | DecodedRecord | None, BlindSpots | None]]:
-    """Return a record in the form that the query asks for, or None if it does not match the query's filter.
-
-    The second result is `blind`, updated for this record.
-    """
-    from klamm.control.record_filter import BlindSpots, matches
+    schemas: Schemas | None, matcher: Matcher | None, decode: Decoding, records: list[Record]
+) -> Work[Sequence[Record | DecodedRecord]]:
+    """Return the matching records, in the form that `decode` asks for."""
     from klamm.schemas.lookup import NoSchemaError
 
-    if schemas is not None:
-        yield
     try:
-        if query.where:
-            is_match, blind = yield from matches(schemas, query.where, record, blind or BlindSpots())
-            if not is_match:
-                return None, blind
-        return ((yield from _decoded(schemas, query.decode, record)) if query.decode else record), blind
+        if matcher is not None:
+            records = yield from matcher.matching(records)
+        return (yield from _decoded(schemas, decode, records)) if decode else records
     except NoSchemaError as error:
         raise NotYet(f"the Schema Registry is not available: {error}") from None
 
 
-def _decoded(schemas: Schemas | None, decode: Decoding, record: Record) -> Work[DecodedRecord]:
+def _decoded(schemas: Schemas | None, decode: Decoding, records: list[Record]) -> Work[list[DecodedRecord]]:
     from klamm.schemas.record_json import DecodedRecord, with_plain_json
     from klamm.schemas.record_values import decode_record
 
-    if schemas is None:
-        decoded = DecodedRecord(*record, None, None, None)
-    else:
-        decoded = yield from decode_record(schemas, *record)
-    return with_plain_json(decoded) if decode == "json" else decoded
+    rows = []
+    for record in records:
+        if schemas is None:
+            row = DecodedRecord(*record, key_schema=None, value_schema=None, error=None)
+        else:
+            yield  # applying a schema can take a whole step
+            row = yield from decode_record(schemas, *record)
+        rows.append(with_plain_json(row) if decode == "json" else row)
+    return rows
 
 
-def _record(consumed: Consumed) -> Record:
-    offset, timestamp, key, value, headers, _ = consumed.record
-    copied = tuple((name, _copy(data)) for name, data in headers)
-    return Record(*consumed.partition, offset, timestamp, _copy(key), _copy(value), copied)
-
-
-def _copy(data: bytes | None) -> bytes | None:
-    return None if data is None else bytes(data)
+def _as_results(consumed: list[Consumed]) -> list[Record]:
+    new = tuple.__new__  # faster than calling the class
+    return [
+        new(Record, (topic, index, record.offset, record.timestamp, record.key, record.value, record.headers))
+        for (topic, index), record, _ in consumed
+    ]

@@ -64,11 +64,15 @@ async def create_topic(
     return {"topic": topic, "partitions": partitions}
 
 
+def partitions_text(count: int) -> str:
+    return "1 partition" if count == 1 else f"{count} partitions"
+
+
 async def add_partitions(call: ControlCall, *, topic: str, total: int) -> results.CreatedTopic:
     await catch_up(call)
     await call.retry(lambda: call.run_on_any_broker(check_not_internal, topic))
     if (count := len(await call.retry(lambda: call.run_on_any_broker(existing_partitions, topic)))) >= total:
-        has = f"topic {topic} has {count} partition{'s' * (count != 1)}"
+        has = f"topic {topic} has {partitions_text(count)}"
         raise ControlError(BAD_ARGUMENT, f"{has}, so total must be above {count}: it is the count afterwards")
     await call.retry(lambda: call.run_on_any_broker(_add_partitions, topic, total))
     await call.wait_for_metadata()

@@ -6,21 +6,21 @@ from collections.abc import Collection, Mapping
 
 from klamm.client.offsets import LATEST, list_offsets
 from klamm.client.operation import Operation
-from klamm.client.reading import Reader
+from klamm.client.reading import SHORT_STEP, Reader, StepSize
 from klamm.control.names import partition_names
 from klamm.control.node_context import NodeContext
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
 
 
-def committed_reader(positions: Mapping[TopicPartition, int]) -> Operation[Reader]:
+def committed_reader(positions: Mapping[TopicPartition, int], step: StepSize = SHORT_STEP) -> Operation[Reader]:
     """Return a reader for the committed records of partitions.
 
     It starts at `positions`, and ends at the current last stable offsets. If records were deleted, the reader itself
     looks up the log's start.
     """
     ends = yield from list_offsets(positions, LATEST, is_committed=True)
-    return Reader(positions, {partition: end.offset for partition, end in ends.items()}, is_committed=True)
+    return Reader(positions, {partition: end.offset for partition, end in ends.items()}, is_committed=True, step=step)
 
 
 def count_records(reader: Reader, limit: int | None = None) -> Operation[int]:
