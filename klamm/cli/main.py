@@ -234,6 +234,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         return run_tool(tool, _tool_arguments(tool, arguments[1:]))
     if argv is None and arguments[0] == "start":
         gc.set_threshold(50_000)  # avoid collections during imports; the node sets its own later
+    if argv is None and arguments[0] == "copy":
+        gc.set_threshold(50_000)  # above the number of objects in a chunk of records, which are freed together
     try:
         args = parser(arguments[0]).parse_args(arguments)  # this imports the command, which takes a while
         return _run(args)

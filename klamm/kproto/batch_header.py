@@ -128,7 +128,7 @@ def complete_headers(data: bytes | bytearray | memoryview) -> Iterator[BatchHead
     position = 0
     while len(data) - position >= HEADER_SIZE:
         header = read_header(data, position)
-        size_bytes = header.size_bytes
+        size_bytes = LOG_OVERHEAD + header.batch_length
         if header.magic != MAGIC or not HEADER_SIZE <= size_bytes <= len(data) - position:
             return
         yield header

@@ -110,8 +110,9 @@ PyObject *native_encode_records(PyObject *Py_UNUSED(module), PyObject *const *ar
     PyObject *rows = arguments[0];
     int64_t base_offset, base_timestamp;
     Writer measured = {NULL, 0};
-    int has_bases = get_int64(arguments[1], &base_offset) && base_offset >= 0 && get_int64(arguments[2], &base_timestamp);
-    if (!has_bases || !PyList_CheckExact(rows) || !put_records(&measured, rows, base_offset, base_timestamp)) {
+    int has_usual_arguments = PyList_CheckExact(rows) && get_int64(arguments[1], &base_offset) && base_offset >= 0 &&
+                              get_int64(arguments[2], &base_timestamp);
+    if (!has_usual_arguments || !put_records(&measured, rows, base_offset, base_timestamp)) {
         PyErr_Clear();
         return Py_NewRef(Py_None);
     }

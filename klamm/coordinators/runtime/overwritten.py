@@ -8,7 +8,15 @@ from __future__ import annotations
 
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.record_compaction import scan_keys
-from klamm.kproto.records import HEADER_SIZE, BatchHeader, complete_headers
+from klamm.kproto.records import (
+    COMPRESSION_MASK,
+    CONTROL,
+    HEADER_SIZE,
+    LOG_OVERHEAD,
+    TRANSACTIONAL,
+    BatchHeader,
+    complete_headers,
+)
 from klamm.log.producers.producer_state import read_marker
 
 _Batch = tuple[BatchHeader, bytes]
@@ -32,7 +40,7 @@ def _split(data: bytes) -> list[_Batch]:
     found = []
     start = 0
     for header in complete_headers(data):
-        end = start + header.size_bytes
+        end = start + LOG_OVERHEAD + header.batch_length
         found.append((header, data[start:end]))
         start = end
     if start != len(data):
@@ -46,17 +54,19 @@ def _needed(batches: list[_Batch], key_prefix: bytes, high_watermark: int) -> li
     next_markers: dict[int, bytes] = {}
     needed = []
     for header, data in reversed(batches):
+        attributes = header.attributes  # the header's properties would add a third to this loop's time
+        is_transactional = attributes & TRANSACTIONAL
         # Readers still see the older value while a record is above the high watermark, or its transaction is open.
-        is_replicated = header.last_offset < high_watermark
-        is_open = header.is_transactional and header.producer_id not in next_markers
-        if header.is_control:
+        is_replicated = header.base_offset + header.last_offset_delta < high_watermark
+        is_open = is_transactional and header.producer_id not in next_markers
+        if attributes & CONTROL:
             if is_replicated and header.record_count:
                 next_markers[header.producer_id] = data
-        elif is_replicated and not is_open and not header.compression:
+        elif is_replicated and not is_open and not attributes & COMPRESSION_MASK:
             _, keys, is_tombstone = scan_keys(data[HEADER_SIZE:], header.record_count, 0)
             if keys and not any(is_tombstone) and overwritten.issuperset(keys):
                 continue
-            if not header.is_transactional or _is_commit(next_markers[header.producer_id]):
+            if not is_transactional or _is_commit(next_markers[header.producer_id]):
                 for key, lacks_value in zip(keys, is_tombstone, strict=True):
                     if key is not None and key.startswith(key_prefix) and not lacks_value:
                         overwritten.add(key)
