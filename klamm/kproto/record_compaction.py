@@ -11,7 +11,6 @@ from typing import Final
 from klamm import native
 from klamm.kproto import compression, records
 from klamm.kproto.batch_header import (
-    ATTRIBUTES_AT,
     CONTROL,
     DELETE_HORIZON,
     HEADER_SIZE,
@@ -39,16 +38,6 @@ class BatchKeys(NamedTuple):
     is_tombstone: list[bool]
     payload: bytes
     """The decompressed records, for `with_records`. It is empty for message formats 0 and 1."""
-
-
-def check_crc(batch: Batch) -> None:
-    """Raise CorruptBatch if the batch does not match the CRC in its header."""
-    if batch.magic != MAGIC:
-        records.validate_batch(batch.view)
-        return
-    crc = records.crc32c(batch.view[ATTRIBUTES_AT:])
-    if crc != batch.crc:
-        raise CorruptBatch(f"the batch at offset {batch.base_offset} has the CRC {crc} instead of {batch.crc}")
 
 
 def read_keys(batch: Batch) -> BatchKeys:

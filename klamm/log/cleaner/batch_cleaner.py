@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from klamm.kproto.record_compaction import check_crc, read_keys, with_records, without_records
-from klamm.kproto.records import MAGIC, read_header
+from klamm.kproto.record_compaction import read_keys, with_records, without_records
+from klamm.kproto.records import MAGIC, check_crc, read_header
 
 if TYPE_CHECKING:
     from klamm.kproto.record_compaction import BatchKeys

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from klamm.kproto.record_compaction import check_crc, read_keys
-from klamm.kproto.records import MAGIC
+from klamm.kproto.record_compaction import read_keys
+from klamm.kproto.records import MAGIC, check_crc
 
 if TYPE_CHECKING:
     from klamm.kproto.record_compaction import BatchKeys
