@@ -146,6 +146,17 @@ async def test_the_produce_control_writes_once_although_the_leader_changes(world
 
 
 @scenario
+async def test_only_the_default_timeout_of_produce_grows_with_the_records(world):
+    await world.create(**{"min.insync.replicas": "3"})
+    await world.control("move", topic="t", to=2)
+    world.cluster.network.cut.add(("n4", "n2"))  # no write is acknowledged
+    for timeout, seconds in (None, 11), (1, 1):
+        with pytest.raises(RetriableFailure, match=f"timed out after {seconds} s"):
+            await world.control("produce", topic="t", values=[b""] * 20_000, timeout=timeout)
+    world.cluster.network.cut.clear()
+
+
+@scenario
 async def test_a_new_topic_has_no_offsets_although_the_coordinator_missed_the_deletion(world):
     await world.insist(world.judge, partial(offsets.commit, world.judge, "g", await world.create()))
     await world.control("move", group="g", to=4)
