@@ -26,7 +26,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchResponse
 from klamm.kproto.messages.produce import ProduceRequest
-from klamm.kproto.records import COUNT_AT, Record, batches, build_batch
+from klamm.kproto.records import COUNT_AT, Record, batches, build_batch, set_producer_id
 from klamm.testing import Cluster
 
 NOW_MS = int(time.time() * 1000)
@@ -178,6 +178,7 @@ def test_a_reader_returns_the_records_before_a_damaged_one(client):
                 (row,) = result[0].responses[0].partitions
                 data = bytearray(row.records)
                 data[COUNT_AT : COUNT_AT + 4] = (4).to_bytes(4)
+                set_producer_id(data, -1)  # this also updates the CRC
                 row.records = data
 
     fill(client, "damaged", [b"a", b"b", b"c"])
