@@ -42,7 +42,9 @@ class ConsumerFetch(Protocol):
 
 
 def is_large(topics: Sequence[FetchRequest.FetchTopic]) -> bool:
-    return len(topics) > LARGE or sum([len(topic.partitions) for topic in topics]) > LARGE
+    if len(topics) > LARGE:
+        return True
+    return max([len(topic.partitions) for topic in topics], default=0) > LARGE
 
 
 def serve(
@@ -59,7 +61,7 @@ def serve(
 
 def read_and_respond(reading: ConsumerFetch) -> Work[FetchResponse | bytes]:
     """Read the partitions and return the response. If there is too little data, wait and read again first."""
-    # Native code checks a thousand idle partitions in well under a millisecond, so it needs no steps.
+    # Native code does not yield. It takes up to a millisecond for each thousand idle partitions.
     encoded = reading.read_natively(may_wait=reading.may_wait())
     if encoded is None:
         yield from _read_until_enough(reading)
