@@ -275,7 +275,7 @@ class Reader:
         if self._damage is not None:
             raise self._damage
         count_max = min(limit or self._step.records, self._step.records)
-        if self._open is not None or self._batches:
+        if self._open is not None or self._batches:  # the last fetch may have records left
             consumed = yield from self._read_fetched(count_max)
             if consumed or self.is_done:
                 return consumed
@@ -309,21 +309,30 @@ class Reader:
             decoded = cursor.take(min(records_left, count_max - len(consumed)), bytes_left)
             records_left -= len(decoded)
             bytes_left -= cursor.position - start
-            if decoded:
-                consumed += self._wanted(partition, decoded, batch.is_log_append_time)
-                self._advance(partition, decoded[-1].offset + 1)
-            if not decoded or partition not in self._unfinished:
+            consumed += self._take_unread(partition, decoded, batch.is_log_append_time)
+            is_batch_used_up = not decoded
+            is_partition_finished = partition not in self._unfinished
+            if is_batch_used_up or is_partition_finished:
                 self._advance(partition, batch.next_offset)
                 self._open = None
 
-    def _wanted(self, partition: TopicPartition, decoded: list[Record], is_log_append_time: bool) -> list[Consumed]:
-        """Return the records between the partition's position and its end. A batch can reach beyond both."""
-        start = self.positions[partition]
+    def _take_unread(self, partition: TopicPartition, decoded: list[Record], is_append_time: bool) -> list[Consumed]:
+        """Return the records between the partition's position and its end, and move the position past them.
+
+        A batch can reach beyond both. Like Kafka's consumer, this skips a record whose offset does not ascend.
+        """
+        position = self.positions[partition]
         end = _NO_END if self._ends is None else self._ends[partition]
         new = tuple.__new__  # faster than calling the class
-        return [
-            new(Consumed, (partition, record, is_log_append_time)) for record in decoded if start <= record.offset < end
-        ]
+        unread = []
+        for record in decoded:
+            offset = record.offset
+            if offset >= position:
+                position = offset + 1
+                if offset < end:
+                    unread.append(new(Consumed, (partition, record, is_append_time)))
+        self._advance(partition, position)
+        return unread
 
     def _advance(self, partition: TopicPartition, offset: int) -> None:
         if self._ends is not None and offset >= self._ends[partition]:

@@ -281,7 +281,7 @@ class Controls(ABC, Generic[FaultHandle]):
         """Write records to a topic. Fault rules do not apply.
 
         A missing topic is created if the cluster creates topics automatically. The default timeout grows by one second
-        for every 20,000 records.
+        for every 20,000 records, except in the Java and Go packages.
 
         Args:
             topic: The topic's name.

@@ -93,13 +93,15 @@ class Matcher:
                 continue
             data: bytes | None = getattr(record, part)
             try:
-                is_same = None
-                if data == wanted.data or data is None or wanted.data is None:
-                    is_same = data == wanted.data  # None matches only a missing key or value, and not JSON's `null`
-                elif self._schemas is not None:
-                    is_same = yield from _is_same_by_schema(self._schemas, record, part, wanted)
-                if is_same is None:
-                    is_same = _is_same_json(data or b"", wanted)
+                if data == wanted.data:
+                    is_same = True
+                elif data is None or wanted.data is None:
+                    is_same = False  # None matches only a missing key or value, and not JSON's `null`
+                elif self._schemas is None:
+                    is_same = _is_same_json(data, wanted)
+                else:
+                    by_schema = yield from _is_same_by_schema(self._schemas, record, part, wanted)
+                    is_same = _is_same_json(data, wanted) if by_schema is None else by_schema
             except MismatchError as error:
                 may_match = False
                 self._note_misfit(part, error)
@@ -126,9 +128,10 @@ class Matcher:
         return True
 
     def _note_misfit(self, part: str, error: MismatchError) -> None:
-        """Keep only a part's first reason. The part that has failed last comes first."""
-        reason = self.blind.misfits.get(part, f"{part}{error.path}: {error.reason}")
-        self.blind = self.blind._replace(misfits={part: reason, **self.blind.misfits})
+        """Put the part first, so that a warning names it. If it has a reason already, that reason stays."""
+        misfits = {part: f"{part}{error.path}: {error.reason}"}
+        misfits.update(self.blind.misfits)
+        self.blind = self.blind._replace(misfits=misfits)
 
     def _note_undecoded(self, record: Record, part: str) -> None:
         place = f"the {part} at offset {record.offset} of {record.topic}-{record.partition}"

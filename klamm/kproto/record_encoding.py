@@ -111,7 +111,7 @@ class RecordCursor:
         if len(records) == self.records_left and extra_bytes:  # Kafka counts the last record as malformed
             if len(records) == 1:
                 raise InvalidRecord(f"{extra_bytes} extra bytes after {self._count} records")
-            return self.take(len(records) - 1, size_bytes)
+            return self.take(len(records) - 1, size_bytes)  # all but that record, for which the next call raises
         self.position = position
         self.records_left -= len(records)
         return records

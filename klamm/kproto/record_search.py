@@ -11,6 +11,8 @@ if TYPE_CHECKING:
     from klamm.kproto.records import Record
 
 WORDS_MAX: Final = 16
+SEARCHED_BYTES_MAX: Final = 16384
+"""A longer field is not searched, because the C twin's time grows with the field's size times that of the words."""
 _NOT_PLAIN: Final = re.compile(rb"[^\t\n\r -~]|\\")
 """Matches a backslash, or a byte that is neither printable ASCII nor a tab or line break."""
 
@@ -39,6 +41,8 @@ def _is_candidate(record: Record, words: tuple[bytes, ...]) -> bool:
 def _may_contain(data: bytes | None, words: tuple[bytes, ...]) -> bool:
     if data is None:
         return False
+    if len(data) > SEARCHED_BYTES_MAX:
+        return True
     lower_case = data.lower()
     for word in words:
         if word in lower_case:

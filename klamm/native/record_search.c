@@ -5,7 +5,9 @@
  */
 #include "native.h"
 
-#define WORDS_MAX 16 /* as in record_search.py */
+/* As in record_search.py. */
+#define WORDS_MAX 16
+#define SEARCHED_BYTES_MAX 16384
 
 static int is_plain(uint8_t byte) {
     if (byte >= ' ' && byte <= '~')
@@ -59,6 +61,8 @@ static int starts_with(const uint8_t *text, Py_ssize_t size, const Word *word) {
 }
 
 static int text_may_contain(const char *bytes, Py_ssize_t size, const Search *search) {
+    if (size > SEARCHED_BYTES_MAX)
+        return 1;
     const uint8_t *text = (const uint8_t *)bytes;
     for (Py_ssize_t at = 0; at < size; at++) {
         if (!search->is_notable[text[at]])

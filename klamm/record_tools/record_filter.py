@@ -66,9 +66,10 @@ def parse_filter(text: str, on_doubt: Callable[[str], object] = lambda _: None) 
 
 
 def _required_words(alternatives: list[list[Term]]) -> tuple[bytes, ...]:
-    """Return the word that each alternative searches for first, or nothing if one of them begins otherwise.
+    """Return words of which each match must contain one, or nothing if there are no such words.
 
-    Later terms do not count, because skipping a record would hide the warnings of the terms before them.
+    Only an alternative's first term counts: `red car or blue` gives `red` and `blue`, and `value.id=7 red` gives
+    nothing. Skipping a record because of a later term would hide the warnings of the terms before it.
     """
     if len(alternatives) >= WORDS_MAX:  # `Selection` adds a word
         return ()

@@ -19,7 +19,10 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 _SCHEMA_HEADER: Final = b"_schema_id"
-"""The end of the header names that give a key or value its schema. Even plain text is then not shown as it is."""
+"""The end of the header names that give a key or value its schema.
+
+It is searched for like a filter's word, so that a record with such a header is always decoded and tested.
+"""
 
 
 class Selection:

@@ -165,26 +165,40 @@ def test_steps_of_any_size_return_each_record_of_a_range_once(client, step, limi
     assert offsets == list(range(8, 27))
 
 
+def with_changed_batch(operation, change):
+    """Run an operation, and let `change` edit the bytes of each batch that it fetches."""
+    result = None
+    while True:
+        try:
+            result = yield operation.send(result)
+        except StopIteration as done:
+            return done.value
+        if isinstance(result, list) and isinstance(result[0], FetchResponse):
+            (row,) = result[0].responses[0].partitions
+            row.records = bytearray(row.records)
+            change(row.records)
+            set_producer_id(row.records, -1)  # this also updates the CRC
+
+
 def test_a_reader_returns_the_records_before_a_damaged_one(client):
-    def with_wrong_count(operation):
-        """Run an operation, and make each fetched batch of three records claim to have four."""
-        result = None
-        while True:
-            try:
-                result = yield operation.send(result)
-            except StopIteration as done:
-                return done.value
-            if isinstance(result, list) and isinstance(result[0], FetchResponse):
-                (row,) = result[0].responses[0].partitions
-                data = bytearray(row.records)
-                data[COUNT_AT : COUNT_AT + 4] = (4).to_bytes(4)
-                set_producer_id(data, -1)  # this also updates the CRC
-                row.records = data
+    def claim_four_records(data):
+        data[COUNT_AT : COUNT_AT + 4] = (4).to_bytes(4)
 
     fill(client, "damaged", [b"a", b"b", b"c"])
     reader = Reader({("damaged", 0): 0})
-    assert [each.record.value for each in client.run(with_wrong_count(reader.read(0)))] == [b"a", b"b", b"c"]
+    consumed = client.run(with_changed_batch(reader.read(0), claim_four_records))
+    assert [each.record.value for each in consumed] == [b"a", b"b", b"c"]
     assert "truncated record" in refusal(client, reader.read(0))
+
+
+def test_a_reader_skips_offsets_that_do_not_ascend(client):
+    def swap_last_two_offsets(data):
+        second_at, third_at = len(data) - 13, len(data) - 5
+        data[second_at], data[third_at] = data[third_at], data[second_at]
+
+    fill(client, "unordered", [b"a", b"b", b"c"])
+    consumed = client.run(with_changed_batch(Reader({("unordered", 0): 0}).read(0), swap_last_two_offsets))
+    assert [each.record.offset for each in consumed] == [0, 2]
 
 
 def test_large_batches_are_opened_outside_the_steps():

@@ -27,7 +27,7 @@ from klamm.kproto.record_encoding import (
     encode_records,
     encode_records_in_python,
 )
-from klamm.kproto.record_search import WORDS_MAX, find_candidates_in_python
+from klamm.kproto.record_search import SEARCHED_BYTES_MAX, WORDS_MAX, find_candidates_in_python
 from klamm.log.cleaner import offset_table
 from tests.log.cleaner.generated_logs import compact_generated_log, without_native_code
 from tests.sim.sanitizers import run_sanitized
@@ -178,6 +178,8 @@ def check_find_candidates(chance: random.Random) -> str:
         return bytes(chance.choices(letters, k=chance.randint(size_min, 4)))
 
     def field() -> bytes | None:
+        if chance.random() < 0.02:
+            return b"-" * (SEARCHED_BYTES_MAX + chance.randrange(2))
         return chance.choice([None, text(b"azAZ@[`{ ", 0), text(b"azAZ", 0), text(b"a", 0) + chance.randbytes(1)])
 
     records = []

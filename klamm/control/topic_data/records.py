@@ -148,7 +148,9 @@ def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[
         for partition, of_partition in groupby(selected, attrgetter("partition")):
             rows[partition].extend(of_partition)
         yield
-    return _Progress(topic_id, reader.positions, count, last, matcher.blind if matcher else None), rows
+    if matcher is not None and count > 0:
+        blind = matcher.blind
+    return _Progress(topic_id, reader.positions, count, last, blind), rows
 
 
 def _selected(
