@@ -135,6 +135,15 @@ def _ends_after(snapshot_id: OffsetAndEpoch, log: PartitionLog) -> bool:
     return (snapshot_id.epoch, snapshot_id.offset) > (epoch, log.next_offset)
 
 
+def _check_crc(batch: records.Batch, log: PartitionLog) -> None:
+    """Raise ProtocolError for a damaged batch, which could rename a topic. Recovery reads only the log's end."""
+    try:
+        records.check_crc(batch)
+    except records.CorruptBatch as error:
+        advice = "`klamm log repair --dry-run` on the data directory shows what a repair would remove"
+        raise ProtocolError(f"{log.directory} is damaged: {error.message}; {advice}") from None
+
+
 def replay_log(log: PartitionLog, disk: Disk, history: QuorumHistory, node_id: int, directory_id: bytes) -> ReplayedLog:
     """Load the newest snapshot and the log after it, and add the voter sets to `history`. Raises ProtocolError."""
     replay = LogReplay()
@@ -157,6 +166,7 @@ def replay_log(log: PartitionLog, disk: Disk, history: QuorumHistory, node_id: i
     is_whole = history.voters.is_only(node_id, directory_id)
     size_bytes = 0
     for batch in log_batches(log, start):
+        _check_crc(batch, log)
         size_bytes += batch.size_bytes
         if batch.is_control:
             history.add(control for control in quorum_records(batch) if control.offset >= start)

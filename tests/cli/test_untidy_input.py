@@ -167,3 +167,41 @@ def test_a_change_that_fails_in_one_partition_says_that_others_may_have_changed(
     with cluster.fault("error", api="OffsetCommit", partition=1, error="OFFSET_METADATA_TOO_LARGE"):
         done = klamm("groups", "seek", "partly", "--topic", "partly", "--to", "end")
         assert "may have been made in the others" in done.err
+
+
+def test_a_seek_names_the_partitions_that_it_leaves_out(cluster):
+    cluster.create_topic("grown", 3)
+    klamm("groups", "seek", "grown", "--topic", "grown:0", "--to", "start")
+    assert "only --topic would move them: 1, 2" in klamm("groups", "seek", "grown", "--to", "start").err
+    assert klamm("groups", "seek", "grown", "--topic", "grown", "--to", "start").err == ""
+    assert klamm("groups", "seek", "grown", "--to", "start").err == ""
+
+
+def test_a_decoded_line_that_is_not_encoded_again_gets_a_warning():
+    schema = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
+    with Cluster(
+        registry=True, seed={"topics": {"t": 1}, "schemas": [{"subject": "t-value", "schema": schema}]}
+    ) as cluster:
+        command = ["produce", "t", "--json", "-b", cluster.bootstrap_servers, "-r", cluster.registry_url]
+        line = '{"offset": 0, "value": {"id": 1}}\n'
+        assert "sent as plain JSON" in klamm(*command, stdin=line).err
+        assert "sent as plain JSON" not in klamm(*command, "--value-schema", "latest", stdin=line).err
+
+
+def test_damage_in_the_metadata_log_stops_the_node_as_verify_predicts(tmp_path):
+    with Cluster(data_dir=tmp_path, topics=["kept", "cut"]) as cluster:
+        cluster.produce("cut", "pay100")
+        cluster.produce("kept", "x")
+    with Cluster(data_dir=tmp_path, topics=["damaged"]):
+        pass
+    (segment,) = tmp_path.rglob("__cluster_metadata-0/*.log")
+    segment.write_bytes(segment.read_bytes().replace(b"damaged", b"demaged"))
+    directory = str(segment.parents[1])
+    assert "klamm refuses to start" in klamm("log", "verify", directory).out
+    with pytest.raises(Exception, match="__cluster_metadata-0 is damaged"), Cluster(data_dir=tmp_path):
+        pass
+    (segment,) = tmp_path.rglob("cut-0/*.log")
+    segment.write_bytes(segment.read_bytes().replace(b"pay100", b"pay900"))
+    assert klamm("log", "repair", "--cut-metadata", directory).out.count("new records reuse these offsets") == 1
+    with Cluster(data_dir=tmp_path) as cluster:
+        assert [record.value for record in cluster.records("kept")] == [b"x"]

@@ -29,6 +29,7 @@ from klamm.client.operation import unobserved
 from klamm.client.routing import partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import TopicPartition
 from klamm.system.plain_text import plain
 
 _EXAMPLES = """\
@@ -152,6 +153,7 @@ def _seek(client: Client, args: argparse.Namespace) -> None:
     if not partitions:
         group = client.run(groups.describe_group(args.group))
         partitions = list(client.run(groups.committed_offsets(args.group, group.type)))
+        _warn_of_unmoved(client, partitions)
     if not partitions:
         raise ValueError(f"group {args.group} has no offsets: name a topic with --topic")
     seek = client.run(groups.plan_seek(args.group, partitions, args.to, now_ms()))
@@ -167,6 +169,16 @@ def _seek(client: Client, args: argparse.Namespace) -> None:
         for (name, index), offset in sorted(seek.after.items())
     ]
     show(args, rows)
+
+
+def _warn_of_unmoved(client: Client, committed: list[TopicPartition]) -> None:
+    """Warn of the partitions in which a group has no offset, although it has one elsewhere in their topic."""
+    for name in sorted({name for name, _ in committed}):
+        with suppress(KafkaError):  # the seek itself reports a topic that it cannot use
+            unmoved = set(client.run(unobserved(partitions_of([name])))).difference(committed)
+            if unmoved:
+                indexes = ", ".join(str(index) for _, index in sorted(unmoved))
+                report(f"these partitions of {name} have no offset, so only --topic would move them: {indexes}")
 
 
 def _delete_offsets(client: Client, args: argparse.Namespace) -> int:

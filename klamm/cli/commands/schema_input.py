@@ -47,6 +47,7 @@ class SchemaInput:
                 raise ValueError(f"--{part}-schema {text or 'latest'}: {error}") from None
         self._forms = self._latest | self._chosen
         self._missing_messages: set[str] = set()
+        self._plain_parts: set[str] = set()
         self._fixed: dict[str, Any] = {}
         if args.key is not None:
             self._fixed = self._fields("key", args.key, "--key")
@@ -67,7 +68,19 @@ class SchemaInput:
             forms[part] = self._for_message_of(row, part)
         if "value_schema" not in row and "offset" not in row and row.get("value") is not None:
             self._check_has_schema()
+        if "offset" in row:
+            self._warn_of_decoded(row)
         return self._encode(row, forms)
+
+    def _warn_of_decoded(self, row: dict[str, Any]) -> None:
+        """Warn once for each part that is sent as plain JSON, although the topic has a schema for it."""
+        for part, form in self._latest.items():
+            content = row.get(part)
+            is_decoded = isinstance(content, dict) and content.keys() != {"base64"}
+            is_sent_plain = f"{part}_schema" not in row and part not in self._chosen
+            if form is not None and is_decoded and is_sent_plain and part not in self._plain_parts:
+                self._plain_parts.add(part)
+                report(f"a line has an offset, so its {part} is sent as plain JSON; to encode it, pass --{part}-schema")
 
     def _for_message_of(self, row: dict[str, Any], part: str) -> Form | None:
         """Return the schema from the options, with the line's Protobuf message type unless an option names one."""

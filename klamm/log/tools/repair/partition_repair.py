@@ -189,11 +189,15 @@ def _report(actions: Actions, plan: PartitionPlan, edit: Edit) -> None:
     first = max(hole.first_offset, checked.start_offset)
     last = (checked.known_end_offset if edit.is_cut else hole.end_offset) - 1
     has_damaged_end = any(each.is_log_end and each.damages for each in checked.holes)
+    reuse = ""
+    is_internal = plan.directory.rpartition("/")[2].startswith("__")
+    if edit.is_log_end and not plan.is_replicated and not is_internal:
+        reuse = "; new records reuse these offsets, so move back each group that has committed a later one"
     if edit.is_log_end and has_damaged_end and not checked.settings.is_clean:
         # After a crash, the checkpoints do not show how many offsets the damaged end had.
-        actions.name_loss(hole.path, f"any records from offset {first} on", first, None)
+        actions.name_loss(hole.path, f"any records from offset {first} on{reuse}", first, None)
     elif first <= last and not edit.had_only_markers:
-        actions.name_loss(hole.path, f"any records at {offsets_text(first, last)}", first, last)
+        actions.name_loss(hole.path, f"any records at {offsets_text(first, last)}{reuse}", first, last)
     for offset, ending in enumerate(edit.endings, hole.first_offset):
         if ending.marker.is_guess and ending.last_offset >= checked.start_offset:
             message = f"the outcome of {_transaction_text(ending)}: it is aborted, but may have been committed"

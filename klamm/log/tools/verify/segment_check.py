@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 OFFSET_MAX: Final = (1 << 63) - 1
 _SPAN_MAX: Final = (1 << 31) - 1
 _PIECE_BYTES: Final = 1 << 20
+_COORDINATOR_TOPICS: Final = ("__consumer_offsets", "__transaction_state", "__share_group_state")
 _UNRELIABLE: Final = "consumers may stop here, skip records or get wrong offsets"
 
 
@@ -47,6 +48,11 @@ class SegmentInfo(NamedTuple):
     """The offset that the log had reached according to its checkpoints and producer snapshots."""
     startup: Callable[[], Startup]
     """Returns what startup leaves of the log. It is called only if there is damage."""
+
+    @property
+    def topic(self) -> str:
+        partition_name = self.directory.rpartition("/")[2]
+        return partition_name.rpartition("-")[0]
 
     @property
     def is_active(self) -> bool:
@@ -261,11 +267,17 @@ def _finding(segment: SegmentInfo, hole: Hole, damage: Damage, code: str, size: 
 
 
 def _kept_damage(segment: SegmentInfo, hole: Hole, damage: Damage, code: str) -> str:
-    """Describe what consumers get from damage that startup leaves in the log."""
+    """Describe the effect of damage that recovery leaves in the log."""
     has_records = hole.is_log_end or hole.end_offset > max(hole.first_offset, segment.log_start_offset)
+    has_wrong_crc = code == "corrupt_batch" and "CRC" in damage.reason
+    if has_records and segment.topic == METADATA_TOPIC:
+        effect = "klamm refuses to start" if has_wrong_crc else "the node may refuse to start, or miss changes"
+        return f"unless a snapshot covers this part, {effect}"
+    if has_records and segment.topic in _COORDINATOR_TOPICS:
+        return "the coordinator reads this part without checking it, so it may fail to load, or load wrong data"
     if not has_records:
         effect = "it has no record that consumers need, but they may still fail at it"
-    elif code == "corrupt_batch" and "CRC" in damage.reason:
+    elif has_wrong_crc:
         effect = "consumers that check CRCs get CORRUPT_MESSAGE here"
     else:
         effect = _UNRELIABLE
