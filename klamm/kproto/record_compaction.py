@@ -125,7 +125,8 @@ def scan_keys_in_python(data: bytes, count: int, base_offset: int) -> tuple[list
             if key_length >= 0:
                 key = data[position : position + key_length]
                 position += key_length
-            if position >= end or offset_delta < 0:
+            has_value_length = position < end  # the value's length follows the key, and takes at least a byte
+            if not has_value_length or offset_delta < 0:
                 raise ValueError("malformed record")
             offsets.append(base_offset + offset_delta)
             keys.append(key)

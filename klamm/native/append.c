@@ -43,17 +43,28 @@ int check_log(const Append *append, int64_t leader_epoch) {
     return is_online(log);
 }
 
+/* Fills in where the batch would go, and checks that it can be appended there. */
 int check_append(Append *append) {
-    PyObject *partition = append->partition, *log = append->log = GET(partition, log), *config = GET(log, config);
-    int64_t delta = read_fixed(append->batch + LAST_OFFSET_DELTA, 4);
-    append->first_offset = NUMBER(log, next_offset), append->position = NUMBER(GET(log, active_segment), size);
-    if (delta < 0 || append->first_offset > INT64_MAX - INT32_MAX)
+    PyObject *partition = append->partition, *log = GET(partition, log), *config = GET(log, config);
+    int64_t last_offset_delta = read_fixed(append->batch + LAST_OFFSET_DELTA, 4);
+    append->log = log;
+    append->first_offset = NUMBER(log, next_offset);
+    append->position = NUMBER(GET(log, active_segment), size);
+    if (last_offset_delta < 0 || append->first_offset > INT64_MAX - INT32_MAX)
         return 0;
-    append->last_offset = append->first_offset + delta, append->max_timestamp = read_fixed(append->batch + MAX_TIMESTAMP, 8);
+    append->last_offset = append->first_offset + last_offset_delta;
+    append->max_timestamp = read_fixed(append->batch + MAX_TIMESTAMP, 8);
     append->is_replicated = GET(partition, replication) != Py_None;
-    return read_fixed(append->batch + LENGTH, 4) + 12 == append->size && append->size <= NUMBER(config, max_message_bytes) &&
-           GET(config, is_log_append_time) == Py_False && NUMBER(partition, min_insync_replicas) <= PyObject_Size(GET(partition, isr)) &&
-           check_log(append, NUMBER(partition, leader_epoch)) && check_segment(append) && check_producer(append) && !PyErr_Occurred();
+    int is_one_batch = read_fixed(append->batch + LENGTH, 4) + LOG_OVERHEAD == append->size;
+    if (!is_one_batch || append->size > NUMBER(config, max_message_bytes))
+        return 0;
+    if (GET(config, is_log_append_time) != Py_False) /* Python must set the timestamps */
+        return 0;
+    if (PyObject_Size(GET(partition, isr)) < NUMBER(partition, min_insync_replicas))
+        return 0;
+    if (!check_log(append, NUMBER(partition, leader_epoch)) || !check_segment(append))
+        return 0;
+    return check_producer(append) && !PyErr_Occurred();
 }
 
 /* Mirrors `is_ordinary` in record_checks.py. */
@@ -66,7 +77,13 @@ int check_records(const Append *append, Checking *checking) {
         (GET(config, target_codec) != Py_None && NUMBER(config, target_codec) != codec) ||
         crc32c(0, batch + ATTRIBUTES, append->size - ATTRIBUTES) != (uint32_t)read_fixed(batch + CRC, 4))
         return 0;
-    Asked asked = {0, count, read_fixed(batch + BASE_TIMESTAMP, 8), 0, 0, INT32_MAX, GET(config, is_compact) == Py_True, !codec};
+    Asked asked = {
+        .count = count,
+        .base_timestamp = read_fixed(batch + BASE_TIMESTAMP, 8),
+        .length_max = INT32_MAX,
+        .needs_keys = GET(config, is_compact) == Py_True,
+        .has_exact_lengths = !codec,
+    };
     if (__builtin_sub_overflow(checking->now_ms, NUMBER(config, message_timestamp_before_max_ms), &asked.earliest))
         return 0;
     if (__builtin_add_overflow(checking->now_ms, NUMBER(config, message_timestamp_after_max_ms), &asked.latest))
@@ -206,9 +223,13 @@ void count_batch(const Append *append) {
 /* Mirrors the end of `Partition._appended`. With followers, it calls `_advance` if that has anything to do. */
 int advance(PyObject *partition) {
     PyObject *replication = GET(partition, replication);
-    if (replication != Py_None)
-        return (GET(partition, are_followers_told) != Py_True || PyTuple_Size(GET(replication, maximal_isr)) < 2) &&
-               !PyErr_Occurred() && has_returned(PyObject_CallMethodObjArgs(partition, NAME(_advance), NULL));
+    if (replication != Py_None) {
+        int only_a_fetch_can_advance =
+            GET(partition, are_followers_told) == Py_True && PyTuple_Size(GET(replication, maximal_isr)) >= 2;
+        if (only_a_fetch_can_advance || PyErr_Occurred())
+            return 0;
+        return has_returned(PyObject_CallMethodObjArgs(partition, NAME(_advance), NULL));
+    }
     PyObject *log = GET(partition, log);
     SET(log, high_watermark, GET(log, log_end_offset));
     update_last_stable_offset(log, GET(log, log_end_offset));
@@ -233,9 +254,11 @@ PyObject *native_append(PyObject *Py_UNUSED(module), PyObject *const *arguments,
     if (PyErr_Occurred() || PyObject_GetBuffer(arguments[1], &batch, PyBUF_WRITABLE) < 0)
         return NULL;
     Append append = {.partition = arguments[0], .batch = batch.buf, .size = batch.len, .is_client = arguments[3] == Py_True};
-    int is_appended = RECORDS < batch.len && batch.len < GIL_BYTES && check_append(&append) &&
-                      (!append.is_client || check_records(&append, &checking)) && !PyErr_Occurred() &&
-                      write_batch(&append, arguments[4], 1);
+    int has_usual_size = RECORDS < batch.len && batch.len < GIL_BYTES;
+    int is_ordinary = has_usual_size && check_append(&append) && (!append.is_client || check_records(&append, &checking));
+    int is_appended = 0;
+    if (is_ordinary && !PyErr_Occurred())
+        is_appended = write_batch(&append, arguments[4], 1);
     PyObject *appended = NULL;
     if (is_appended)
         count_batch(&append);

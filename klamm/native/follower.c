@@ -13,7 +13,7 @@ static int next_batch(Append *append, const uint8_t *end) {
     append->batch += append->size, append->position += append->size, append->first_offset = append->last_offset + 1;
     if (end - append->batch < RECORDS || append->first_offset > INT64_MAX - INT32_MAX)
         return 0;
-    append->size = read_fixed(append->batch + LENGTH, 4) + 12;
+    append->size = read_fixed(append->batch + LENGTH, 4) + LOG_OVERHEAD;
     append->last_offset = append->first_offset + read_fixed(append->batch + LAST_OFFSET_DELTA, 4);
     append->max_timestamp = read_fixed(append->batch + MAX_TIMESTAMP, 8);
     return RECORDS <= append->size && append->size <= end - append->batch;

@@ -227,6 +227,9 @@ enum {
     RECORDS = 61,
 };
 
+/* The size of a batch's base offset and length, which the length does not count. */
+enum { LOG_OVERHEAD = 12 };
+
 /* The low byte of a batch's attributes. */
 enum { ZSTD = 4, CODEC_MASK = 7, TRANSACTIONAL = 0x10, CONTROL = 0x20 };
 

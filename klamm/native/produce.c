@@ -6,6 +6,7 @@
  */
 #include "native.h"
 
+enum { PRODUCE_KEY = 0 };
 enum { ZSTD_SINCE = 7, FLEXIBLE_SINCE = 9, ADDS_SINCE = 12, TOPIC_IDS_SINCE = 13, ACKS_ALL = -1 };
 
 typedef struct {
@@ -68,8 +69,14 @@ static void respond_for(Serving *serving, const Append *append) {
     at = write_fixed(at, 8, -1); /* no log append time */
     if (serving->version >= 5)
         at = write_fixed(at, 8, NUMBER(append->log, log_start_offset));
-    if (serving->version >= 8) /* no record errors, no message, no tags */
-        at = serving->is_flexible ? write_fixed(at, 3, 0x010000) : write_fixed(at, 6, 0xFFFF);
+    if (serving->is_flexible) {
+        *at++ = 1; /* no record errors: an empty compact array */
+        *at++ = 0; /* no error message: a null compact string */
+        *at++ = 0; /* no tags */
+    } else if (serving->version >= 8) {
+        at = write_fixed(at, 4, 0);  /* no record errors: an empty array */
+        at = write_fixed(at, 2, -1); /* no error message: a null string */
+    }
     serving->response = at;
 }
 
@@ -78,6 +85,25 @@ static int check_transaction(Serving *serving, const Append *append) {
     if (!serving->producer)
         serving->producer = append->batch + PRODUCER_ID;
     return serving->transactional_id && are_same(serving->producer, append->batch + PRODUCER_ID, BASE_SEQUENCE - PRODUCER_ID);
+}
+
+/* Checks that a batch can be appended to its partition as part of this request. */
+static int check_batch(Serving *serving, Append *append) {
+    PyObject *partition = append->partition;
+    if (GET(partition, is_internal) != Py_False)
+        return 0;
+    if (NUMBER(partition, _checks_under_way)) /* it would overtake a batch that a thread is validating */
+        return 0;
+    int waits_for_followers = serving->acks == ACKS_ALL && GET(partition, replication) != Py_None;
+    if (waits_for_followers && serving->served) /* see `serve_frames` */
+        return 0;
+    if (has_attribute(append, CODEC_MASK) == ZSTD && serving->version < ZSTD_SINCE)
+        return 0;
+    if (!check_append(append))
+        return 0;
+    if (has_attribute(append, TRANSACTIONAL) && !check_transaction(serving, append))
+        return 0;
+    return check_records(append, &serving->checking);
 }
 
 static int check_partition(Serving *serving, PyObject *topic) {
@@ -101,11 +127,7 @@ static int check_partition(Serving *serving, PyObject *topic) {
     Py_INCREF(partition);
     Append *append = &serving->appends[serving->count++];
     *append = (Append){.partition = partition, .batch = batch, .size = size, .is_client = 1, .can_verify = 1};
-    if (GET(partition, is_internal) != Py_False || NUMBER(partition, _checks_under_way) ||
-        (serving->served && serving->acks == ACKS_ALL && GET(partition, replication) != Py_None) ||
-        (has_attribute(append, CODEC_MASK) == ZSTD && serving->version < ZSTD_SINCE) || !check_append(append) ||
-        (has_attribute(append, TRANSACTIONAL) && !check_transaction(serving, append)) ||
-        !check_records(append, &serving->checking))
+    if (!check_batch(serving, append))
         return 0;
     respond_for(serving, append);
     return 1;
@@ -154,16 +176,21 @@ static int check_transactional_id(Serving *serving) {
 
 /* Checks the body of a request, and writes its response. */
 static int check_request(Serving *serving, int64_t correlation_id) {
-    const uint8_t *acks_at = check_transactional_id(serving) ? take(&serving->request, 6) : NULL; /* and the timeout */
-    int64_t acks = serving->acks = acks_at ? read_fixed(acks_at, 2) : 2, count = take_length(serving, 4);
-    if (acks < -1 || acks > 1 || count <= 0)
+    if (!check_transactional_id(serving))
         return 0;
-    serving->timeout_ms = read_fixed(acks_at + 2, 4);
+    const uint8_t *acks_at = take(&serving->request, 2), *timeout_at = take(&serving->request, 4);
+    if (!acks_at || !timeout_at)
+        return 0;
+    int64_t acks = read_fixed(acks_at, 2), count = take_length(serving, 4);
+    if (acks < ACKS_ALL || acks > 1 || count <= 0)
+        return 0;
+    serving->acks = acks;
+    serving->timeout_ms = read_fixed(timeout_at, 4);
     uint8_t *begin = serving->response;
     serving->response = write_fixed(begin + 4, 4, correlation_id);
     if (serving->is_flexible)
         *serving->response++ = 0;
-    repeat(serving, acks_at + 6);
+    repeat(serving, timeout_at + 4); /* the number of topics */
     while (count--)
         if (!check_topic(serving))
             return 0;
@@ -252,9 +279,11 @@ static void serve_frames(Serving *serving, Reader *frames) {
         int64_t size = read_fixed(frames->at, 4);
         const uint8_t *frame = frames->at + 4;
         uint8_t *response = serving->response;
-        if (size < 8 + client_size || size > size_max || size > frames->end - frame ||
-            read_fixed(frame, 4) != serving->version || /* the key of Produce is 0 */
-            !are_same(frame + 8, (uint8_t *)client, client_size))
+        if (size < 8 + client_size || size > size_max || size > frames->end - frame)
+            break;
+        int has_known_header = read_fixed(frame, 2) == PRODUCE_KEY && read_fixed(frame + 2, 2) == serving->version &&
+                               are_same(frame + 8, (uint8_t *)client, client_size);
+        if (!has_known_header)
             break;
         if (!serving->served) {
             if (serving->has_policies && !is_true(PyObject_CallMethodObjArgs(shortcut, NAME(is_undisturbed), NULL)))

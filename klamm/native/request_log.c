@@ -216,7 +216,7 @@ PyObject *native_batch_headers(PyObject *Py_UNUSED(module), PyObject *const *arg
     Outline outline = {records.buf, kept, kept, memory, memory};
     const uint8_t *end = outline.unread + records.len;
     while (count-- && end - outline.unread >= RECORDS) {
-        int64_t size = read_fixed(outline.unread + LENGTH, 4) + 12;
+        int64_t size = read_fixed(outline.unread + LENGTH, 4) + LOG_OVERHEAD;
         if (size < RECORDS || size > end - outline.unread)
             break;
         leave_out(&outline, outline.unread + RECORDS, size - RECORDS);

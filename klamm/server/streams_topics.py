@@ -37,7 +37,7 @@ class StreamsTopics:
         self._creating: set[str] = set()
         """The names of topics whose creation request is in flight."""
         self._failures: dict[str, _Failure] = {}
-        """Recent failures by topic name, as (expiry time, reason)."""
+        """Recent failures by topic name."""
 
     def create(self, topics: Iterable[TopicInfo], keep_ms: int) -> None:
         """Request the creation of topics. If it fails, the reason is remembered for `keep_ms`."""

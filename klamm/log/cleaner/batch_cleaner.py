@@ -65,12 +65,16 @@ class BatchCleaner:
 
     def _clean_data(self, batch: Batch) -> None:
         """Keep the selected records of a data batch, unless its transaction was aborted."""
-        is_aborted = batch.is_transactional and self._transactions.is_aborted(batch.producer_id, batch.last_offset)
+        is_aborted = False
+        if batch.is_transactional:
+            self._transactions.note_batch(batch.producer_id, batch.last_offset)
+            is_aborted = self._transactions.is_aborted(batch.producer_id)
         if is_aborted or batch.count == 0:
             self._discard_unread(batch)
             return
-        was_checked_for_map = self._plan.first_dirty_offset <= batch.base_offset <= self._map.latest_offset
-        if not was_checked_for_map:
+        # `KeyMapper` has checked the CRC of each batch whose keys it has read.
+        has_checked_crc = self._plan.first_dirty_offset <= batch.base_offset <= self._map.latest_offset
+        if not has_checked_crc:
             check_crc(batch)
         contents = read_keys(batch)
         is_kept = self._select_records(contents, keeps_tombstones=not self._is_past_horizon(batch))
@@ -90,7 +94,9 @@ class BatchCleaner:
         contents = read_keys(batch)
         self._stats.messages_read += batch.count
         is_kept = [True] * batch.count
-        self._keep(batch, contents, is_kept, needs_horizon=is_obsolete or _keeps_a_tombstone(contents, is_kept))
+        # A broker's markers have a value. A control record without one gets a horizon like any other tombstone.
+        needs_horizon = is_obsolete or _keeps_a_tombstone(contents, is_kept)
+        self._keep(batch, contents, is_kept, needs_horizon=needs_horizon)
 
     def _clean_legacy(self, batch: Batch, keeps_tombstones: bool) -> None:
         """Clean a message in format 0 or 1. A compressed message set is kept whole if any of its messages is kept."""

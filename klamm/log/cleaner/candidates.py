@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from klamm.log.cleaner.plan import Dirtiness, dirtiness, is_due
 from klamm.log.disk import checkpoint
 from klamm.log.log_config import INT64_MAX
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
@@ -19,6 +20,12 @@ if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
 
 _logger = logging.getLogger(__name__)
+
+
+class _DueLog(NamedTuple):
+    dirty_ratio: float
+    key: TopicPartition
+    log: PartitionLog
 
 
 class Candidates:
@@ -104,7 +111,7 @@ class Candidates:
     def _find_due(self, now_ms: int) -> Iterator[None]:
         metrics = self._metrics
         metrics.last_run_ms = self._checked_ms = now_ms
-        due: list[tuple[float, TopicPartition, PartitionLog]] = []
+        due: list[_DueLog] = []
         max_ratio, max_delay_ms = 0.0, 0
         for key, log in list(self._log_dirs.logs.items()):
             if not self.is_cleanable(key, log):
@@ -115,9 +122,9 @@ class Candidates:
                 continue
             max_ratio, max_delay_ms = max(max_ratio, dirt.ratio), max(max_delay_ms, dirt.delay_ms)
             if is_due(log, dirt):
-                due.append((dirt.ratio, key, log))
-        due.sort(key=lambda one: -one[0])
-        self._due = deque((key, log) for _, key, log in due)
+                due.append(_DueLog(dirt.ratio, key, log))
+        due.sort(key=lambda one: one.dirty_ratio, reverse=True)
+        self._due = deque((one.key, one.log) for one in due)
         metrics.max_dirty_percent = int(100 * max_ratio)
         metrics.max_compaction_delay_secs = max_delay_ms // 1000
 

@@ -47,9 +47,9 @@ class CleanedSegment:
         "_interval_bytes",
         "_max_timestamp",
         "_max_timestamp_offset",
-        "_names",
         "_offset_index",
         "_stem",
+        "_suffixes",
         "_time_index",
         "_written_bytes",
         "base_offset",
@@ -67,11 +67,11 @@ class CleanedSegment:
         self._max_timestamp_offset = base_offset
         self._buffer = bytearray()
         self._written_bytes = 0
-        self._names: list[str] = []
+        self._suffixes: list[str] = []
         self.base_offset = base_offset
         self.size = 0
         self._file = disk.open(self._path(LOG_SUFFIX), create=True)
-        self._names.append(LOG_SUFFIX)
+        self._suffixes.append(LOG_SUFFIX)
         self._file.truncate(0)
 
     def _path(self, suffix: str) -> str:
@@ -110,13 +110,13 @@ class CleanedSegment:
             self._write_file(suffix, rows)
         if aborted:
             self._write_file(TXN_INDEX_SUFFIX, encode(aborted))
-        for suffix in self._names[:3]:
+        for suffix in (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX):
             self._disk.set_modified_ms(self._path(suffix), modified_ms)
         self._disk.fsync_directory(self._stem.rpartition("/")[0])
-        return self._names
+        return self._suffixes
 
     def _write_file(self, suffix: str, data: bytes) -> None:
-        self._names.append(suffix)
+        self._suffixes.append(suffix)
         file = self._disk.open(self._path(suffix), create=True)
         try:
             file.pwrite(data, 0)
@@ -128,5 +128,5 @@ class CleanedSegment:
     def remove(self) -> None:
         """Delete the files of an unfinished segment."""
         self._file.close()
-        for suffix in self._names:
+        for suffix in self._suffixes:
             self._disk.remove(self._path(suffix))

@@ -42,10 +42,14 @@ class KeyMapper:
             self._put_one_by_one(contents)
         elif batch.is_control:
             self._transactions.apply_marker(batch)
-        elif batch.is_transactional and self._transactions.is_aborted(batch.producer_id, last_offset):
-            pass  # an aborted record must not replace an earlier one
-        elif is_dirty and record_count != 0:
-            self._put_batch(batch)
+        else:
+            is_aborted = False
+            if batch.is_transactional:
+                self._transactions.note_batch(batch.producer_id, last_offset)
+                is_aborted = self._transactions.is_aborted(batch.producer_id)
+            # An aborted record must not replace an earlier one.
+            if is_dirty and record_count != 0 and not is_aborted:
+                self._put_batch(batch)
         if is_dirty:
             self._map.latest_offset = last_offset
         self._stats.map_messages_read += record_count

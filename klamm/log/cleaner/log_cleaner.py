@@ -486,7 +486,8 @@ class LogCleaner:
             self._on_thread(worker, partial(swap.remove_cleaned, log.log_dir.disk, log.directory))
             self._ended(worker, cleaning, CleaningAborted())
             return
-        old = [cleaning.segments[planned.base_offset][0] for planned in group.replaced]
+        replaced = [cleaning.segments[planned.base_offset] for planned in group.replaced]
+        old = [segment for segment, _size in replaced]
         try:
             deleted = swap.swap_in(log, group.base_offset, group.size, group.suffixes, old)
         except OSError as error:
@@ -548,7 +549,7 @@ class LogCleaner:
         if self._candidates.ordered.pop(key, None) is not None and run.end_offset < cleaning.dirt.upper_bound_offset:
             self._candidates.ordered[key] = run.end_offset  # the map was full
         self.metrics.ran(run.stats)
-        name = f"{key[0]}-{key[1]}"
+        name = f"{log.topic}-{log.partition}"
         first = cleaning.dirt.first_dirty_offset
         _logger.info("%s", cleaner_metrics.describe(name, first, run.end_offset, len(log.segments), run.stats))
         log.log_dir.checkpoints.write((checkpoint.CLEANER_OFFSET,))

@@ -62,11 +62,13 @@ class OffsetMap:
 
     def put_all(self, keys: list[bytes | None], offsets: list[int]) -> None:
         """Set the offset of each key that is not None. The caller has checked `has_room_for`."""
-        if self._table is None and not offset_table.is_native() and self._reserve_in_dict(keys):
-            self._dict.update(zip(keys, offsets, strict=True))
-            self._dict.pop(None, None)
-            self.key_count = len(self._dict)
-            return
+        if self._table is None and not offset_table.is_native():
+            self._note_key_lengths(keys)
+            if self._dict_has_room_for(len(keys)):
+                self._dict.update(zip(keys, offsets, strict=True))
+                self._dict.pop(None, None)
+                self.key_count = len(self._dict)
+                return
         if self._table is None:
             self._table = self._move_to_table()
         self.key_count += self._table.put_all(keys, offsets)
@@ -77,12 +79,14 @@ class OffsetMap:
             return [self._dict.get(key, NO_OFFSET) for key in keys]
         return self._table.get_all(keys)
 
-    def _reserve_in_dict(self, keys: list[bytes | None]) -> bool:
-        """Account for the lengths of `keys`, and return whether the dict stays within half of the buffer with them."""
+    def _note_key_lengths(self, keys: list[bytes | None]) -> None:
         for key in keys:
             if key is not None and len(key) > self._key_bytes_max:
                 self._key_bytes_max = len(key)
-        dict_bytes = (len(self._dict) + len(keys)) * (_DICT_ENTRY_BYTES + self._key_bytes_max)
+
+    def _dict_has_room_for(self, key_count: int) -> bool:
+        """Return whether the dict stays within half of the buffer with that many more keys."""
+        dict_bytes = (len(self._dict) + key_count) * (_DICT_ENTRY_BYTES + self._key_bytes_max)
         return dict_bytes <= self.slots * ENTRY_BYTES // 2
 
     def _move_to_table(self) -> OffsetTable:

@@ -80,12 +80,15 @@ def get_offsets_in_python(entries: mmap.mmap, keys: list[bytes | None], /) -> li
 # C twin: `find_place` in native/offset_table.c.
 def _find(entries: mmap.mmap, key_hash: int, key_crc: int) -> tuple[int, int]:
     """Return the position and offset of a key's entry, or those of the free entry where the key belongs."""
-    size_bytes = len(entries)
-    first = position = (key_hash & sys.maxsize) * ENTRY.size % size_bytes
+    slot_count = len(entries) // ENTRY.size
+    first_slot = slot = (key_hash & sys.maxsize) % slot_count
     while True:
-        entry_hash, next_offset, entry_crc = ENTRY.unpack_from(entries, position)
-        if next_offset == 0 or (entry_hash == key_hash and entry_crc == key_crc):
-            return position, next_offset - 1
-        position = (position + ENTRY.size) % size_bytes
-        if position == first:
+        position = slot * ENTRY.size
+        entry_hash, offset_plus_one, entry_crc = ENTRY.unpack_from(entries, position)
+        if offset_plus_one == 0:  # a free entry
+            return position, NO_OFFSET
+        if entry_hash == key_hash and entry_crc == key_crc:
+            return position, offset_plus_one - 1
+        slot = (slot + 1) % slot_count
+        if slot == first_slot:
             raise ValueError("the table has no free entry")

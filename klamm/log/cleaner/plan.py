@@ -210,7 +210,11 @@ def prepare_plan(
     def make() -> CleaningPlan:
         return CleaningPlan(
             directory=directory,
-            segments=[PlannedSegment(*segment) for segment in segments if segment[0] < dirt.upper_bound_offset],
+            segments=[
+                PlannedSegment(base_offset, size)
+                for base_offset, size in segments
+                if base_offset < dirt.upper_bound_offset
+            ],
             first_dirty_offset=dirt.first_dirty_offset,
             upper_bound_offset=dirt.upper_bound_offset,
             aborted=[txn for read in sealed for txn in read()] + growing,

@@ -172,7 +172,7 @@ class PartitionLog:
         self.active_segment = segments.last
         self.active_segment.configure(config)
         self.pending_writes: list[_PendingWrite] = []
-        """(end offset, segment, end position, reply) of each write on the writer thread, the oldest first."""
+        """The writes on the writer thread, the oldest first."""
         self.reader = LogReader(segments)
         self.jobs = LogJobs(log_dir, directory)
         self.flushing = FlushState(
@@ -238,11 +238,13 @@ class PartitionLog:
         except struct.error:
             raise validation.NotOneBatch(f"the append has {size} bytes and no record batch") from None
         if origin == validation.CLIENT:
-            is_valid = is_ordinary(batches, header, config, now_ms)
-        else:  # a coordinator has built the batch itself
-            is_whole = header.size_bytes == size <= config.max_message_bytes
-            is_valid = origin == validation.COORDINATOR and is_whole and not config.is_log_append_time
-        if not is_valid:
+            needs_full_check = not is_ordinary(batches, header, config, now_ms)
+        elif origin == validation.COORDINATOR:  # it has built the batch itself, so the records are trusted
+            is_one_batch = header.size_bytes == size
+            needs_full_check = not is_one_batch or size > config.max_message_bytes or config.is_log_append_time
+        else:
+            needs_full_check = True
+        if needs_full_check:
             batches = validation.prepare(batches, origin, config, now_ms, at_once=at_once)
             size = len(batches)
             header = read_header(batches)
@@ -305,7 +307,8 @@ class PartitionLog:
             if not isinstance(error, OSError) and self.log_dir.failure is None:
                 self._undo_append(first_offset, segment, position)
             raise
-        if last_offset - self.flushing.synced_offset >= config.flush_messages - 1:
+        unsynced_count = last_offset + 1 - self.flushing.synced_offset
+        if unsynced_count >= config.flush_messages:
             written = self.flush(required_offset=last_offset + 1)
         append_time = now_ms if config.is_log_append_time else -1
         return Appended(first_offset, last_offset, append_time, self.log_start_offset, written)
@@ -364,7 +367,12 @@ class PartitionLog:
             last_offset, written = self._append_fetched(batches, valid)
         else:  # the log was truncated, but not its files
             last_offset = valid[-1].last_offset
-            written = self.truncation.append_when_cut(lambda: self._append_fetched(batches, valid)[1])
+
+            def append_later() -> Reply[None] | None:
+                _last_offset, reply = self._append_fetched(batches, valid)
+                return reply
+
+            written = self.truncation.append_when_cut(append_later)
         return Appended(valid[0].base_offset, last_offset, -1, self.log_start_offset, written)
 
     def _first_offset_to_copy(self, batches: Buffer) -> int:
@@ -471,13 +479,14 @@ class PartitionLog:
         must not fail for any reason other than a disk failure.
         """
         file = segment.open_or_create()
-        if size < LARGE_WRITE_BYTES:
-            if not self.pending_writes:
-                file.pwrite(data, position)
-                self.next_offset = self.log_end_offset = end_offset
-                segment.written_size = position + size
-                return None
-            data = bytes(data)
+        is_small = size < LARGE_WRITE_BYTES
+        if is_small and not self.pending_writes:
+            file.pwrite(data, position)
+            self.next_offset = self.log_end_offset = end_offset
+            segment.written_size = position + size
+            return None
+        if is_small:
+            data = bytes(data)  # it must wait behind other writes, and its buffer may be reused meanwhile
         self.next_offset = end_offset
         reply: Reply[None] = Reply()
         self.pending_writes.append(_PendingWrite(end_offset, segment, position + size, reply))
@@ -489,7 +498,12 @@ class PartitionLog:
         log_dir, pending = self.log_dir, self.pending_writes
         end_offset, segment, end, reply = pending.pop(0)
         if error is not None or log_dir.failure is not None:
-            reply.resolve(log_dir.fail(error) if isinstance(error, OSError) else error or log_dir.storage_error())
+            if isinstance(error, OSError):
+                reply.resolve(log_dir.fail(error))
+            elif error is not None:
+                reply.resolve(error)
+            else:  # this write has succeeded, but the directory is offline
+                reply.resolve(log_dir.storage_error())
             self._start_flush()  # fails the requested flushes
             return
         self.log_end_offset = end_offset

@@ -106,9 +106,9 @@ def _handle_in_steps(broker: Broker, context: RequestContext, request: ProduceRe
     if failed_topics is not None:
         return _respond(acks, failed_topics, broker, context)
     now_ms = broker.kafka_clock.time_ms()
-    unverified_id = None
-    if contents.transactional_producers and not _verify_together(broker, version, request, contents):
-        unverified_id = request.transactional_id
+    needs_verification = False
+    if contents.transactional_producers:
+        needs_verification = not _verify_together(broker, version, request, contents)
     topics: list[Topic] = []
     pending: PendingProduce | None = None
     pace = Pace(8)
@@ -120,14 +120,19 @@ def _handle_in_steps(broker: Broker, context: RequestContext, request: ProduceRe
             partition = None
             try:
                 partition = _leader_replica(broker, write)
-                appended = _append(broker, version, partition, write, acks, now_ms, unverified_id)
+                appended = _append(broker, version, request, partition, write, now_ms, needs_verification)
             except KafkaError as error:
                 refuse(result, error, partition)
             else:
-                if isinstance(appended, Appended):
+                if isinstance(appended, Reply):
+                    is_delayed = True
+                else:
                     accept(result, appended)
-                if isinstance(appended, Reply) or must_wait(partition, appended, acks):
-                    pending = pending or _pending(broker, context, acks, topics)
+                    is_delayed = must_wait(partition, appended, acks)
+                if is_delayed:
+                    if pending is None:
+                        # It reads `topics` only after `begin`, when this loop has completed the list.
+                        pending = _pending(broker, context, acks, topics)
                     pending.add(result, partition, appended)
             if pace.is_over():
                 broker.replicas.read_done()
@@ -217,19 +222,27 @@ def _leader_replica(broker: Broker, write: _Write) -> Partition:
 
 
 def _append(
-    broker: Broker, version: int, partition: Partition, write: _Write, acks: int, now_ms: int, unverified_id: str | None
+    broker: Broker,
+    version: int,
+    request: ProduceRequest,
+    partition: Partition,
+    write: _Write,
+    now_ms: int,
+    needs_verification: bool,
 ) -> Appended | Reply[Appended]:
     """Append one partition's batch. Return a reply if it must first be verified or validated. Raises KafkaError.
 
-    `unverified_id` is the request's transactional id, if its batches still need the coordinator's verification.
+    `needs_verification` is whether the coordinator has yet to confirm the request's transactional batches.
     """
+    acks = request.acks
     if acks not in _VALID_ACKS:
         raise KafkaError(errors.INVALID_REQUIRED_ACKS)
     if write.batch is None:
         raise NotOneBatch("a partition without records")
     assert isinstance(write.batch, memoryview)  # a writable view of the frame
-    if unverified_id is not None and write.header is not None and write.header.is_transactional:
-        return broker.verification.produce(partition, unverified_id, _operation(version), write.batch, acks)
+    if needs_verification and write.header is not None and write.header.is_transactional:
+        assert request.transactional_id is not None  # see `_refuse_as_a_whole`
+        return broker.verification.produce(partition, request.transactional_id, _operation(version), write.batch, acks)
     return partition.produce(write.batch, now_ms, acks, broker.runtime)
 
 

@@ -174,8 +174,11 @@ class Partition(Replica):
         is_client = origin == validation.CLIENT
         if is_client and self.is_internal:
             raise KafkaError(errors.INVALID_TOPIC_EXCEPTION, f"only brokers can write to {self.topic}")
-        if native.IS_ON and (done := native.c.append(self, batches, now_ms, is_client, RealFile, open_small, Appended)):
-            return done
+        if native.IS_ON:
+            # The last three arguments are the Python classes and the function that the C code needs.
+            appended = native.c.append(self, batches, now_ms, is_client, RealFile, open_small, Appended)
+            if appended is not None:  # None leaves an unusual batch to the code below
+                return appended
         if acks == -1 and self.min_insync_replicas > len(self.isr):
             raise KafkaError(errors.NOT_ENOUGH_REPLICAS)
         appended = self.log.append_as_leader(batches, self.leader_epoch, now_ms=now_ms, origin=origin, at_once=at_once)
@@ -191,8 +194,11 @@ class Partition(Replica):
         self.bytes_in += size
         if appended.written is not None:
             appended.written.then(self._written)
-        elif self.replication is None or not self.are_followers_told or len(self.replication.maximal_isr) < 2:
-            self._advance()  # otherwise only a follower's fetch can advance the high watermark
+            return appended
+        has_followers_in_isr = self.replication is not None and len(self.replication.maximal_isr) >= 2
+        only_a_fetch_can_advance = has_followers_in_isr and self.are_followers_told
+        if not only_a_fetch_can_advance:
+            self._advance()
         return appended
 
     def produce(self, batches: memoryview, now_ms: int, acks: int, runtime: Runtime) -> Appended | Reply[Appended]:

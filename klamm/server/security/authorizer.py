@@ -103,7 +103,7 @@ class Authorization:
         self._lists: list[tuple[AccessCheck, int]] = []
 
     def allows_topic(self, topic: Resources) -> bool:
-        """Return whether a small request for one topic, given by name or id, is fully authorized.
+        """Return whether the ACLs allow this API for one topic, given by name or id.
 
         For a transactional Produce request, `topic` is a pair of the topic and the transactional id.
         """
