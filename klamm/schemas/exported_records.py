@@ -1,7 +1,12 @@
 """Converts a line of the console's export, or of REST's binary format, to the record format of `record_json.py`.
 
 An export shows keys, values and headers decoded. Wherever that may not give the bytes back, the field `raw` has them in
-base64. They are used unless the decoded form has been edited.
+base64. They are used unless the decoded form has been edited. For example, a binary value is exported as
+
+    {"value": "ff 00", "value_kind": "bytes", "raw": {"value": {"base64": "/wA=", "shown_crc32": ...}}}
+
+Here `shown_crc32` is the checksum of the decoded form, which reveals an edit. The entries of `raw` are named `key`,
+`value`, `header 0`, `header 1` and so on.
 """
 
 from __future__ import annotations
@@ -36,35 +41,54 @@ def from_export(row: Any, parts_to_encode: Collection[str] = ()) -> Any:
 
     The key or value stays decoded if it is among `parts_to_encode`, or if the line selects a schema for it.
     """
-    if isinstance(row, dict) and row.get("encoding") == "base64":
-        return _from_rest_binary(row)
-    if not isinstance(row, dict) or "value_kind" not in row:
+    if not isinstance(row, dict):
         return row
+    if row.get("encoding") == "base64":
+        return _from_rest_binary(row)
+    if "value_kind" in row:
+        return _from_console(row, parts_to_encode)
+    return row
+
+
+def _from_console(row: dict[str, Any], parts_to_encode: Collection[str]) -> dict[str, Any]:
+    """Convert a line of the console's export."""
     if "transaction" in row:
         raise ValueError(f'the record\'s transaction is {row["transaction"]}: remove the line, or its "transaction"')
     converted = {name: value for name, value in row.items() if name not in _OWN_FIELDS}
-    raw = _field(row, "raw", dict)
+    raw = _optional_field(row, "raw", dict)
     for part in row.keys() & PARTS:
         kind = row.get(f"{part}_kind", "text")
-        entry = _field(raw, part, dict)
-        will_be_encoded = part in parts_to_encode or row.get(f"{part}_schema") not in (None, "none")
+        entry = _optional_field(raw, part, dict)
+        schema_field = f"{part}_schema"
+        selects_schema = row.get(schema_field) not in (None, "none")
+        will_be_encoded = part in parts_to_encode or selects_schema
         if not will_be_encoded:
-            converted[part] = _exact(f"the {part}", row[part], kind, entry)
-        elif kind in SCHEMA_KINDS.values() and f"{part}_schema" not in row:
+            converted[part] = _restore(f"the {part}", row[part], kind, entry)
+        elif kind in SCHEMA_KINDS.values() and schema_field not in row:
             # As in the output of `consume`, the bytes are reused if neither the content nor the schema has changed.
-            converted[f"{part}_schema"] = {"base64": entry["base64"]} if "base64" in entry else {}
+            converted[schema_field] = {"base64": entry["base64"]} if "base64" in entry else {}
         elif kind in _BINARY_KINDS:
             raise ValueError(f"the {part} ({kind}) cannot be encoded with a schema: export it with a decoder that fits")
-    kinds = dict(enumerate(_field(row, "header_kinds", list)))
-    if kinds and len(kinds) != len(_field(row, "headers", list)):
+    converted["headers"] = _restore_headers(row, raw)
+    return converted
+
+
+def _restore_headers(row: dict[str, Any], raw: dict[str, Any]) -> list[dict[str, object]]:
+    """Convert the headers of an exported line, which are pairs of a name and a decoded value."""
+    kinds = _optional_field(row, "header_kinds", list)
+    pairs = _optional_field(row, "headers", list)
+    if not kinds:
+        kinds = ["text"] * len(pairs)
+    if len(kinds) != len(pairs):  # the kinds and the entries of `raw` are matched to the headers by position
         raise ValueError(f"a header was added or removed beside a binary one: {_WAY_OUT}")
-    converted["headers"] = []
-    for index, pair in enumerate(_field(row, "headers", list)):
+    headers = []
+    for index, pair in enumerate(pairs):
         if not isinstance(pair, list) or len(pair) != 2:
             raise ValueError('"headers" must be a list of pairs in an export')
-        value = _exact(f"header {pair[0]}", pair[1], kinds.get(index, "text"), _field(raw, f"header {index}", dict))
-        converted["headers"].append({"name": pair[0], "value": value})
-    return converted
+        name, shown = pair
+        entry = _optional_field(raw, f"header {index}", dict)
+        headers.append({"name": name, "value": _restore(f"header {name}", shown, kinds[index], entry)})
+    return headers
 
 
 def _from_rest_binary(row: dict[str, Any]) -> dict[str, Any]:
@@ -73,7 +97,7 @@ def _from_rest_binary(row: dict[str, Any]) -> dict[str, Any]:
     for part in row.keys() & PARTS:
         converted[part] = _as_binary(row[part])
     converted["headers"] = []
-    for header in _field(row, "headers", list):
+    for header in _optional_field(row, "headers", list):
         if not isinstance(header, dict):
             raise ValueError('with "encoding", each header must be an object with "name" and "value"')
         converted["headers"].append(header | {"value": _as_binary(header.get("value"))})
@@ -84,31 +108,40 @@ def _as_binary(text: object) -> object:
     return None if text is None else {"base64": text}
 
 
-def _field(row: dict[str, Any], name: str, kind: type) -> Any:
-    value = row.get(name) or kind()
-    if not isinstance(value, kind):
+def _optional_field(row: dict[str, Any], name: str, container: type) -> Any:
+    """Return a field that must be a `container` (list or dict), or an empty one if it is missing. Raises ValueError."""
+    value = row.get(name)
+    if not value:
+        return container()
+    if not isinstance(value, container):
         raise ValueError(f'"{name}" does not have the form that the console exports')
     return value
 
 
-def _exact(place: str, shown: object, kind: object, entry: dict[str, Any]) -> object:
+def _restore(place: str, shown: object, kind: object, entry: dict[str, Any]) -> object:
+    """Return a key, value or header value in a form that gives its exact bytes. Raises ValueError if there is none.
+
+    `shown` is its decoded form, `entry` is its entry in `raw` (or empty), and `place` names it in error messages.
+    """
     if entry and _is_unchanged(shown, kind, entry):
         return {"base64": entry.get("base64")}
-    if kind == "json" and shown is not None:
-        return write_exact(shown)
-    if kind in _LITERAL_KINDS or shown is None:
+    if shown is None or kind in _LITERAL_KINDS:
         return shown
+    if kind == "json":
+        return write_exact(shown)
     if entry:
         raise ValueError(f"{place} ({kind}) was edited after the export: {_WAY_OUT}")
     raise ValueError(f'{place} ({kind}) has no bytes in "raw": export the records again')
 
 
 def _is_unchanged(shown: object, kind: object, entry: dict[str, Any]) -> bool:
-    text = write_exact(shown, " ")
-    if kind == "json":
-        return write_exact(read_json_line(from_base64(entry.get("base64")), is_strict=False), " ") == text
+    """Return whether the decoded form is still what the export wrote."""
+    shown_json = write_exact(shown, " ")
+    if kind == "json":  # it has no checksum, because the bytes can be decoded again
+        original = read_json_line(from_base64(entry.get("base64")), is_strict=False)
+        return write_exact(original, " ") == shown_json
     # A string is shown with its quotes if it has a schema, and without them if it is hexadecimal, for example.
-    return entry.get("shown_crc32") in (_checksum(text), _checksum(str(shown)))
+    return entry.get("shown_crc32") in (_checksum(shown_json), _checksum(str(shown)))
 
 
 def _checksum(text: str) -> int:
