@@ -95,8 +95,10 @@ class Consumer:
             if not is_current or (partitions != self._partitions and not self._has_end):
                 yield from self._assign(partitions)
         assert self._reader is not None
-        if not self._reader.positions and not (yield self._idle):  # a group can have more members than partitions
-            self._idle = Backoff()
+        if not self._reader.positions:  # a group can have more members than partitions
+            has_paused = yield self._idle
+            if not has_paused:  # the backoff has timed out, but an idle member waits indefinitely
+                self._idle = Backoff()
         return (yield from self._reader.read(wait_ms, limit))
 
     def mark_processed(self) -> None:
@@ -121,7 +123,7 @@ class Consumer:
         if self._group_id is not None:
             self._processed = {}
             partitions = yield from self._join(self._group_id)
-            for name, indexes in by_topic({partition: partition[1] for partition in partitions}).items():
+            for name, indexes in _indexes_by_topic(partitions).items():
                 yield from await_topics([name], partitions=max(indexes) + 1)  # the group leader's metadata may be newer
             known = {one: row.offset for one, row in (yield from committed_offsets(self._group_id)).items()}
         # A partition that was added while consuming has only new records, so read it from the beginning.
@@ -167,9 +169,10 @@ class Consumer:
         if self._group_id is None:
             return True
         request = HeartbeatRequest(group_id=self._group_id, generation_id=self._generation, member_id=self._member_id)
-        return (yield from self._as_member(self._commit())) and (
-            yield from self._as_member(send_to_coordinator(self._group_id, request))
-        )
+        is_member = yield from self._as_member(self._commit())
+        if not is_member:
+            return False
+        return (yield from self._as_member(send_to_coordinator(self._group_id, request)))
 
     def _commit(self) -> Operation[None]:
         assert self._group_id is not None
@@ -219,10 +222,7 @@ class Consumer:
     def _sync(self, group_id: str, joined: Any) -> Operation[list[TopicPartition]]:
         assignments = []
         if joined.leader == joined.member_id and not joined.skip_assignment:
-            subscriptions = {
-                member.member_id: ConsumerProtocolSubscription.decode_from(member.metadata, 2, 0)[0].topics
-                for member in joined.members
-            }
+            subscriptions = {member.member_id: _subscribed_topics(member.metadata) for member in joined.members}
             topics = yield FindLeaders(sorted({name for names in subscriptions.values() for name in names}))
             counts = {name: len(topic.leaders) for name, topic in topics.items() if not isinstance(topic, KafkaError)}
             assignments = [
@@ -260,13 +260,28 @@ def assign_ranges(
         members = sorted(member_id for member_id, topics in subscriptions.items() if topic in topics)
         start = 0
         for number, member_id in enumerate(members):
-            size = count // len(members) + (number < count % len(members))
+            size, remainder = divmod(count, len(members))
+            if number < remainder:
+                size += 1
             assigned[member_id] += [(topic, index) for index in range(start, start + size)]
             start += size
     return assigned
 
 
+def _indexes_by_topic(partitions: Sequence[TopicPartition]) -> dict[str, list[int]]:
+    return by_topic({(topic, index): index for topic, index in partitions})
+
+
+def _subscribed_topics(metadata: bytes) -> list[str]:
+    """Return the topics in a member's subscription.
+
+    The subscription begins with its version, in two bytes. The topics come next in every version.
+    """
+    subscription, _end = ConsumerProtocolSubscription.decode_from(metadata, position=2, version=0)
+    return subscription.topics
+
+
 def _encoded(partitions: Sequence[TopicPartition]) -> bytes:
-    topics = by_topic({partition: partition[1] for partition in partitions})
+    topics = _indexes_by_topic(partitions)
     rows = [ConsumerProtocolAssignment.TopicPartition(topic=name, partitions=topics[name]) for name in topics]
     return _VERSION + ConsumerProtocolAssignment(assigned_partitions=rows).encode(0)

@@ -241,9 +241,11 @@ def assigned_partitions(assignment: bytes) -> list[TopicPartition]:
 
 
 def _read_by_tasks(tasks: Iterable[Any], topology: Any) -> list[TopicPartition]:
+    if topology is None or topology.subtopologies is None:
+        return []
     topics = {
         each.subtopology_id: [*each.source_topics, *(topic.name for topic in each.repartition_source_topics)]
-        for each in (() if topology is None else topology.subtopologies or ())
+        for each in topology.subtopologies
     }
     return [
         (name, index) for task in tasks for name in topics.get(task.subtopology_id, ()) for index in task.partitions

@@ -78,7 +78,8 @@ def _alter(request: Message) -> Operation[None]:
 
     The request should have a single change, because KRaft controllers reject two changes for the same user.
     """
-    check(*(yield from send_to_controller(request, lambda response: response.results)))
+    results = yield from send_to_controller(request, lambda response: response.results)
+    check(*results)
 
 
 def create_token(owner: str | None, renewers: list[str], max_lifetime_ms: int) -> Operation[Token]:
@@ -89,7 +90,9 @@ def create_token(owner: str | None, renewers: list[str], max_lifetime_ms: int) -
     rows = [CreateDelegationTokenRequest.CreatableRenewers(**_principal(name)) for name in renewers]
     request = CreateDelegationTokenRequest(renewers=rows, max_lifetime_ms=max_lifetime_ms)
     if owner is not None:
-        request.owner_principal_type, request.owner_principal_name = _principal(owner).values()
+        principal = _principal(owner)
+        request.owner_principal_type = principal["principal_type"]
+        request.owner_principal_name = principal["principal_name"]
     response = yield from _send(request)
     times = response.issue_timestamp_ms, response.expiry_timestamp_ms, response.max_timestamp_ms
     return _token(response, renewers, times)

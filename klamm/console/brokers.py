@@ -78,9 +78,14 @@ def _node(image: MetadataImage, quorum: Quorum | None, node_id: int) -> Json:
     broker, controller = image.cluster.brokers.get(node_id), image.cluster.controllers.get(node_id)
     voter = None if quorum is None else next((each for each in quorum.voters if each.node_id == node_id), None)
     if broker is not None:
-        state = "down" if broker.fenced else "up" if broker.is_active else "stopping"
+        if broker.fenced:
+            state = "down"
+        else:
+            state = "up" if broker.is_active else "stopping"
+    elif voter is not None:
+        state = "down" if voter.is_silent else "up"
     else:
-        state = "unknown" if voter is None else "down" if voter.is_silent else "up"
+        state = "unknown"
     endpoints = {name: end for node in (broker, controller) if node is not None for name, end in node.listeners.items()}
     return {
         "id": node_id,

@@ -6,7 +6,6 @@ All topic names are stable ones (`names.py`).
 from __future__ import annotations
 
 import contextlib
-import math
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -245,12 +244,17 @@ class Observer(ABC):
                 if row.offset is not None or row.end:
                     partition = (self.names.stable(row.topic), row.partition)
                     ends[partition] = max(ends[partition], row.offset or 0, row.end)
-        return any(each.offset >= ends.get((each.topic, each.partition), math.inf) for each in self.input_records())
+        for record in self.input_records():
+            fetched_end = ends.get((record.topic, record.partition))
+            if fetched_end is not None and record.offset >= fetched_end:
+                return True
+        return False
 
     @property
     def is_behind(self) -> bool:
         """Whether the application has input left, in the topics in which it is known to commit."""
-        return self.unread(self.behaviour.committed) != []
+        unread = self.unread(self.behaviour.committed)
+        return unread is None or len(unread) > 0  # unknown positions count as behind
 
     def unread(self, topics: Sequence[str]) -> list[PartitionOffset] | None:
         """Return the partitions of `topics` that the application has neither committed nor skipped to the end.
@@ -260,7 +264,9 @@ class Observer(ABC):
         rows = [row for row in self.positions if row["topic"] in topics]
         # A topic that the application writes and reads back does not exist if a fault has prevented the first write.
         absent = set(self.behaviour.internal).difference(self._topics)
-        if set(topics) - absent - {row["topic"] for row in rows}:
+        existing = set(topics) - absent
+        with_positions = {row["topic"] for row in rows}
+        if not existing <= with_positions:
             return None
         lagging = [row for row in rows if self._lags(row)]
         if not lagging:

@@ -25,11 +25,14 @@ def shortage(difference: Difference, fault: Fault) -> int:
     """
     missing = difference.missing
     unknown = difference.unknown
-    by_topic = Counter(each.topic for each in missing) - Counter(each.topic for each in unknown)
-    overall = len(missing) - max(len(unknown) - fault.odd_records, 0)
+    # Each odd record may explain one unknown record. The other unknown records stand for missing ones.
+    stand_in_count = max(len(unknown) - fault.odd_records, 0)
+    short_overall = max(len(missing) - stand_in_count, 0)
     if fault.addition is Addition.ALTERED_COPY:  # its output goes to the usual topics, and stands for nothing
-        return max(overall, 0)
-    return max(min(by_topic.total(), overall, len(missing) - difference.reworded), 0)
+        return short_overall
+    short_by_topic = Counter(each.topic for each in missing) - Counter(each.topic for each in unknown)
+    short_of_content = max(len(missing) - difference.reworded, 0)
+    return min(short_overall, short_by_topic.total(), short_of_content)
 
 
 def work_left(difference: Difference, fault: Fault) -> int:

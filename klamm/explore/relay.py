@@ -207,6 +207,13 @@ class _OpenExchange:
     """The end of the request so far, for finding a hold's `after` across two reads."""
 
 
+class _HeldData(NamedTuple):
+    """Bytes that a hold keeps from being forwarded, and the side that has sent them."""
+
+    source: _Side
+    data: bytes
+
+
 class _End(Enum):
     CLOSED = "closed or half-closed"
     LOST = "reset"
@@ -276,7 +283,7 @@ class _Link:
         self._queue: deque[tuple[_Side, bytes | _End]] = deque()
         self._queued_bytes = 0
         self._holds: list[Hold] = []
-        self._held: tuple[_Side, bytes] | None = None
+        self._held: _HeldData | None = None
         self._exchange: _OpenExchange | None = None
         """The exchange that has no response yet."""
         self._closed_sides: set[_Side] = set()
@@ -307,7 +314,7 @@ class _Link:
     def release(self, hold: Hold) -> None:
         self._holds.remove(hold)
         if not self._holds and self._held is not None:
-            (source, data) = self._held
+            source, data = self._held
             self._held = None
             self.peer_of(source).write(data)
             self._drain()
@@ -344,7 +351,7 @@ class _Link:
         if not self._queue:
             self.application.resume(_QUEUE_FULL)
             self._server.resume(_QUEUE_FULL)
-        is_request_held = self._held is not None and self._held[0] is self.application
+        is_request_held = self._held is not None and self._held.source is self.application
         if is_request_held and any(side is self.application and isinstance(each, _End) for side, each in self._queue):
             self.reset()
 
@@ -366,7 +373,7 @@ class _Link:
             hold._link = self
             hold.is_hit = True
         if self._holds:
-            self._held = (source, data)
+            self._held = _HeldData(source, data)
         else:
             self.peer_of(source).write(data)
 

@@ -153,7 +153,8 @@ class RegistryApi:
 
 def _accepted_type(accept: str) -> str | None:
     """Choose the supported media type with the highest quality in an Accept header, or return None."""
-    best: tuple[float, str] | None = None
+    best_type: str | None = None
+    best_quality = 0.0
     for part in accept.lower().split(","):
         wanted, *parameters = (piece.strip() for piece in part.split(";"))
         quality = 1.0
@@ -164,9 +165,9 @@ def _accepted_type(accept: str) -> str | None:
                 except ValueError:
                     quality = 0.0
         matching = next((name for name in _TYPES if wanted in (name, "*/*", "application/*")), None)
-        if matching is not None and quality > 0 and (best is None or quality > best[0]):
-            best = (quality, matching)
-    return None if best is None else best[1]
+        if matching is not None and quality > best_quality:
+            best_type, best_quality = matching, quality
+    return best_type
 
 
 def _response(result: Any, content_type: str) -> Response:

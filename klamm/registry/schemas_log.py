@@ -72,7 +72,8 @@ class SchemasLog:
 
     def append(self, records: Sequence[RegistryRecord]) -> int:
         try:
-            self.end_offset = self._partition.append(next_batch(records, self.end_offset))[1] + 1
+            _first_offset, last_offset = self._partition.append(next_batch(records, self.end_offset))
+            self.end_offset = last_offset + 1
         except KafkaError as error:
             raise refusal(error) from None
         return self.end_offset

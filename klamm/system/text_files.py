@@ -112,4 +112,7 @@ def decode_leniently(data: bytes) -> str:
     encoding = encoding_of(data)
     if not encoding.startswith("utf-8"):
         return data.decode(encoding, "replace")
-    return data.decode(encoding, "surrogateescape").translate({0xDC00 + byte: byte for byte in range(0x80, 0x100)})
+    # `surrogateescape` turns an invalid byte into the code point 0xDC00 + byte. In Latin-1, the code point is the byte.
+    escaped = data.decode(encoding, "surrogateescape")
+    latin_1_by_escape = {0xDC00 + byte: byte for byte in range(0x80, 0x100)}
+    return escaped.translate(latin_1_by_escape)

@@ -22,11 +22,13 @@ async def find_engine(options: Options, environ: Mapping[str, str]) -> tuple[Rea
     for address in _candidates(options, environ):
         engine = RealEngine(address)
         problem = await engine.problem(environ) or _port_problem(address, environ)
-        if engine.is_klamm and not options.docker_host:
+        is_chosen_by_user = bool(options.docker_host)
+        if engine.is_klamm and not is_chosen_by_user:
             problem = f"{address} is another klamm"
         if not problem:
             return engine, ""
-        if engine.is_klamm and address == environ.get("DOCKER_HOST"):  # the user's shell is set up for `--socket`
+        if engine.is_klamm and address == environ.get("DOCKER_HOST"):
+            # The user's shell is set up for a klamm with `--socket`. Search again as if DOCKER_HOST were not set.
             return await find_engine(options, {**environ, "DOCKER_HOST": ""})
     return None, problem
 

@@ -10,7 +10,7 @@ import contextlib
 import os
 import shutil
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from klamm.log.dirs import meta_properties
@@ -36,14 +36,24 @@ class SchemaStores:
     @contextlib.contextmanager
     def using(self, log_dirs: Mapping[str, Path]) -> Iterator[Path]:
         """Yield the store of some log directories, which are given by their ids."""
-        existing = [link.parents[1] for each in log_dirs for link in sorted(self._folder.glob(f"*/owners/{each}"))]
-        store = existing[0] if existing else self._folder / min(log_dirs)
+        store = self._store_of(log_dirs)
         self.add_owners(store, log_dirs)
-        self._users += Counter([store])
+        self._users[store] += 1
         try:
             yield store
         finally:
-            self._users -= Counter([store])
+            self._users[store] -= 1
+            if self._users[store] == 0:
+                del self._users[store]
+
+    def _store_of(self, directory_ids: Collection[str]) -> Path:
+        """Return the store that one of the log directories owns already, or else the path for a new store."""
+        for directory_id in directory_ids:
+            links = sorted(self._folder.glob(f"*/owners/{directory_id}"))
+            if links:
+                owners = links[0].parent
+                return owners.parent
+        return self._folder / min(directory_ids)
 
     def add_owners(self, store: Path, log_dirs: Mapping[str, Path]) -> None:
         (store / "owners").mkdir(parents=True, exist_ok=True)

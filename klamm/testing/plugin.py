@@ -170,7 +170,8 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     if not marks or "klamm_cluster" in fixtures:
         return
     if "klamm_module_cluster" in fixtures:
-        if isinstance(marks[-1][0], pytest.Item | pytest.Class):
+        closest_node, _mark = marks[-1]
+        if isinstance(closest_node, pytest.Item | pytest.Class):
             reason = "klamm_module_cluster takes only the marker klamm of its module"
             pytest.fail(f"{reason}: set `pytestmark = pytest.mark.klamm(...)`, or {_USE_OWN}", False)
     elif "klamm_session_cluster" in fixtures:
@@ -377,7 +378,8 @@ class _Watcher(testing.Watcher):
             if outcome.excinfo is None:
                 outcome.force_exception(crash)
             else:
-                outcome.excinfo[1].add_note(f"Also, an application has crashed: {crash!r}")
+                _type, error, _traceback = outcome.excinfo
+                error.add_note(f"Also, an application has crashed: {crash!r}")
         self._applications = []
 
     def _warn_of_late_checks(self) -> None:
@@ -507,7 +509,9 @@ class _Sections:
         # If the skip was raised on another thread, the test has continued without the control, and so may have failed.
         is_failure = report.failed and not self._watcher.is_skipped_elsewhere and not _is_skip(call)
         if reason and (report.skipped or report.when == "call") and not is_failure:
-            report.outcome, report.longrepr = "skipped", (str(item.path), (item.location[1] or 0) + 1, reason)
+            _path, line_index, _name = item.location
+            report.outcome = "skipped"
+            report.longrepr = (str(item.path), (line_index or 0) + 1, reason)
         if report.failed and (text := self._watcher.reports()):
             report.sections.append((_SECTION, text))
         self._watcher.is_tearing_down = report.when != "setup"  # a failed test has its report now

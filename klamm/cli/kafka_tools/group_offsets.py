@@ -80,7 +80,9 @@ def _positions(
         raise KafkaError(error.code) from None
     if missing := [f"{name}-{index}" for name, index in sorted(set(partitions) - set(existing))]:
         raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION, f'The partitions "{",".join(missing)}" do not exist')
-    for name, index in sorted(set(partitions) - set(committed)) if args.shift_by else ():
+    uncommitted = set(partitions) - set(committed)
+    if args.shift_by and uncommitted:
+        name, index = min(uncommitted)
         raise ToolError(f"Cannot shift offset for partition {name}-{index} since there is no current committed offset")
     if position.kind == "time":
         for (name, index), first in sorted(client.run(list_offsets(partitions, max(position.value, 0))).items()):

@@ -44,7 +44,13 @@ def _json(value: Any) -> str:
 
 
 def _file(fact: _Fact) -> str:
-    pending = {".deleted": ", being deleted", None: ""}.get(fact.get("pending"), ", of an unfinished compaction")
+    suffix = fact.get("pending")
+    if suffix is None:
+        pending = ""
+    elif suffix == ".deleted":
+        pending = ", being deleted"
+    else:
+        pending = ", of an unfinished compaction"
     return f"{fact['file']}  ({fact['kind'].replace('_', ' ')}, {size_text(fact['size'])}{pending})"
 
 
@@ -124,8 +130,10 @@ def _producer(fact: _Fact) -> str:
 
 
 def _damage(fact: _Fact) -> str:
-    where = "".join(f" {name.replace('_', ' ')} {fact[name]}" for name in ("position", "offset") if name in fact)
-    return f"  DAMAGED{f' at{where}' if where else ''}: {fact['message']}"
+    places = [f"{name} {fact[name]}" for name in ("position", "offset") if name in fact]
+    if not places:
+        return f"  DAMAGED: {fact['message']}"
+    return f"  DAMAGED at {' '.join(places)}: {fact['message']}"
 
 
 _LINES: Final[dict[str, Callable[[_Fact], str | None]]] = {

@@ -75,16 +75,25 @@ def _count(context: NodeContext, topic: str, ends: Mapping[int, int]) -> Work[di
     counts = {}
     for log in _logs(context, topic):
         if context.broker.replicas.leads(topic, log.partition) and log.partition in ends:
-            offset = counts[log.partition] = 0
-            while (offset := max(offset, log.log_start_offset)) < ends[log.partition] and (
-                data := log.read(offset, _READ_BYTES, max_offset=log.log_end_offset, copied=True).data
-            ):
-                for batch in batches(data):
-                    if not batch.is_control and batch.base_offset < ends[log.partition]:
-                        counts[log.partition] += batch.count
-                    offset = batch.next_offset
-                yield
+            counts[log.partition] = yield from _count_below(log, ends[log.partition])
     return counts
+
+
+def _count_below(log: PartitionLog, end_offset: int) -> Work[int]:
+    """Count the data records in the batches that begin below `end_offset`."""
+    count = offset = 0
+    while True:
+        offset = max(offset, log.log_start_offset)  # retention may delete segments between the steps
+        if offset >= end_offset:
+            return count
+        data = log.read(offset, _READ_BYTES, max_offset=log.log_end_offset, copied=True).data
+        if not data:
+            return count
+        for batch in batches(data):
+            if not batch.is_control and batch.base_offset < end_offset:
+                count += batch.count
+            offset = batch.next_offset
+        yield
 
 
 def _roll(context: NodeContext, topic: str) -> Work[None]:

@@ -49,10 +49,11 @@ def _hold(context: NodeContext, api_keys: Collection[int] | None) -> Work[None]:
     If `api_keys` is not None, the broker also stops refusing new transactions.
     """
     faults = faults_of(context.broker)
-    if api_keys is None or api_keys:
-        faults.hold_clients(_REASON, api_keys)
-    else:
+    pauses_nothing = api_keys is not None and len(api_keys) == 0
+    if pauses_nothing:
         faults.admit_clients(_REASON)
+    else:
+        faults.hold_clients(_REASON, api_keys)
     if api_keys is not None and context.broker.has_transactions:
         context.broker.transactions.is_paused = False
     yield  # let the released requests run first

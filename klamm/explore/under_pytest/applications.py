@@ -32,8 +32,13 @@ class ApplicationsInTest(Processes):
     def _applications(self) -> list[Application]:
         """The applications that klamm stops and starts. If it can restart some, it leaves the others running."""
         every = [each for each in self._test.applications if each._launch.can_wait()]
-        wanted = [each for each in every if each not in self.stopped_by_test] or every[-1:]
-        return [each for each in wanted if _is_restartable(each)] or wanted
+        wanted = [each for each in every if each not in self.stopped_by_test]
+        if not wanted:  # the test has stopped them all, so take the latest
+            wanted = every[-1:]
+        restartable = [each for each in wanted if _is_restartable(each)]
+        if restartable:
+            return restartable
+        return wanted
 
     @property
     def launches(self) -> list[Launch]:

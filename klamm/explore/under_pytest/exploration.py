@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
@@ -32,6 +32,10 @@ _LATER_WRITES_MIN: Final = 3
 class _KeepsWriting(Exception):
     """The application writes to these topics although it has finished its input, as with heartbeats."""
 
+    def __init__(self, topics: Iterable[str]) -> None:
+        self.topics = tuple(topics)
+        super().__init__(*self.topics)
+
 
 class Exploration:
     """`repeat` runs the test once with a follower, and returns whether the test has passed."""
@@ -49,8 +53,9 @@ class Exploration:
         while len(runs) < _CLEAN_RUNS:
             repetition = Repetition(self._options, NOT_YET_KNOWN, self._script, lambda run: _clean_run(run, runs))
             has_passed = self._repeat(repetition)
-            if repetition.result.done() and isinstance(error := repetition.result.exception(), _KeepsWriting):
-                self._options = self._options._replace(ignored=error.args)
+            error = repetition.result.exception() if repetition.result.done() else None
+            if isinstance(error, _KeepsWriting):  # repeat the run, and ignore those topics
+                self._options = self._options._replace(ignored=error.topics)
                 continue
             if not has_passed or not repetition.result.done():
                 raise ExploreError("it fails when it is repeated without a fault")
@@ -88,7 +93,7 @@ def _clean_run(run: RunInTest, earlier: Sequence[CleanRun]) -> tuple[CleanRun, S
         run.until(lambda: run.feed.is_test_waiting, 1)
         run.sleep(0)
     if first is None and not run.options.ignored and (topics := _endless_topics(run)):
-        raise _KeepsWriting(*topics)
+        raise _KeepsWriting(topics)
     if run.observer.is_working or not run.options.ignored:  # otherwise it only writes what klamm ignores
         clean_runs.wait(run, lambda: clean_runs.is_at_rest(run, first))
     return clean_runs.conclude(run, first), [*run.feed.own_inputs]

@@ -86,10 +86,12 @@ def _apply_requests() -> None:
     _replacements.clear()
     views = [request.levels for request in _requests.values()]
     if any(request.is_guest for request in _requests.values()):
+        # A view without levels stands for the host program's own levels, so no logger becomes less verbose than those.
         views.append({})
     for name in sorted({name for levels in views for name in levels}):  # a parent comes before its children
         logger = logging.getLogger(name)
-        own, wanted = logger.level, min(_effective_level(logger, levels) for levels in views)
+        own = logger.level
+        wanted = min(_effective_level(logger, levels) for levels in views)  # the most verbose level wins
         if wanted != logger.getEffectiveLevel():
             logger.setLevel(wanted)
             _replacements[logger] = _Replacement(own, wanted)

@@ -92,14 +92,15 @@ class MetadataQuotas:
         self._buckets.clear()
 
     def limits(self, context: RequestContext) -> bool:
-        user, client_id = context.principal.partition(":")[2], context.client_id or ""
+        user, client_id = _user_of(context), context.client_id or ""
         return any(limit_of(self._limits(), key, user, client_id) for key in KEYS)
 
     def throttle_ms(self, quota: Quota, context: RequestContext, usage: Usage) -> int:
         if quota is Quota.FETCH and _is_from_follower(usage.request):
             return 0
-        user, client_id = context.principal.partition(":")[2], context.client_id or ""
-        waits = [self._excess_ms(TIME, user, client_id, usage.time_ms / 10, self._windows.size_ms)]
+        user, client_id = _user_of(context), context.client_id or ""
+        percent_of_second = usage.time_ms / 10  # the unit of the request quota
+        waits = [self._excess_ms(TIME, user, client_id, percent_of_second, self._windows.size_ms)]
         if quota is Quota.PRODUCE:
             waits.append(self._excess_ms(PRODUCER, user, client_id, usage.request_bytes))
         elif quota is Quota.FETCH:
@@ -113,7 +114,7 @@ class MetadataQuotas:
         return round(max(waits))
 
     def fetch_bytes_max(self, context: RequestContext) -> float:
-        quota = limit_of(self._limits(), CONSUMER, context.principal.partition(":")[2], context.client_id or "")
+        quota = limit_of(self._limits(), CONSUMER, _user_of(context), context.client_id or "")
         if quota is None or self._is_lenient:
             return math.inf
         _, bytes_per_second = quota
@@ -150,7 +151,7 @@ class MetadataQuotas:
     def admit(
         self, context: RequestContext, usage: Usage, request: Message, topics: TopicsImage, default_count: int
     ) -> tuple[Message, Sequence[Any]]:
-        quota = limit_of(self._limits(), MUTATIONS, context.principal.partition(":")[2], context.client_id or "")
+        quota = limit_of(self._limits(), MUTATIONS, _user_of(context), context.client_id or "")
         if quota is None:
             return request, ()
         client, limit = quota
@@ -167,11 +168,17 @@ class MetadataQuotas:
             bucket.take(partitions)
             return True
 
-        bucket.wait_ms(now_ms, limit, burst)
+        bucket.refill(now_ms, limit, burst)
         request, refused = mutations.split(request, topics, default_count, take)
         if not is_strict:
             usage.mutation_ms = bucket.wait_ms(now_ms, limit, burst)
         return request, refused
+
+
+def _user_of(context: RequestContext) -> str:
+    """Return the name in the request's principal, such as `alice` for `User:alice`."""
+    _type, _, name = context.principal.partition(":")
+    return name
 
 
 def _is_from_follower(request: Any) -> bool:

@@ -78,10 +78,14 @@ class TokenBucket:
     def __init__(self) -> None:
         self._tokens, self._updated_ms = 0.0, -math.inf
 
-    def wait_ms(self, now_ms: float, rate: float, burst: float) -> float:
-        """Refill the bucket up to `burst` tokens, and return the time until its balance is no longer negative."""
+    def refill(self, now_ms: float, rate: float, burst: float) -> None:
+        """Add `rate` tokens for each second since the last refill, up to `burst` tokens."""
         self._tokens = min(burst, self._tokens + rate * (now_ms - self._updated_ms) / 1000)
         self._updated_ms = now_ms
+
+    def wait_ms(self, now_ms: float, rate: float, burst: float) -> float:
+        """Refill the bucket, and return the time until its balance is no longer negative."""
+        self.refill(now_ms, rate, burst)
         return max(0.0, -self._tokens / rate * 1000)
 
     def take(self, amount: float) -> None:

@@ -112,6 +112,7 @@ class ClassicJoin:
             if instance_id in group.static_members:
                 return self._replace_static(changes, context, request, group, member_id, protocols)
         elif context.api_version >= _MEMBER_ID_REQUIRED_SINCE:
+            # The client must join again with this id. It maps to itself, so that `_join_again` can reuse the string.
             group.rebalance.pending_join[member_id] = member_id
             self._rebalance.expect(changes, group.group_id, member_id, request.session_timeout_ms)
             return join_error(errors.MEMBER_ID_REQUIRED, member_id)
@@ -126,11 +127,12 @@ class ClassicJoin:
         protocols: Protocols,
     ) -> JoinAnswer:
         member_id = request.member_id
-        if (known := group.rebalance.pending_join.get(member_id)) is not None:
+        if member_id in group.rebalance.pending_join:
             if request.group_instance_id is not None:
                 # Only dynamic members get pending ids. Kafka fails an internal check here.
                 return join_error(errors.UNKNOWN_SERVER_ERROR, "")
-            return self._add(changes, context, request, group, known, protocols)
+            stored_id = group.rebalance.pending_join[member_id]  # equal to `member_id`, but saves a copy of the string
+            return self._add(changes, context, request, group, stored_id, protocols)
         if code := group.check_member(member_id, request.group_instance_id):
             return join_error(code, member_id)
         member = group.members[member_id]

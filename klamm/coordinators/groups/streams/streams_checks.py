@@ -63,7 +63,10 @@ def check_size(group: StreamsGroup, member_id: str, instance_id: str | None, siz
 
 def check_tasks(owned: Tasks | None, configured: ConfiguredTopology) -> None:
     """Raise INVALID_REQUEST if an owned task does not exist in the topology."""
-    for name, partition in sorted(task for tasks in owned or () for task in tasks):
+    if owned is None:
+        return
+    all_tasks = [task for tasks_of_role in owned for task in tasks_of_role]
+    for name, partition in sorted(all_tasks):
         count = configured.task_counts.get(name)
         if count is None:
             raise KafkaError(errors.INVALID_REQUEST, f"Subtopology {name} does not exist in the topology.")

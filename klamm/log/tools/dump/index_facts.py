@@ -17,6 +17,7 @@ from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, SPAN
 from klamm.log.tools.dump.batch_walk import SIZE_MIN, Unreadable, records_of, walk
 from klamm.log.tools.dump.data_files import OFFSET_INDEX, DataFile
 from klamm.log.tools.dump.facts import DumpOptions, Fact, Facts, damage
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk, File
@@ -81,10 +82,14 @@ def sanity_error(data: bytes, entry: struct.Struct, file: DataFile) -> str | Non
     """Return why the index fails Kafka's sanity check at startup, or None if it passes."""
     count = len(data) // entry.size
     if count:
-        last = entry.unpack_from(data, (count - 1) * entry.size)
-        if file.kind != OFFSET_INDEX and last[0] < entry.unpack_from(data)[0]:
-            return f"the last timestamp is {last[0]}, less than the first, {entry.unpack_from(data)[0]}"
-        relative = last[0] if file.kind == OFFSET_INDEX else last[1]
+        last_entry = entry.unpack_from(data, (count - 1) * entry.size)
+        if file.kind == OFFSET_INDEX:
+            relative, _position = last_entry
+        else:
+            last_timestamp, relative = last_entry
+            first_timestamp, _ = entry.unpack_from(data)
+            if last_timestamp < first_timestamp:
+                return f"the last timestamp is {last_timestamp}, less than the first, {first_timestamp}"
         if relative < 0:
             return f"the last offset is {file.offset + relative}, less than the base offset {file.offset}"
     if len(data) % entry.size:
@@ -161,6 +166,11 @@ def _offset_index(disk: Disk, file: DataFile) -> list[tuple[int, int]]:
     return entries
 
 
+class _FoundBatch(NamedTuple):
+    position: int
+    last_offset: int
+
+
 class _Finder:
     """Finds the first batch that ends at or after an offset.
 
@@ -173,12 +183,14 @@ class _Finder:
         self._index = index
         self._position, self._reached = 0, -1
 
-    def find(self, offset: int) -> tuple[int, int] | None:
-        """Return the batch's (position, last offset), or None beyond the end or where the log is unreadable."""
+    def find(self, offset: int) -> _FoundBatch | None:
+        """Return the first batch that reaches `offset`, or None beyond the end or where the log is unreadable."""
         from bisect import bisect_right
 
         count = bisect_right(self._index, (offset, 1 << 62))
-        position = self._index[count - 1][1] if count else 0
+        position = 0
+        if count:
+            _indexed_offset, position = self._index[count - 1]
         if self._reached < offset:
             position = max(position, self._position)
         while True:
@@ -186,7 +198,7 @@ class _Finder:
             if last_offset is None:
                 return None
             if last_offset >= offset:
-                return position, last_offset
+                return _FoundBatch(position, last_offset)
             self._position, self._reached = position, last_offset
             position += int.from_bytes(self._log.pread(4, position + records.BATCH_LENGTH_AT), "big") + LOG_OVERHEAD
 
@@ -206,17 +218,17 @@ def _time_entries(
 
 
 def _check_time(
-    file: DataFile, timestamp: int, offset: int, previous: int, found: tuple[int, int] | None, log: File
+    file: DataFile, timestamp: int, offset: int, previous: int, found: _FoundBatch | None, log: File
 ) -> Facts:
-    if found is None or found[1] != offset:
+    if found is None or found.last_offset != offset:
         yield {
             "fact": "time_index_offset_not_found",
             "file": file.path,
             "index_offset": offset,
-            "log_offset": -1 if found is None else found[1],
+            "log_offset": -1 if found is None else found.last_offset,
         }
         return
-    step = next(iter(walk(log, found[0])))
+    step = next(iter(walk(log, found.position)))
     if isinstance(step, Unreadable):
         yield damage(file.path, step.error, position=step.position)
         return

@@ -92,8 +92,11 @@ class OffsetIndexCheck(IndexCheck):
     entry, offset_at = OFFSET_ENTRY, 0
 
     def on_batch(self, position: int, batch: Batch) -> None:
-        while self._next is not None and self._next[1] <= position:
-            offset, indexed_position = self._next_offset(), self._next[1]
+        while self._next is not None:
+            _relative_offset, indexed_position = self._next
+            if indexed_position > position:
+                break
+            offset = self._next_offset()
             if indexed_position < position:
                 self.wrong("index_mismatch", f"no batch starts at {indexed_position}", offset=offset)
             elif offset != batch.last_offset:
@@ -118,7 +121,8 @@ class TimeIndexCheck(IndexCheck):
     def on_batch(self, position: int, batch: Batch) -> None:
         self._highest = max(self._highest, batch.max_timestamp)
         while self._next is not None and self._next_offset() <= batch.last_offset:
-            offset, timestamp = self._next_offset(), self._next[0]
+            timestamp, _relative_offset = self._next
+            offset = self._next_offset()
             if offset < batch.last_offset:
                 self.wrong("time_index_mismatch", f"no batch ends with offset {offset}", offset=offset)
             elif timestamp != self._highest:

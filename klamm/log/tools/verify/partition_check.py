@@ -20,6 +20,7 @@ from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Damage, Findin
 from klamm.log.tools.verify.producer_check import ProducerCheck
 from klamm.log.tools.verify.segment_check import OFFSET_MAX, SegmentCheck, SegmentInfo
 from klamm.log.tools.verify.trial_startup import Startup, try_startup
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.records import Batch
@@ -91,6 +92,23 @@ class PartitionChecked:
         return bool(self.losses or self.wrong_files or self.is_index_wrong or self.wrong_epochs)
 
 
+class _EpochStart(NamedTuple):
+    """The first batch of a leader epoch."""
+
+    epoch: int
+    first_offset: int
+    previous_end: int
+    """The end offset of the batch before it."""
+
+
+class _EpochRaise(NamedTuple):
+    """Where a batch is stored that has a higher epoch than the batch before it."""
+
+    path: str
+    position: int
+    previous_epoch: int
+
+
 class PartitionCheck:
     """One check of a partition directory. Raises OSError."""
 
@@ -102,16 +120,11 @@ class PartitionCheck:
         self._names = disk.list_directory(directory)
         self._checked = PartitionChecked(settings)
         self._startup = cache(self._try_startup)
-        self._epochs: list[
-            tuple[int, int, int]
-        ] = []  # (epoch, offset of its first batch, end offset of the batch before)
+        self._epochs: list[_EpochStart] = []
         self._batch_end = 0
         """The next offset after the last batch. After compaction, the next segment can begin at a higher one."""
-        self._raised: tuple[str, int, int] | None = None
-        """Set if the last batch has a higher leader epoch than the batch before it, and otherwise None.
-
-        It holds the last batch's path and position, and the epoch of the batch before it.
-        """
+        self._raised: _EpochRaise | None = None
+        """Set if the last batch has a higher leader epoch than the batch before it, and otherwise None."""
         self._right_epochs: dict[int, int] = {}
         """The corrected leader epochs, by the offset after their batch."""
         self._next_offset = 0
@@ -235,13 +248,13 @@ class PartitionCheck:
 
     def _take_epoch(self, step: BatchAt, path: str) -> None:
         epoch, offset = step.batch.partition_leader_epoch, step.batch.base_offset
-        latest = self._epochs[-1][0] if self._epochs else -1
+        latest = self._epochs[-1].epoch if self._epochs else -1
         before_offset, self._batch_end = self._batch_end, step.batch.next_offset
         if epoch < 0:
             return
         if epoch > latest:
-            self._epochs.append((epoch, offset, before_offset))
-            self._raised = path, step.position, latest
+            self._epochs.append(_EpochStart(epoch, offset, before_offset))
+            self._raised = _EpochRaise(path, step.position, latest)
         elif epoch < latest:
             if self._is_previous_wrong(epoch):
                 assert self._raised is not None
@@ -252,10 +265,10 @@ class PartitionCheck:
                 if right < 0:  # no earlier batch has an epoch
                     right = epoch
                 self._wrong_epoch(WrongEpoch(path, position, wrong, right), first, before_offset)
-                if epoch > before:
-                    self._epochs.append(
-                        (epoch, first, previous_end) if right == epoch else (epoch, offset, before_offset)
-                    )
+                if epoch > before and right == epoch:
+                    self._epochs.append(_EpochStart(epoch, first, previous_end))
+                elif epoch > before:
+                    self._epochs.append(_EpochStart(epoch, offset, before_offset))
             else:
                 right = self._epoch_between(offset, latest, latest)
                 self._wrong_epoch(WrongEpoch(path, step.position, epoch, right), offset, self._batch_end)
@@ -267,8 +280,8 @@ class PartitionCheck:
         """Return whether the previous batch's epoch is too high, as opposed to `epoch` being too low."""
         if self._raised is None:
             return False
-        if self._raised[2] >= 0:
-            return epoch >= self._raised[2]
+        if self._raised.previous_epoch >= 0:
+            return epoch >= self._raised.previous_epoch
         # The log's first epoch has no predecessor to compare with, so it counts only if the checkpoint confirms it.
         first_epoch, first_offset, _ = self._epochs[-1]
         return self._epoch_between(first_offset, -1, first_epoch) != first_epoch
@@ -298,7 +311,7 @@ class PartitionCheck:
         try:
             epochs = LeaderEpochs.decode(self._disk.read(path), path)
         except FileNotFoundError:
-            if self._epochs and (settings.is_clean or self._epochs[0][1] < settings.recovery_point):
+            if self._epochs and (settings.is_clean or self._epochs[0].first_offset < settings.recovery_point):
                 self._wrong_epochs(path, WARNING, "missing_epochs", "the file is missing", "rebuilt from the batches")
             return
         except checkpoint.MalformedCheckpoint as error:
@@ -312,17 +325,21 @@ class PartitionCheck:
             return
         if checked.damages:
             return
-        if entries and entries[-1][1] > checked.end_offset:
-            message = f"epoch {entries[-1][0]} begins at {entries[-1][1]}, the log ends at {checked.end_offset}"
-            self._wrong_epochs(path, WARNING, "epochs_beyond_log", message, "the entry is removed", entries[-1][1])
+        if entries:
+            last_epoch, last_start = entries[-1]
+            if last_start > checked.end_offset:
+                message = f"epoch {last_epoch} begins at {last_start}, the log ends at {checked.end_offset}"
+                self._wrong_epochs(path, WARNING, "epochs_beyond_log", message, "the entry is removed", last_start)
         starts = dict(entries)
         for epoch, first, previous_end in self._epochs:
             start = starts.get(epoch)
-            if entries and epoch <= entries[0][0] and first < entries[0][1]:
-                # Epochs are removed when the log start offset advances, and a crash may have set that back.
-                message = f"the file starts with offset {entries[0][1]}, the batches with {first}"
-                self._report(Finding(INFO, "epochs_begin_later", path, message, "none needed", first))
-                continue
+            if entries:
+                oldest_epoch, oldest_start = entries[0]
+                if epoch <= oldest_epoch and first < oldest_start:
+                    # Epochs are removed when the log start offset advances, and a crash may have set that back.
+                    message = f"the file starts with offset {oldest_start}, the batches with {first}"
+                    self._report(Finding(INFO, "epochs_begin_later", path, message, "none needed", first))
+                    continue
             if start is None:
                 if first >= settings.recovery_point and not settings.is_clean:
                     continue  # the file is written on flush, and startup reads the rest from the batches

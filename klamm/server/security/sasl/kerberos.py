@@ -38,12 +38,15 @@ class Keytab:
             name = gssapi.Name(options["principal"], gssapi.NameType.kerberos_principal)
             store = {"keytab": f"FILE:{path}"}
             self._credentials = gssapi.Credentials(name=name, usage="accept", store=store)
-            user = gssapi.Name("user", gssapi.NameType.kerberos_principal).canonicalize(gssapi.MechType.kerberos)
+            # To learn the default realm, have Kerberos complete an arbitrary name that has no realm.
+            without_realm = gssapi.Name("user", gssapi.NameType.kerberos_principal)
+            with_realm = without_realm.canonicalize(gssapi.MechType.kerberos)
         except OSError as error:
             raise ConfigError(setting, path, f"a readable keytab: {error.strerror}") from None
         except gssapi.exceptions.GSSError as error:
             raise ConfigError(setting, options["principal"], f"a principal of {options['keyTab']}: {error}") from None
-        self._rules, self._default_realm = rules, str(user).partition("@")[2]
+        self._rules = rules
+        _user, _, self._default_realm = str(with_realm).partition("@")
 
     def new_exchange(self) -> GssapiExchange:
         context = self._gssapi.SecurityContext(creds=self._credentials, usage="accept")
