@@ -228,7 +228,7 @@ class Ledger:
         for entry in self._ever():
             batch = entry.batch
             if batch.producer_id >= 0:
-                completed = take_batch(state, records.HEADER.unpack_from(entry.data), memoryview(entry.data))
+                completed = take_batch(state, records.read_header(entry.data), memoryview(entry.data))
                 if completed is not None and completed.is_aborted:
                     aborted.append((completed.producer_id, completed.first_offset, completed.last_offset))
         return state, aborted
