@@ -195,8 +195,9 @@ class Partition(Replica):
         if appended.written is not None:
             appended.written.then(self._written)
             return appended
-        has_followers_in_isr = self.replication is not None and len(self.replication.maximal_isr) >= 2
-        only_a_fetch_can_advance = has_followers_in_isr and self.are_followers_told
+        only_a_fetch_can_advance = (
+            self.replication is not None and self.are_followers_told and len(self.replication.maximal_isr) >= 2
+        )
         if not only_a_fetch_can_advance:
             self._advance()
         return appended

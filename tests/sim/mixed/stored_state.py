@@ -50,7 +50,7 @@ _NOT_STATE = {
     "OffsetTable": ("_order",),
     "CommittedOffset": ("order",),
     "ClassicGroup": ("_sessions", "_subscriptions"),
-    "EpochGroup": ("changes", "_checked"),
+    "EpochGroup": ("changes", "_checked_topics", "_checked_epoch"),
     "ConsumerGroup": ("_taken", "_holding"),
     "ShareGroup": ("_has_unassigned",),
     "StreamsGroup": ("_holders",),
