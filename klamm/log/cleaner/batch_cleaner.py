@@ -177,6 +177,7 @@ class BatchCleaner:
 
     def _discard_unread(self, batch: Batch) -> None:
         """Discard a batch without looking at its records. They count as read only if the header stays."""
+        check_crc(batch)  # a damaged header can make a batch look empty or aborted
         if self._is_kept_when_empty(batch):
             self._stats.messages_read += batch.count
         self._discard(batch)

@@ -33,6 +33,14 @@ def test_damage_is_found_in_every_kind_of_batch_whether_dirty_or_clean(sound, fi
         Cleaner([_flipped(sound)], [batch((1, "a", "2"))]).clean(first_dirty_offset=first_dirty_offset)
 
 
+@pytest.mark.parametrize("first_dirty_offset", [0, 1])
+def test_a_batch_whose_damaged_count_is_zero_is_not_removed_as_empty(first_dirty_offset):
+    damaged = bytearray(batch((0, "a", "1")))
+    damaged[records.HEADER_SIZE - 1] ^= 1
+    with pytest.raises(CorruptBatch, match="CRC"):
+        Cleaner([bytes(damaged)], [batch((1, "b", "2"))]).clean(first_dirty_offset=first_dirty_offset)
+
+
 def test_a_damaged_message_replaces_nothing_in_an_earlier_segment():
     cleaner = Cleaner([legacy_message(0, b"a", b"11")], [_flipped(legacy_message(1, b"a", b"22"))])
     with pytest.raises(CorruptBatch, match="CRC"):
