@@ -20,31 +20,41 @@ def run_in_foreground(command: list[str], environ: Mapping[str, str]) -> int:
     """
     if sys.platform == "win32":
         raise OSError("Windows has no process groups")
-    has_terminal, early = _is_in_foreground(), list[int]()
+    has_terminal = _is_in_foreground()
+    sent_by_terminal = (signal.SIGINT, signal.SIGQUIT) if has_terminal else ()
     numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
     # A signal that is ignored, as under nohup, must stay ignored in the command.
-    numbers_to_pass = [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
-    former = {number: signal.signal(number, lambda number, _: early.append(number)) for number in numbers_to_pass}
+    former_handlers = {each: signal.getsignal(each) for each in numbers if signal.getsignal(each) != signal.SIG_IGN}
+    early_signals: list[int] = []
 
     def start(environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
         return subprocess.Popen(command, env=environment, process_group=None if has_terminal else 0, close_fds=False)
 
-    watchdog = Watchdog(start, environ, has_own_group=not has_terminal)
-    process = watchdog.process
+    def remember(number: int, frame: object) -> None:
+        early_signals.append(number)
 
-    def pass_on(number: int, frame: object = None) -> None:
-        if process.returncode is None and not (has_terminal and number in (signal.SIGINT, signal.SIGQUIT)):
+    def send(number: int) -> None:
+        if watchdog.process.returncode is None:
             with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS refuses a group of zombies
                 os.kill(watchdog.target, number)
 
-    for number in numbers_to_pass:
-        signal.signal(number, pass_on)
-    for each in early:
-        pass_on(each)
-    status = process.wait()
-    watchdog.close()
-    for each, handler in former.items():
-        signal.signal(each, handler)
+    def pass_on(number: int, frame: object) -> None:
+        if number not in sent_by_terminal:
+            send(number)
+
+    try:
+        for number in former_handlers:
+            signal.signal(number, remember)
+        watchdog = Watchdog(start, environ, has_own_group=not has_terminal)
+        for number in former_handlers:
+            signal.signal(number, pass_on)
+        for early in early_signals:  # also Ctrl-C, because the command may not have existed yet
+            send(early)
+        status = watchdog.process.wait()
+        watchdog.close()
+    finally:
+        for number, handler in former_handlers.items():
+            signal.signal(number, handler)
     return 128 - status if status < 0 else status
 
 
