@@ -50,18 +50,34 @@ differ from the quotient of two figures.
 Kafka ran in podman, in an image built from its jars. The suites got Kafka 3.9 because they ask for ZooKeeper. Pulling
 an image and starting Ryuk are not included. A suite's time includes the startup of `klamm testcontainers`, but the
 first row does not."""
-_COPIES: Final = """\
-## Filters and copies
+_RECORD_PATH: Final = """\
+## Compaction, controls and commands
 
-kcat is 2 to 9 times faster than klamm's commands. `python -m compat.bench.copying` measured klamm 0.4.0 and kcat
-1.7.1 against one klamm broker, on an idle machine with 2 cores. Each record has about 100 bytes of JSON. A figure is
-the median of three alternating rounds, after a warm-up round. klamm's commands used 30 to 33 MB at both sizes.
+`python -m compat.bench.record_path` measured the CPU time of work that handles each record or partition, on an idle
+machine with 2 cores. It ran klamm with its C extension, during the development of 0.5.0. A ratio above 1 means that
+klamm needs more CPU time than the peer.
 
-| Task | klamm, 100,000 records | kcat | klamm, a million records | kcat |
-| --- | ---: | ---: | ---: | ---: |
-| filter by a word (kcat with grep) | 1.31 s | 0.16 s | 11.2 s | 2.3 s |
-| filter by a field (kcat with jq) | 1.76 s | 0.57 s | 14.8 s | 6.2 s |
-| copy (a pipe of two kcats, without headers) | 2.63 s | 0.30 s | 21.9 s | 4.2 s |"""
+| Work | Peer | klamm | The peer | Ratio |
+| --- | --- | ---: | ---: | ---: |
+| compaction of 1,000,000 records | Kafka | 1.94 s | 2.12 s | 0.91 |
+| compaction of 400,000 records with zstd | Kafka | 1.58 s | 1.30 s | 1.22 |
+| librdkafka follows 1,000 mostly idle partitions | Kafka | 1.39 s | 1.90 s | 0.73 |
+| `cluster.produce`, 100,000 records | confluent-kafka | 2.63 s | 1.48 s | 1.78 |
+| `cluster.records`, 100,000 records | confluent-kafka | 0.36 s | 0.35 s | 1.02 |
+| `cluster.records(where=...)`, 100,000 records | confluent-kafka | 1.15 s | 1.13 s | 1.02 |
+| `consume`, 200,000 records | kcat | 1.15 s | 0.58 s | 1.98 |
+| filter by a word, 200,000 records | kcat | 1.19 s | 0.55 s | 2.18 |
+| filter by a field, 200,000 records | kcat | 2.98 s | 1.84 s | 1.62 |
+| `copy`, 200,000 records | kcat | 3.04 s | 0.85 s | 3.58 |
+
+Each record has a key and about 100 bytes of JSON. A figure is the median of three alternating rounds, after a warm-up
+round. Kafka gets two more warm-up rounds, and its JIT compiler is not counted.
+
+- **Beside Kafka,** only the broker's time counts. Compaction gets keys that are drawn from half as many as there are
+  records, in batches of up to 2,000. The consumer receives 300 records, one at a time.
+- **Beside confluent-kafka,** the time is that of the test's process and of the broker, which is klamm on both sides.
+- **Beside kcat,** only the commands' time counts, including their startup. kcat filters through grep or jq. Its copy is
+  a pipe of two kcats, which keeps no headers."""
 _OFFLOADING: Final = """\
 ## Threads and processes
 
@@ -125,4 +141,4 @@ def restart_tables(run: Restarts) -> str:
 
 def sections() -> list[str]:
     restarts = restart_tables(json.loads(RESTARTS.read_text(encoding="utf-8")))
-    return ["## Restarting an old directory", restarts, _RESTART_METHOD, _CONTAINERS, _COPIES, _OFFLOADING]
+    return ["## Restarting an old directory", restarts, _RESTART_METHOD, _CONTAINERS, _RECORD_PATH, _OFFLOADING]
