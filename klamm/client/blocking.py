@@ -195,7 +195,8 @@ class Client:
 
     def versions(self, broker_id: int) -> Mapping[int, tuple[int, int]]:
         """Return the broker's supported version range for each API key. Raises KafkaError."""
-        return self._connection(broker_id)[1].versions()
+        _, connection = self._connection(broker_id)
+        return connection.versions()
 
     def probe(self, address: str, request: Message, timeout_s: float, *, is_broker: bool) -> Any:
         """Send an ApiVersions request on a new connection, without logging in.
@@ -219,11 +220,12 @@ class Client:
 
     def _find_leaders(self, lookup: FindLeaders) -> dict[str, TopicLeaders | KafkaError]:
         now_s = self._clock.monotonic()
-        topics: dict[str, TopicLeaders | KafkaError] = {
-            name: self._topics[name][1]
-            for name in lookup.topics
-            if name in self._topics and now_s < self._topics[name][0]
-        }
+        topics: dict[str, TopicLeaders | KafkaError] = {}
+        for name in lookup.topics:
+            if name in self._topics:
+                expires_s, cached = self._topics[name]
+                if now_s < expires_s:
+                    topics[name] = cached
         missing = [name for name in lookup.topics if name not in topics]
         try:
             rows = self.metadata(missing, is_creating=lookup.is_creating).topics if missing else []

@@ -105,6 +105,16 @@ class PartitionLag(NamedTuple):
     member: Member | None
 
     @property
+    def topic(self) -> str:
+        name, _ = self.partition
+        return name
+
+    @property
+    def partition_index(self) -> int:
+        _, index = self.partition
+        return index
+
+    @property
     def lag(self) -> int | None:
         """The lag as Kafka's tools show it: the log end offset minus the committed offset.
 
@@ -139,8 +149,8 @@ class GroupLag(NamedTuple):
     others: list[PartitionLag]
 
     def in_topic(self, name: str) -> GroupLag:
-        partitions = [each for each in self.partitions if each.partition[0] == name]
-        return GroupLag(partitions, [each for each in self.others if each.partition[0] == name])
+        partitions = [each for each in self.partitions if each.topic == name]
+        return GroupLag(partitions, [each for each in self.others if each.topic == name])
 
     @property
     def unknown_count(self) -> int:
@@ -315,7 +325,10 @@ def commit_offsets(
     """Commit offsets as the member `member_id`. Without a `member_id`, the group must be empty or not exist yet."""
     topic = OffsetCommitRequest.OffsetCommitRequestTopic
     row = topic.OffsetCommitRequestPartition
-    rows = {one: row(partition_index=one[1], committed_offset=offsets[one], committed_metadata="") for one in offsets}
+    rows = {
+        (name, index): row(partition_index=index, committed_offset=offset, committed_metadata="")
+        for (name, index), offset in offsets.items()
+    }
     topics = [topic(name=name, partitions=partitions) for name, partitions in by_topic(rows).items()]
     request = OffsetCommitRequest(
         group_id=group_id, generation_id_or_member_epoch=generation, member_id=member_id, topics=topics
@@ -384,7 +397,9 @@ def set_offsets(group_id: str, group_type: str, offsets: Mapping[TopicPartition,
 def _alter_share_offsets(group_id: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
     topic = AlterShareGroupOffsetsRequest.AlterShareGroupOffsetsRequestTopic
     row = topic.AlterShareGroupOffsetsRequestPartition
-    rows = by_topic({one: row(partition_index=one[1], start_offset=offset) for one, offset in offsets.items()})
+    rows = by_topic(
+        {(name, index): row(partition_index=index, start_offset=offset) for (name, index), offset in offsets.items()}
+    )
     topics = [topic(topic_name=name, partitions=partitions) for name, partitions in rows.items()]
     request = AlterShareGroupOffsetsRequest(group_id=group_id, topics=topics)
     yield from send_to_coordinator(group_id, request, lambda response: [response, *_partitions(response.responses)])
@@ -395,7 +410,8 @@ def delete_offsets(
 ) -> Operation[dict[TopicPartition, KafkaError]]:
     """Delete committed offsets, and return the errors by partition. This does not work for share groups."""
     topic = OffsetDeleteRequest.OffsetDeleteRequestTopic
-    rows = by_topic({one: topic.OffsetDeleteRequestPartition(partition_index=one[1]) for one in partitions})
+    row = topic.OffsetDeleteRequestPartition
+    rows = by_topic({(name, index): row(partition_index=index) for name, index in partitions})
     request = OffsetDeleteRequest(group_id=group_id, topics=[topic(name=name, partitions=rows[name]) for name in rows])
     response = yield from send_to_coordinator(group_id, request)
     return {

@@ -126,13 +126,16 @@ def find_placement(topic: str) -> Operation[KeyPlacement]:
         return placement
     ranges = yield from log_ranges([(topic, index) for index in leaders], is_partial=True)
     filled = [partition for partition, (start, end) in ranges.items() if start < end][:_PARTITIONS_MAX]
-    ends = {partition: ranges[partition][1] for partition in filled}
-    starts = {partition: max(ranges[partition][0], end - _RECORDS_PER_PARTITION) for partition, end in ends.items()}
+    starts, ends = {}, {}
+    for partition in filled:
+        start, end = ranges[partition]
+        starts[partition] = max(start, end - _RECORDS_PER_PARTITION)
+        ends[partition] = end
     reader = Reader(starts, ends)
     try:
         while not reader.is_done:
             for each in (yield from reader.read(wait_ms=100)):
-                placement.add(each.record.key, each.partition[1])
+                placement.add(each.record.key, each.partition_index)
                 yield
     except Denied:
         placement.is_readable = False

@@ -54,8 +54,8 @@ def list_offsets(
     """
     topic = ListOffsetsRequest.ListOffsetsTopic
     plan = LeaderRequest(
-        lambda partition: topic.ListOffsetsPartition(
-            partition_index=partition[1], timestamp=timestamp if isinstance(timestamp, int) else timestamp[partition]
+        lambda name, index: topic.ListOffsetsPartition(
+            partition_index=index, timestamp=timestamp if isinstance(timestamp, int) else timestamp[name, index]
         ),
         lambda rows: ListOffsetsRequest(
             replica_id=-1 if is_replicated else _DEBUGGING_REPLICA_ID,

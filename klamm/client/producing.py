@@ -291,9 +291,9 @@ class Producer:
             yield
         topic = ProduceRequest.TopicProduceData
 
-        def row(partition: TopicPartition) -> ProduceRequest.TopicProduceData.PartitionProduceData:
+        def row(name: str, index: int) -> ProduceRequest.TopicProduceData.PartitionProduceData:
             # Each attempt needs its own copy, because a broker in this process writes the base offset into it.
-            return topic.PartitionProduceData(index=partition[1], records=memoryview(bytearray(encoded[partition])))
+            return topic.PartitionProduceData(index=index, records=memoryview(bytearray(encoded[name, index])))
 
         plan = LeaderRequest(
             row,

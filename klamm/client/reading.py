@@ -188,8 +188,8 @@ def fetch_once(offsets: Mapping[TopicPartition, int], *, is_committed: bool) -> 
 def _plan(offsets: Mapping[TopicPartition, int], wait_ms: int, max_bytes: int, is_committed: bool) -> LeaderRequest:
     topic = FetchRequest.FetchTopic
     return LeaderRequest(
-        lambda partition: topic.FetchPartition(
-            partition=partition[1], fetch_offset=offsets[partition], partition_max_bytes=max_bytes
+        lambda name, index: topic.FetchPartition(
+            partition=index, fetch_offset=offsets[name, index], partition_max_bytes=max_bytes
         ),
         lambda rows: FetchRequest(
             max_wait_ms=wait_ms,
@@ -215,6 +215,16 @@ class Consumed(NamedTuple):
     partition: TopicPartition
     record: Record
     is_log_append_time: bool
+
+    @property
+    def topic(self) -> str:
+        name, _ = self.partition
+        return name
+
+    @property
+    def partition_index(self) -> int:
+        _, index = self.partition
+        return index
 
 
 class _OpenBatch(NamedTuple):

@@ -71,12 +71,12 @@ class NoSuchPartition(KafkaError):
 class LeaderRequest(NamedTuple):
     """Describes how to split a request by partition leader.
 
-    - `row` builds the request entry of one partition.
+    - `row(topic, index)` builds the request entry of one partition.
     - `request` builds a request from these entries, grouped by topic.
     - `results` yields the (partition, entry) pairs of a response.
     """
 
-    row: Callable[[TopicPartition], Any]
+    row: Callable[[str, int], Any]
     request: Callable[[dict[str, list[Any]]], Message]
     results: Callable[[Any], Iterable[tuple[TopicPartition, Any]]]
     newest: int | None = None
@@ -115,7 +115,8 @@ def send_once(partitions: Collection[TopicPartition], plan: LeaderRequest) -> Op
             results[partition] = leader
         else:
             led.setdefault(leader, []).append(partition)
-            rows.setdefault(leader, {}).setdefault(partition[0], []).append(plan.row(partition))
+            name, index = partition
+            rows.setdefault(leader, {}).setdefault(name, []).append(plan.row(name, index))
         if not number % _PARTITIONS_PER_STEP:
             yield
     responses = (yield [Send(leader, plan.request(rows[leader]), plan.newest) for leader in led]) if led else []

@@ -257,7 +257,7 @@ def delete_records(
     """Delete the records before the given offset in each partition, and return the new log start offsets."""
     topic = DeleteRecordsRequest.DeleteRecordsTopic
     plan = LeaderRequest(
-        lambda partition: topic.DeleteRecordsPartition(partition_index=partition[1], offset=offsets[partition]),
+        lambda name, index: topic.DeleteRecordsPartition(partition_index=index, offset=offsets[name, index]),
         lambda rows: DeleteRecordsRequest(
             topics=[topic(name=name, partitions=rows[name]) for name in rows], timeout_ms=TIMEOUT_MS
         ),

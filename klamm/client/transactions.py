@@ -86,7 +86,7 @@ def new_producer(transactional_id: str, timeout_ms: int) -> Operation[Transactio
 
 def add_partitions(transaction: Transaction, partitions: Iterable[TopicPartition]) -> Operation[None]:
     """Add partitions to the producer's transaction, and begin the transaction if none is open."""
-    indexes = by_topic({partition: partition[1] for partition in partitions})
+    indexes = by_topic({(name, index): index for name, index in partitions})
     request = AddPartitionsToTxnRequest(
         v3_and_below_transactional_id=transaction.transactional_id,
         v3_and_below_producer_id=transaction.producer_id,
@@ -165,7 +165,7 @@ def list_open(partitions: Collection[TopicPartition]) -> Operation[set[OpenTrans
     """Return the transactions that have records in the partitions, but no marker there yet."""
     topic = DescribeProducersRequest.TopicRequest
     plan = LeaderRequest(
-        lambda partition: partition[1],
+        lambda _, index: index,
         lambda rows: DescribeProducersRequest(topics=[topic(name=name, partition_indexes=rows[name]) for name in rows]),
         lambda response: (((one.name, row.partition_index), row) for one in response.topics for row in one.partitions),
     )

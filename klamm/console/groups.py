@@ -72,7 +72,7 @@ def _row(listed: ListedGroup, topic: str) -> Operation[Json]:
         lag = yield from lag_in_topics(group)
     except KafkaError:
         return row  # the group has just been deleted
-    topics = sorted({each.partition[0] for each in lag.partitions if each.member or topic in ("", each.partition[0])})
+    topics = sorted({each.topic for each in lag.partitions if each.member or topic in ("", each.topic)})
     totals = _totals(lag.in_topic(topic) if topic else lag)
     return {**row, "members": len(group.members), "topics": topics[:20], **totals}
 
@@ -99,8 +99,8 @@ def describe(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     lag = yield from cluster.run(lag_in_topics(group))
     rows = [
         {
-            "topic": each.partition[0],
-            "partition": each.partition[1],
+            "topic": each.topic,
+            "partition": each.partition_index,
             "committed": None if each.committed is None else each.committed.offset,
             "metadata": "" if each.committed is None else each.committed.metadata,
             "start": each.start,

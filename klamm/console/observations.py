@@ -9,6 +9,7 @@ from klamm.observations.facts import Facts, merged
 from klamm.observations.rules import observe
 from klamm.server.cluster_client import ClusterClient
 from klamm.system import real_time
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.console.parameters import Parameters
@@ -25,14 +26,20 @@ _KEPT_FACTOR: Final = 10
 """A result is reused for this many times as long as it took, which limits the load on a busy broker."""
 
 
+class _Kept(NamedTuple):
+    expires_s: float
+    acls: object
+    observations: list[Observation]
+
+
 class Observations:
     """`started_s` is when this broker started. It may have lost the requests of an earlier run."""
 
     def __init__(self, broker: Broker, peers: Peers, own_writes: OwnWrites, started_s: float) -> None:
         self._broker, self._peers, self._own_writes, self._started_s = broker, peers, own_writes, started_s
         self._client = ClusterClient(broker, _CLIENT_ID, _TIMEOUT_MS)
-        self._kept: dict[object, tuple[float, object, list[Observation]]] = {}
-        """The (expiry, ACLs, result) for each user and host. A result can show a record's key, so ACLs apply to it."""
+        self._kept: dict[object, _Kept] = {}
+        """The result for each user and host. A result can show a record's key, so ACLs apply to it."""
 
     def page(self, parameters: Parameters) -> Work[dict[str, Any]]:
         """List the observations. With `local`, return this broker's facts for another broker's console instead."""
@@ -40,9 +47,9 @@ class Observations:
         if parameters.flag("local"):
             return vars((yield from self._local_facts(now_s)))
         acls = self._broker.metadata.image.acls
-        self._kept = {key: kept for key, kept in self._kept.items() if kept[0] > now_s and kept[1] is acls}
+        self._kept = {key: kept for key, kept in self._kept.items() if kept.expires_s > now_s and kept.acls is acls}
         if user in self._kept:
-            return {"observations": self._kept[user][2]}
+            return {"observations": self._kept[user].observations}
         parts = [(yield from self._local_facts(now_s))]
         for other in (yield from self._peers.ask("/api/observations", "")):
             parts.append(Facts.from_json(other))
@@ -50,7 +57,7 @@ class Observations:
         if len(parts) < len(self._broker.metadata.image.cluster.brokers):
             parts.append(Facts(real_time.monotonic()))  # the fetches and commits at the other brokers are unknown
         observations = yield from self._client.for_user(parameters.request).run(observe(merged(parts), now_s))
-        self._kept[user] = now_s + _KEPT_FACTOR * (real_time.monotonic() - now_s), acls, observations
+        self._kept[user] = _Kept(now_s + _KEPT_FACTOR * (real_time.monotonic() - now_s), acls, observations)
         return {"observations": observations}
 
     def close(self) -> None:

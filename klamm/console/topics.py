@@ -47,6 +47,13 @@ class TopicState(NamedTuple):
 NOTHING: Final = TopicState(0, 0, 0)
 
 
+class _LastRecord(NamedTuple):
+    """A topic's latest timestamp, and the sum of its end offsets when that was looked up."""
+
+    end: int
+    time_ms: int
+
+
 class Snapshot(NamedTuple):
     time_ms: float
     topics: dict[str, TopicState]
@@ -62,7 +69,7 @@ class Topics:
         self._cluster = cluster
         self._snapshots: deque[Snapshot] = deque()
         self._taking: Reply[Snapshot] | None = None
-        self._last_records: dict[str, tuple[int, int]] = {}
+        self._last_records: dict[str, _LastRecord] = {}
         """A cache of each topic's latest record timestamp.
 
         It maps a topic name to the value of `TopicState.end` at the time of the lookup, and the timestamp that was
@@ -124,10 +131,9 @@ class Topics:
         ends = yield from self._cluster.offsets(led, LATEST)
         for part in in_parts(ends.items(), _PER_STEP):
             for key, end in part:
-                before, start = states.get(key[0], NOTHING), starts.get(key, end).offset
-                states[key[0]] = before._replace(
-                    records=before.records + end.offset - start, end=before.end + end.offset
-                )
+                name, _ = key
+                before, start = states.get(name, NOTHING), starts.get(key, end).offset
+                states[name] = before._replace(records=before.records + end.offset - start, end=before.end + end.offset)
             yield
         for broker_id in {leader for leader in led.values() if leader >= 0}:
             try:
@@ -135,10 +141,10 @@ class Topics:
             except KafkaError:
                 continue  # a broker that has just failed
             for replicas in in_parts(sizes.items(), _PER_STEP):
-                for key, size in replicas:
-                    if led.get(key) == broker_id:
-                        before = states.get(key[0], NOTHING)
-                        states[key[0]] = before._replace(size_bytes=before.size_bytes + size)
+                for (name, index), size in replicas:
+                    if led.get((name, index)) == broker_id:
+                        before = states.get(name, NOTHING)
+                        states[name] = before._replace(size_bytes=before.size_bytes + size)
                 yield
 
     def _rate(self, name: str, state: TopicState) -> float | None:
@@ -203,7 +209,9 @@ class Topics:
         wanted: list[tuple[str, int]] = []
         for topic in topics:
             state = snapshot.topics.get(topic.name, NOTHING)
-            if state.records and self._last_records.get(topic.name, (-1, 0))[0] != state.end:
+            known = self._last_records.get(topic.name)
+            is_current = known is not None and known.end == state.end
+            if state.records and not is_current:
                 wanted += [(topic.name, index) for index in topic.partitions]
                 if len(wanted) > _LAST_RECORDS_MAX:
                     break
@@ -212,11 +220,11 @@ class Topics:
         for (name, _), row in latest.items():
             times[name] = max(times.get(name, 0), row.timestamp)
         for name, time_ms in times.items():
-            self._last_records[name] = snapshot.topics.get(name, NOTHING).end, time_ms
+            self._last_records[name] = _LastRecord(snapshot.topics.get(name, NOTHING).end, time_ms)
         for name in self._last_records.keys() - self._cluster.image.topics.by_name.keys():
             del self._last_records[name]
         return {
-            topic.name: self._last_records[topic.name][1]
+            topic.name: self._last_records[topic.name].time_ms
             for topic in topics
             if topic.name in self._last_records and snapshot.topics.get(topic.name, NOTHING).records
         }
@@ -234,11 +242,11 @@ class Topics:
         starts = yield from self._cluster.offsets(keys, EARLIEST)
         ends = yield from self._cluster.offsets(keys, LATEST)
         rows = []
-        for key in keys:
-            partition = topic.partitions[key[1]]
+        for index, key in zip(indexes, keys, strict=True):
+            partition = topic.partitions[index]
             rows.append(
                 {
-                    "index": key[1],
+                    "index": index,
                     "leader": partition.leader,
                     "replicas": list(partition.replicas),
                     "isr": list(partition.isr),

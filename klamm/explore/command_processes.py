@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from klamm.testing.applications.launches import CommandLaunch
 
 _PROCESS_GONE_S: Final = 3.0
-"""How long a process below a shell must be gone. A script is without one for a moment between two commands."""
+"""How long a shell's child must be missing to count as exited. A script briefly has no child between two commands."""
 
 
 class Service(NamedTuple):
@@ -68,7 +68,8 @@ class CommandProcesses(Processes):
 
     def _owned_by_others(self, service: str) -> set[str]:
         """Return the groups and transactional ids of the other services that are running."""
-        if not self._known:  # the first run starts one after another, and any exit ends it
+        if not self._known:
+            # The first run starts the services in turn, and ends at any exit. So all groups so far belong to others.
             return self._observer.groups
         others = [name for name, launch in self._launches.items() if name != service and not launch.ended.is_set()]
         return {each for name in others for each in self._known[name].owned}

@@ -67,7 +67,9 @@ def ensure_running(node: NewNode, options: HandOverOptions, cluster_id: str) -> 
         log4j = folder / "log4j2.properties"
         if not log4j.exists():
             log4j.write_text(log4j_settings("SYSTEM_OUT", "info", org_apache_kafka_common_config="warn"))
-        jvm_options = [*_java_options(node), *" ".join(os.environ.get(name, "") for name in _JAVA_VARIABLES).split()]
+        jvm_options = list(_java_options(node))
+        for name in _JAVA_VARIABLES:
+            jvm_options += os.environ.get(name, "").split()
         steps = [
             kafka.java("kafka.tools.StorageTool", *_format_arguments(node, cluster_id), log4j=log4j,
                        options=["-XX:TieredStopAtLevel=1"]),
@@ -75,12 +77,13 @@ def ensure_running(node: NewNode, options: HandOverOptions, cluster_id: str) -> 
         ]  # fmt: skip
     else:
         steps = [[sys.executable, "-m", "klamm", *each] for each in _klamm_arguments(node, cluster_id)]
-    is_formatted = all((path / FILE).exists() for path in node.log_dirs)
+    if all((path / FILE).exists() for path in node.log_dirs):
+        steps = steps[1:]  # the first step formats the directories
     # KAFKA_* variables that configured the old node would override a new klamm node's config file.
     environment = {
         name: text for name, text in os.environ.items() if name == "KAFKA_OPTS" or not name.startswith("KAFKA_")
     }
-    detached.start(steps[is_formatted:], folder / _LOG, folder / _PID, environment)
+    detached.start(steps, folder / _LOG, folder / _PID, environment)
 
 
 def failure(node: NewNode) -> str | None:
@@ -93,12 +96,15 @@ def failure(node: NewNode) -> str | None:
         return None
     with open(log, "rb") as file:
         file.seek(max(log.stat().st_size - _LOG_TAIL_BYTES, 0))
-        lines = [line for line in file.read().decode(errors="replace").splitlines() if line[:1].strip()]
-    lines = lines[-_LAST_LINES:]
+        tail = file.read().decode(errors="replace")
+    unindented = [line for line in tail.splitlines() if line and not line[0].isspace()]  # without stack frames
+    lines = unindented[-_LAST_LINES:]
     causes = [
         line for line in lines if re.match(r"klamm: |(Caused by: |Exception in .*)?[\w.$]+(Exception|Error)\b", line)
     ]
-    return f"{(causes or lines or ['no output'])[-1].strip()[:500]} (see {log})"
+    candidates = causes or lines
+    reason = candidates[-1].strip() if candidates else "no output"
+    return f"{reason[:500]} (see {log})"
 
 
 def _format_arguments(node: NewNode, cluster_id: str) -> list[str]:

@@ -219,7 +219,8 @@ class FrameReader:
         This is the first half of `received`, and must not be called if `is_large`.
         """
         held = len(self.tail)
-        self._scratch[:held], self.tail = self.tail, b""
+        self._scratch[:held] = self.tail
+        self.tail = b""
         return held + count
 
     def split(self, position: int, end: int) -> list[memoryview]:
@@ -229,8 +230,11 @@ class FrameReader:
         """
         data = self._scratch
         self.owned = False
-        if end - position > 4 and _UNPACK_SIZE(data, position)[0] == end - position - 4 <= self.size_max:
-            return [data[position + 4 : end]]
+        after_size = end - position - 4
+        if 0 < after_size <= self.size_max:
+            (size,) = _UNPACK_SIZE(data, position)
+            if size == after_size:  # the usual case: exactly one frame
+                return [data[position + 4 : end]]
         frames: list[memoryview] = []
         while end - position >= 4:
             (size,) = _UNPACK_SIZE(data, position)

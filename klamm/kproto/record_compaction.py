@@ -83,7 +83,7 @@ def with_records(batch: Batch, payload: bytes, is_kept: list[bool], delete_horiz
     codec = batch.compression
     if codec:
         body = compression.compress(codec, body)
-    attributes = batch.attributes & _KEPT_ATTRIBUTES | codec
+    attributes = (batch.attributes & _KEPT_ATTRIBUTES) | codec
     if delete_horizon_ms is not None:
         attributes |= DELETE_HORIZON
     return records.rebuild_batch(
@@ -174,7 +174,8 @@ def copy_records_in_python(
                 parts.append(data[start:end])
             else:
                 record = data[attributes_at : attributes_at + 1] + write_varint(new_delta) + data[after_delta:end]
-                parts.append(VARINT[len(record)] + record)
+                length_prefix = VARINT[len(record)]
+                parts.append(length_prefix + record)
     except (IndexError, ValueError):  # also from a varint that is cut off or too long
         raise ValueError("malformed record") from None
     if not parts or new_base_timestamp is None:

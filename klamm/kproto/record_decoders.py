@@ -19,7 +19,7 @@ from klamm.kproto.codec_reader import read_uvarint
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.json_form import to_json
 from klamm.kproto.records import InvalidRecord, Record
-from klamm.kproto.schema import Message
+from klamm.kproto.schema import Message, RecordBytes
 from klamm.tuples import NamedTuple
 
 _INT16: Final = struct.Struct(">h")
@@ -91,7 +91,7 @@ def _coordinator(record: Record, modules: tuple[str, ...]) -> DecodedRecord:
         if classes is None:
             return DecodedRecord(error=f"unknown record type {type_id}")
         key_class, value_class = classes
-        key = key_class.decode_from(record.key, 2, 0)[0]
+        key, _ = key_class.decode_from(record.key, 2, 0)
         key_json = {"type": type_id, "name": key_class.__name__.removesuffix("Key"), "data": _json(key, 0)}
         if record.value is None:
             return DecodedRecord(key_json)
@@ -101,7 +101,7 @@ def _coordinator(record: Record, modules: tuple[str, ...]) -> DecodedRecord:
             return DecodedRecord(
                 key_json, error=f"{value_class.__name__} in version {version}, known are {low} to {high}"
             )
-        value = _json(value_class.decode_from(record.value, 2, version)[0], version)
+        value = _decoded_json(value_class, record.value, 2, version)
     except ProtocolError as error:
         return DecodedRecord(error=str(error))
     return DecodedRecord(key_json, {"version": version, "data": value})
@@ -137,7 +137,12 @@ def _embedded(name: str, base64: str) -> dict[str, Any]:
     low, high = cls.__schema__.versions
     if not low <= version <= high:
         raise ProtocolError(f"unknown version {version} of {name}")
-    return _json(cls.decode_from(data, 2, version)[0], version)
+    return _decoded_json(cls, data, 2, version)
+
+
+def _decoded_json(cls: type[Message], data: RecordBytes, position: int, version: int) -> dict[str, Any]:
+    message, _ = cls.decode_from(data, position, version)
+    return _json(message, version)
 
 
 def _transaction_log(record: Record) -> DecodedRecord:
@@ -218,11 +223,12 @@ def decode_control(record: Record) -> dict[str, Any]:
         cls, data = catalog.message_class(name), record.value or b""
         version = _int16(data)
         # As in Kafka, newer versions are read as the latest known one.
-        version = min(max(version, 0), cls.__schema__.versions[1])
+        _, newest = cls.__schema__.versions
+        version = min(max(version, 0), newest)
         if name == "EndTxnMarker":
-            result["control"] = _json(cls.decode_from(data, 2, version)[0], version)
+            result["control"] = _decoded_json(cls, data, 2, version)
         else:
-            result["control"] = _json(cls.decode_from(data, 0, version)[0], version)
+            result["control"] = _decoded_json(cls, data, 0, version)
         return result
     except (ProtocolError, InvalidRecord) as error:
         return {"error": str(error)}

@@ -47,16 +47,17 @@ class MetricsPage:
     def add(self, names: str | tuple[str, ...], text: str, samples: Iterable[Sample] | float) -> None:
         """Write a metric that has few samples. A plain number is a single sample without labels."""
         sample_list = [("", float(samples))] if isinstance(samples, int | float) else list(samples)
-        for name in (names,) if isinstance(names, str) else names:
+        for name in _as_tuple(names):
             if sample_list:
                 self._write((self._head(name, text) + _lines(name, sample_list)).encode("utf-8", "replace"))
 
     def add_many(self, names: str | tuple[str, ...], text: str, samples: Iterable[Sample]) -> Work[None]:
         """Write a metric that has many samples, yielding to the event loop between chunks."""
-        known = list(samples) if isinstance(names, tuple) else samples
-        for name in (names,) if isinstance(names, str) else names:
+        if isinstance(names, tuple):
+            samples = list(samples)  # they are read once for each name
+        for name in _as_tuple(names):
             head = self._head(name, text)
-            for part in in_parts(known, _SAMPLES_PER_STEP):
+            for part in in_parts(samples, _SAMPLES_PER_STEP):
                 yield self._write((head + _lines(name, part)).encode("utf-8", "replace"))
                 head = ""
 
@@ -82,3 +83,7 @@ class MetricsPage:
 
 def _lines(name: str, samples: Iterable[Sample]) -> str:
     return "".join([f"{name}{labelled} {value_text(value)}\n" for labelled, value in samples])
+
+
+def _as_tuple(names: str | tuple[str, ...]) -> tuple[str, ...]:
+    return (names,) if isinstance(names, str) else names

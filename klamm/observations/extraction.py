@@ -40,7 +40,7 @@ class _Connection:
     def __init__(self, entry: Entry) -> None:
         correlation_id = int.from_bytes(entry.request[4:8])
         # Clients begin with ApiVersions. Those that skip it number their requests from 0.
-        is_first = entry.request[1] == apis.API_VERSIONS or correlation_id == 0
+        is_first = entry.api_key == apis.API_VERSIONS or correlation_id == 0
         self.opened_s = entry.time_s if is_first else None
         self.has_unanswered = False
         """Whether a request got no response, in which case the broker may have closed the connection."""
@@ -79,9 +79,9 @@ class _Extraction:
     def add(self, entry: Entry) -> Work[None]:
         if entry.connection not in self._connections:
             self._connections[entry.connection] = _Connection(entry)
-        if entry.response_s is None and entry.request[1] != apis.PRODUCE:  # with acks=0, Produce has no response
+        if entry.response_s is None and entry.api_key != apis.PRODUCE:  # with acks=0, Produce has no response
             self._connections[entry.connection].has_unanswered = True
-        if entry.request[1] not in _HANDLERS or (header := header_of(entry)) is None:
+        if entry.api_key not in _HANDLERS or (header := header_of(entry)) is None:
             return
         for exchange in (yield from exchanges_of(entry, header)):
             if exchange.request is not None:

@@ -126,9 +126,9 @@ class Copy:
         if self._partitioner == SAME and highest >= self._placement.partition_count:
             raise ValueError(f"{plan.target} has no partition {highest}, so the records cannot keep their partitions")
         starts, ends = yield from self._find_ranges(partitions, now_ms)
-        for each in partitions:
-            self._sources[each[1]] = SourceProgress(
-                partition=each[1], next_offset=starts[each], end_offset=ends[each], sent_later=0
+        for name, index in partitions:
+            self._sources[index] = SourceProgress(
+                partition=index, next_offset=starts[name, index], end_offset=ends[name, index], sent_later=0
             )
         step = SHORT_STEP if self._selection.has_filter else BULK_STEP  # a filter may apply a schema to each record
         self._reader = Reader(starts, ends, is_committed=True, reset=None, step=step)
@@ -170,19 +170,18 @@ class Copy:
         if plan.ends is None:
             wanted_ends = yield from self._locate(partitions, plan.end, now_ms)
         else:
-            limits = {each: Position("offset", plan.ends.get(each[1], 0)) for each in partitions}
+            limits = {(name, index): Position("offset", plan.ends.get(index, 0)) for name, index in partitions}
             wanted_ends = yield from self._run(find_positions(limits))
         latest = dict.fromkeys(partitions, Position("latest"))
         stable_ends = yield from self._run(find_positions(latest, is_committed=True))
         if plan.source_offsets is not None:
             for each in partitions:
-                ranges = plan.source_offsets[each[1]].ranges
+                name, index = each
+                ranges = plan.source_offsets[index].ranges
                 if ranges[0].start < starts[each]:
-                    self._warn(f"{each[0]}-{each[1]} is read from offset {starts[each]}, so earlier ones are left out")
+                    self._warn(f"{name}-{index} is read from offset {starts[each]}, so earlier ones are left out")
                 if ranges[0].start > wanted_ends[each]:
-                    self._warn(
-                        f"{each[0]}-{each[1]} is read up to offset {wanted_ends[each]}, so nothing of it is sent"
-                    )
+                    self._warn(f"{name}-{index} is read up to offset {wanted_ends[each]}, so nothing of it is sent")
                 starts[each] = max(starts[each], ranges[0].start)
                 wanted_ends[each] = min(wanted_ends[each], ranges[-1].stop)
         ends = {each: max(starts[each], min(wanted_ends[each], stable_ends[each])) for each in partitions}
@@ -233,7 +232,7 @@ class Copy:
             records = yield from self._run(self._reader.read(_WAIT_MS, room - len(chosen)))
             read_count += len(records)
             if (offsets := self._plan.source_offsets) is not None:
-                records = [each for each in records if each.record.offset in offsets[each.partition[1]]]
+                records = [each for each in records if each.record.offset in offsets[each.partition_index]]
             matching = yield from self._selection.matching(records)
             chosen += matching
             size += sum([record_size(each.record) for each in matching])
@@ -244,7 +243,7 @@ class Copy:
         """Add the warning about the partitioner once a record has a key."""
         if self._partitioner == SAME and self._sent.total() < _CHECKED_KEYS:
             for each in chosen[:_CHECKED_KEYS]:
-                self._key_warning = self._key_warning or self._placement.check(each.record.key, each.partition[1])
+                self._key_warning = self._key_warning or self._placement.check(each.record.key, each.partition_index)
                 yield
         is_new = self._key_warning and self._key_warning not in self.warnings
         if is_new and any(each.record.key is not None for each in chosen):
@@ -305,7 +304,7 @@ class Copy:
     def result(self) -> CopyResult:
         unconfirmed = defaultdict(list)
         for each in self._unconfirmed:
-            unconfirmed[each.partition[1]].append(each.record.offset)
+            unconfirmed[each.partition_index].append(each.record.offset)
         return CopyResult(
             records=self._sent.total(),
             unconfirmed=len(self._unconfirmed),

@@ -101,4 +101,5 @@ def split_context(path: str) -> tuple[str, str]:
     name, slash, rest = path[len(_CONTEXT_PATH) :].partition("/")
     if not slash or not rest:
         return DEFAULT_CONTEXT, path
-    return name if name.startswith(".") else f".{name}", f"/{rest}"
+    context = "." + name.removeprefix(".")
+    return context, f"/{rest}"

@@ -197,7 +197,7 @@ def _has_all(stored: list[Record], own: list[Record]) -> bool:
 def _produce(batch: memoryview) -> LeaderRequest:
     topic = ProduceRequest.TopicProduceData
     return LeaderRequest(
-        lambda _: topic.PartitionProduceData(index=0, records=batch),
+        lambda _, index: topic.PartitionProduceData(index=index, records=batch),
         lambda rows: ProduceRequest(
             acks=-1, timeout_ms=_REQUEST_MS, topic_data=[topic(name=SCHEMAS_TOPIC, partition_data=rows[SCHEMAS_TOPIC])]
         ),

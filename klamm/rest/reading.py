@@ -116,7 +116,7 @@ def _with_schema(schemas: Schemas, form: str, consumed: Consumed, part: str) -> 
     data = getattr(consumed.record, part)
     with suppress(ValueError):  # the data only looks as if it had a schema id
         if form in _DECODING and (
-            known := (yield from schemas.of_record(consumed.partition[0], part, data, consumed.record.headers))
+            known := (yield from schemas.of_record(consumed.topic, part, data, consumed.record.headers))
         ):
             read = partial(known.read, data, is_readable=form == "readable")
             return (yield from schemas.convert(lambda: write_exact(read()), len(data)))

@@ -86,8 +86,9 @@ def _partition(index: int, registration: PartitionRegistration) -> Json:
 
 
 def offsets(call: RestCall) -> Work[Json]:
-    key = call.topic().name, call.number("partition")
-    _registration(call, key[1])
+    name, index = call.topic().name, call.number("partition")
+    key = name, index
+    _registration(call, index)
     first = yield from call.cluster.run(list_offsets([key], EARLIEST))
     last = yield from call.cluster.run(list_offsets([key], LATEST))
     return {"beginning_offset": first[key].offset, "end_offset": last[key].offset}

@@ -175,11 +175,11 @@ def lags(call: RestCall) -> Work[Json]:
 
 def lag(call: RestCall) -> Work[Json]:
     links, described = Links(call), (yield from _group(call))
-    wanted = (call.path["topic"], call.number("partition"))
+    topic, index = call.path["topic"], call.number("partition")
     for row in (yield from _lags(call, described)):
-        if (row.topic, row.partition) == wanted:
+        if (row.topic, row.partition) == (topic, index):
             return _lag(links, described.group_id, row)
-    raise RestError(404, f"group {described.group_id} has no offset for {wanted[0]}-{wanted[1]}")
+    raise RestError(404, f"group {described.group_id} has no offset for {topic}-{index}")
 
 
 def _lag(links: Links, group_id: str, lag: Lag) -> Json:

@@ -45,6 +45,8 @@ _STEP_ITEMS: Final = 100
 _ID_MAGIC: Final = 0
 _GUID_MAGIC: Final = 1
 _PREFIX_BYTES: Final = {_ID_MAGIC: 5, _GUID_MAGIC: 17}
+_BYTES_PER_ITEM: Final = 16
+"""How many bytes of input count as much work as one item of the budget."""
 _CACHED_MAX: Final = 500
 _NO_SUBJECT_RANK: Final = 3
 """Worse than any result of `_subject_rank`."""
@@ -190,7 +192,9 @@ class Schemas:
             if header or error.status != 404:
                 raise
             return None  # data that only looks like a schema id, such as a long
-        indexes, end = _read_indexes(start, end) if schema.kind == "PROTOBUF" else ((), end)
+        indexes: tuple[int, ...] = ()
+        if schema.kind == "PROTOBUF":
+            indexes, end = _read_indexes(start, end)
         if indexes not in schema.codecs:
             raise ValueError(f"schema {schema.id} has no message {list(indexes)}")
         return Form(schema, schema.codecs[indexes], b"" if header else start[:end])
@@ -207,9 +211,9 @@ class Schemas:
             try:
                 content = yield from self.ask(f"/schemas/ids/{schema_id}{_in_context(context, '?')}")
             except NoSchemaError as error:
-                raise (
-                    NoSchemaError(f"There is no schema with id {schema_id}") if error.status == 404 else error
-                ) from None
+                if error.status == 404:
+                    raise NoSchemaError(f"There is no schema with id {schema_id}") from None
+                raise
             codecs = yield from self.codecs_of(content, context)
             schema = self._found[schema_id, subject] = Schema(schema_id, _kind(content), context, codecs)
         return schema
@@ -218,7 +222,9 @@ class Schemas:
         """Return a subject's schema and version number, by default the latest. Raises ValueError."""
         path = f"/subjects/{quote(subject, safe='')}/versions/{'latest' if version is None else version}"
         stored = yield from self.ask(path)
-        return (yield from self.with_id(stored["id"], context_prefix(stored["subject"]) or ":.:")), stored["version"]
+        context = context_prefix(stored["subject"]) or ":.:"  # the default context
+        schema = yield from self.with_id(stored["id"], context)
+        return schema, stored["version"]
 
     def codecs_of(self, content: dict[str, Any], context: str = "") -> Work[dict[tuple[int, ...], Codec]]:
         """Compile a schema, given as the registry's JSON representation, with its references. Raises ValueError."""
@@ -230,11 +236,10 @@ class Schemas:
             except (ValueError, RecursionError) as error:
                 codecs = "its types are nested too deeply" if isinstance(error, RecursionError) else str(error)
             self._compiled[texts] = codecs
-            while (
-                len(self._compiled) > _CACHED_MAX
-                or sum(map(_length, self._compiled)) - _length(texts) > _CACHED_LENGTH_MAX
-            ):
-                del self._compiled[next(iter(self._compiled))]
+            length_max = _CACHED_LENGTH_MAX + _length(texts)  # the new schema always fits
+            while len(self._compiled) > _CACHED_MAX or sum(map(_length, self._compiled)) > length_max:
+                oldest = next(iter(self._compiled))
+                del self._compiled[oldest]
         if isinstance(codecs, str):
             raise ValueError(f"the schema cannot be used: {codecs}")
         return codecs
@@ -285,7 +290,8 @@ class Schemas:
         except TooMuchWorkError:
             pass
         finally:
-            self._step_items += before - budget.left + size // 16
+            used_items = before - budget.left
+            self._step_items += used_items + size // _BYTES_PER_ITEM
         return (yield from self.on_thread(partial(budget.run, work), size))
 
     def aside(self, work: Callable[[], R], size: int) -> Work[R]:
@@ -389,4 +395,6 @@ def _read_indexes(data: bytes, position: int) -> tuple[tuple[int, ...], int]:
             indexes.append(index)
     except (IndexError, ValueError):
         raise ValueError("the data does not name a message of its Protobuf schema") from None
-    return tuple(indexes) if count else (0,), position
+    if count == 0:
+        return (0,), position
+    return tuple(indexes), position

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 from datetime import timedelta
 from decimal import Decimal
@@ -22,16 +21,19 @@ _JAVA_DURATION: Final = (
 
 def parse_duration_ms(value: object) -> int | None:
     """Convert seconds, a timedelta, or a string such as "1h30m" to milliseconds. Return None if it is invalid."""
-    total_ms = math.nan
     if isinstance(value, timedelta):
         total_ms = value / timedelta(milliseconds=1)
     elif isinstance(value, int | float) and not isinstance(value, bool):
         total_ms = value * 1000
     elif isinstance(value, str):
         text = value.strip().lower()
-        text += "s" if re.fullmatch(r"[\d.]+", text) else ""
-        if re.fullmatch(f"(?:{_PART})+", text, re.ASCII):
-            total_ms = sum(float(number) * _UNITS_MS[unit] for number, unit in re.findall(_PART, text))
+        if re.fullmatch(r"[\d.]+", text):  # a bare number means seconds
+            text += "s"
+        if not re.fullmatch(f"(?:{_PART})+", text, re.ASCII):
+            return None
+        total_ms = sum(float(number) * _UNITS_MS[unit] for number, unit in re.findall(_PART, text))
+    else:
+        return None
     return round(total_ms) if 0 <= total_ms <= _MAX_MS else None
 
 

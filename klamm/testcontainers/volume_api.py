@@ -1,7 +1,8 @@
 """Serves Docker's requests about volumes.
 
-A new volume's user is not known yet. So with a real engine, the volume is created there, and klamm adds its own of the
-same name when one of its containers mounts it. Removing the volume removes both.
+When a volume is created, it is not known yet which containers will mount it. So with a real engine, the volume is
+created there. When one of klamm's containers mounts it, klamm creates a second volume with the same name. Removing the
+volume removes both.
 """
 
 from __future__ import annotations
@@ -49,7 +50,9 @@ async def _create(inventory: Inventory, request: Request) -> Response | None:
         return await inventory.engine.create(request, "volumes", body.labels())
     volume = inventory.volumes.create(name or new_id(), body.labels())
     if body.get("Driver", str) not in ("", "local") or body.child("DriverOpts").names:
-        inventory.messages.say(f"the driver options of the volume {name} have no effect: its data is in {volume.data}")
+        inventory.messages.say(
+            f"the driver options of the volume {volume.name} have no effect: its data is in {volume.data}"
+        )
     return json_response(descriptions.volume(volume), 201)
 
 

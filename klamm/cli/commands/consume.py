@@ -56,8 +56,8 @@ examples:
   klamm consume orders --group shop --from-beginning --max-messages 1
   klamm consume orders --exit --registry http://127.0.0.1:8081"""
 _FIELDS: Final[dict[bytes, Callable[[Consumed], bytes | None]]] = {
-    b"%t": lambda one: one.partition[0].encode(),
-    b"%p": lambda one: b"%d" % one.partition[1],
+    b"%t": lambda one: one.topic.encode(),
+    b"%p": lambda one: b"%d" % one.partition_index,
     b"%o": lambda one: b"%d" % one.record.offset,
     b"%T": lambda one: b"%d" % one.record.timestamp,
     b"%k": lambda one: one.record.key,
@@ -215,9 +215,9 @@ def _text(args: argparse.Namespace, registry: RegistryClient | None) -> Callable
         texts: dict[str, Any] = {}
         for part in {_DECODED[field] for field in parts if field in _DECODED}:
             data, headers = getattr(one.record, part), one.record.headers
-            content, schema, error = run_to_completion(decode(registry.schemas, one.partition[0], part, data, headers))
+            content, schema, error = run_to_completion(decode(registry.schemas, one.topic, part, data, headers))
             if error is not None:
-                report(f"{one.partition[0]}-{one.partition[1]}, offset {one.record.offset}: {error}")
+                report(f"{one.topic}-{one.partition_index}, offset {one.record.offset}: {error}")
             texts[part] = json_bytes(write_exact(content)) if schema else content
         return formatted(one._replace(record=one.record._replace(**texts)))
 

@@ -47,7 +47,7 @@ def reset_offsets(client: Client, args: argparse.Namespace, group_ids: Sequence[
             continue
         positions = _from_file(args, group_id) if args.from_file else _positions(client, args, committed)
         moved = client.run(groups.reset_offsets(group_id, positions, is_preview=not args.execute))
-        rows += [(group_id, *partition, moved[partition][1]) for partition in sorted(moved)]
+        rows += [(group_id, *partition, offset) for partition, (_, offset) in sorted(moved.items())]
     if args.export:
         print("".join(",".join(map(_csv_cell, row[len(args.group) == 1 :])) + "\n" for row in rows))
     else:

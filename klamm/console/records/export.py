@@ -46,7 +46,9 @@ def raw_field(row: Json, record: Record) -> Json:
     """Return the field `raw` for a record's row, if it needs one."""
     entries = {part: raw_entry(row[part]["kind"], row[part]["text"], getattr(record, part)) for part in PARTS}
     for index, kind in enumerate(row.get("header_kinds", ())):
-        entries[f"header {index}"] = raw_entry(kind, row["headers"][index][1], record.headers[index][1])
+        _, text = row["headers"][index]
+        _, value = record.headers[index]
+        entries[f"header {index}"] = raw_entry(kind, text, value)
     needed = {name: entry for name, entry in entries.items() if entry is not None}
     return {"raw": needed} if needed else {}
 

@@ -145,17 +145,18 @@ class RecordScan:
             times = yield from self._cluster.offsets(partitions, query.time_ms)
         lanes = []
         for key in partitions:
+            _, index = key
             if key not in starts or key not in ends:
-                self.leaderless.append(key[1])
+                self.leaderless.append(index)
                 continue
             low, high = starts[key].offset, ends[key].offset
-            self.ends[key[1]] = high
+            self.ends[index] = high
             if query.time_ms is not None:
                 low = times[key].offset if key in times and times[key].offset >= 0 else high
             elif query.offset is not None:
                 low = max(low, query.offset)
             if low < high:
-                lanes.append(_Lane(key[1], low, high))
+                lanes.append(_Lane(index, low, high))
         if len(lanes) > _FEW_PARTITIONS and query.offset is None:
             yield from self._find_bounds(lanes)
         return lanes

@@ -78,7 +78,8 @@ class Tail:
             first = max(start, end - share) if total > limit else start
             rows += yield from self._read(key, first, end)
             if first > start:
-                skipped[key[0]] = skipped.get(key[0], 0) + first - start
+                topic, _ = key
+                skipped[topic] = skipped.get(topic, 0) + first - start
         rows.sort(key=lambda row: (row["timestamp"], row["topic"], row["partition"], row["offset"]))
         for row in rows[:-limit]:
             skipped[row["topic"]] = skipped.get(row["topic"], 0) + 1
@@ -123,7 +124,7 @@ class Tail:
                     continue
                 client = None
                 if self._observer is not None:
-                    client = self._observer.source(key[0], key[1], batch.base_offset)
+                    client = self._observer.source(*key, batch.base_offset)
                 pace = RecordPace()
                 for record in (yield from self._cluster.run(open_batch(batch))):
                     if pace.is_over(record):

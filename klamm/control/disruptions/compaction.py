@@ -114,7 +114,7 @@ def _request_passes(context: NodeContext, topic: str) -> None:
         if log.high_watermark < log.active_segment.base_offset:
             raise NotYet(f"broker {broker.node_id} has records of {topic}-{log.partition} that are not committed")
     for log in logs:
-        cleaner_of(broker).order((topic, log.partition))
+        cleaner_of(broker).force((topic, log.partition))
 
 
 def _check_done(context: NodeContext, topic: str) -> None:
@@ -123,6 +123,6 @@ def _check_done(context: NodeContext, topic: str) -> None:
         key = topic, log.partition
         if key in cleaner.uncleanable:
             raise ControlError(CONFLICT, f"broker {broker.node_id} cannot compact {topic}-{log.partition}: see its log")
-        if cleaner.is_ordered(key):
+        if cleaner.is_forced(key):
             cleaner.wake()  # the cleaner backs off after a pass that could not begin or was aborted
             raise NotYet(f"broker {broker.node_id} is compacting {topic}-{log.partition}")

@@ -206,7 +206,7 @@ def _entries(
     for entry, decoder in heapq.merge(*rings, key=lambda pair: pair[0].time_s):
         if entry.time_s > wanted.until_s:
             break
-        is_wanted = epoch_ms + 1000 * entry.time_s >= wanted.since_ms and entry.request[1] in wanted.api_keys
+        is_wanted = epoch_ms + 1000 * entry.time_s >= wanted.since_ms and entry.api_key in wanted.api_keys
         yield entry, header_of(entry) if is_wanted else None, decoder
 
 

@@ -62,7 +62,8 @@ def leader_epochs(image: MetadataImage) -> dict[str, int]:
 
 def read_topics(context: NodeContext) -> Work[dict[str, int]]:
     """Return the partition count of each topic to which a live group member has subscribed."""
-    known, counts = context.broker.metadata.image.topics.by_name, dict[str, int]()
+    known = context.broker.metadata.image.topics.by_name
+    counts: dict[str, int] = {}
     live_groups = {group_id for group_id, _ in tracker_of(context.broker).expected()}
     for group in [group for shard in context.broker.groups.runtime.shards for group in shard.groups.values()]:
         if group.group_id in live_groups:
@@ -73,7 +74,7 @@ def read_topics(context: NodeContext) -> Work[dict[str, int]]:
 
 def keep_counts(context: NodeContext, counts: dict[str, int]) -> None:
     context.broker.topics.known_counts = counts
-    context.singleton(_GroupWaker).read = set(counts)
+    context.singleton(_GroupWaker).watched = set(counts)
 
 
 def _leader_epochs(context: NodeContext) -> dict[str, int]:
@@ -88,14 +89,17 @@ class _EpochRaiser:
     """On the active controller, raises the leader epochs of a recreated topic above those of the deleted one."""
 
     def __init__(self, broker: Broker) -> None:
-        self._broker, self.highest = broker, dict[str, int]()
+        self._broker = broker
+        self.highest: dict[str, int] = {}
         broker.metadata.add_publisher(self._publish)
 
     def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
         if delta.topics is None:
             return
         for topic_id in delta.topics.changed_topics.keys() & image.topics.by_id.keys():
-            if topic_id not in delta.image.topics.by_id and (name := image.topics.by_id[topic_id].name) in self.highest:
+            name = image.topics.by_id[topic_id].name
+            is_new = topic_id not in delta.image.topics.by_id
+            if is_new and name in self.highest:
                 self._broker.runtime.steps.queue(partial(self._raise, topic_id, self.highest.pop(name)))
 
     def _raise(self, topic_id: bytes, highest: int) -> None:
@@ -105,13 +109,13 @@ class _EpochRaiser:
 
         def command() -> Decision[None, Any]:
             topic = active.controller.state().topics.by_id.get(topic_id)
-            records = [
-                row._replace(leader_epoch=highest + 1, partition_epoch=row.partition_epoch + 1).to_record(
-                    topic_id, index
-                )
-                for index, row in ({} if topic is None else topic.partitions).items()
-                if row.leader_epoch <= highest
-            ]
+            if topic is None:
+                return Decision(None)
+            records = []
+            for index, row in topic.partitions.items():
+                if row.leader_epoch <= highest:
+                    raised = row._replace(leader_epoch=highest + 1, partition_epoch=row.partition_epoch + 1)
+                    records.append(raised.to_record(topic_id, index))
             return Decision(None, records, is_atomic=False)
 
         with contextlib.suppress(KafkaError):
@@ -119,10 +123,11 @@ class _EpochRaiser:
 
 
 class _GroupWaker:
-    """Rebalances the groups that subscribe to a recreated topic. `read` has the names of the topics to watch."""
+    """Rebalances the groups that subscribe to a recreated topic. `watched` has the names of those topics."""
 
     def __init__(self, broker: Broker) -> None:
-        self._broker, self.read = broker, set[str]()
+        self._broker = broker
+        self.watched: set[str] = set()
         broker.metadata.add_publisher(self._publish)
 
     def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -130,7 +135,8 @@ class _GroupWaker:
             return
         for topic_id in delta.topics.changed_topics.keys() & image.topics.by_id.keys():
             before, now = delta.image.topics.by_id.get(topic_id), image.topics.by_id[topic_id]
-            if now.name in self.read and (before is None or len(before.partitions) < len(now.partitions)):
+            is_new_or_grown = before is None or len(before.partitions) < len(now.partitions)
+            if is_new_or_grown and now.name in self.watched:
                 self._rebalance(now.name)
 
     def _rebalance(self, name: str) -> None:

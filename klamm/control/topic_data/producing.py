@@ -162,7 +162,8 @@ def keep_writes(call: ControlCall, writes: list[Write]) -> None:
 
 async def _skip_on_leader(call: ControlCall, partition: TopicPartition, count: int) -> None:
     if not any(await call.run_on_brokers(_skip_offsets, partition, count)):
-        raise NotYet(f"no running broker under control leads {partition[0]}-{partition[1]}")
+        name, index = partition
+        raise NotYet(f"no running broker under control leads {name}-{index}")
 
 
 # -- inside a broker --

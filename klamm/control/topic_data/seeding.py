@@ -57,7 +57,8 @@ async def _create(call: ControlCall, topic: NewTopic) -> None:
         if error.code == errors.TOPIC_ALREADY_EXISTS:
             await call.wait_for_metadata()
             if (count := await call.run_on_any_broker(_partition_count, topic.name)) != topic.partitions > 0:
-                log.warning("topic %s exists, and keeps its %d partitions in place of %d", topic[0], count, topic[1])
+                message = "topic %s exists, and keeps its %d partitions in place of %d"
+                log.warning(message, topic.name, count, topic.partitions)
         elif error.code == errors.INVALID_REPLICATION_FACTOR and await call.run_on_any_broker(
             _may_grow, [*call.cluster.nodes]
         ):

@@ -96,7 +96,10 @@ async def delete_records(
     await catch_up(call, scopes.of_topic(topic, partition))
     await call.retry(lambda: call.run_on_any_broker(check_not_internal, topic))
     starts = await call.retry(lambda: call.run_on_any_broker(_delete_records, topic, partition, before))
-    return {"topic": topic, "partitions": [{"partition": key[1], "offset": starts[key]} for key in sorted(starts)]}
+    return {
+        "topic": topic,
+        "partitions": [{"partition": index, "offset": offset} for (_, index), offset in sorted(starts.items())],
+    }
 
 
 async def create(call: ControlCall, new: NewTopic) -> None:

@@ -48,7 +48,7 @@ class Candidates:
         self._due: deque[tuple[TopicPartition, PartitionLog]] = deque()
         """The logs that were due at the last scan, dirtiest first."""
         self._checked_ms = -INT64_MAX
-        self.ordered: dict[TopicPartition, int] = {}
+        self.forced: dict[TopicPartition, int] = {}
         """The logs for which a pass was forced, each with the offset at which its dirty range starts.
 
         A forced pass ignores the dirty ratio.
@@ -78,10 +78,11 @@ class Candidates:
         This generator yields to the event loop between logs. Kafka scans all logs before every pass, whereas klamm
         scans them only once per `backoff_ms`.
         """
-        for key in list(self.ordered):
-            if (ordered := self._ordered(key, now_ms)) is not None:
-                return ordered
-        if not self._due or not 0 <= now_ms - self._checked_ms < backoff_ms:
+        for key in list(self.forced):
+            if (forced := self._forced(key, now_ms)) is not None:
+                return forced
+        is_scan_fresh = 0 <= now_ms - self._checked_ms < backoff_ms
+        if not self._due or not is_scan_fresh:
             yield from self._find_due(now_ms)
         while self._due:
             key, log = self._due.popleft()
@@ -90,7 +91,7 @@ class Candidates:
             yield
         return None
 
-    def _ordered(self, key: TopicPartition, now_ms: int) -> tuple[TopicPartition, PartitionLog, Dirtiness] | None:
+    def _forced(self, key: TopicPartition, now_ms: int) -> tuple[TopicPartition, PartitionLog, Dirtiness] | None:
         """Return the log and dirty range for the forced pass over `key`, or None if that pass cannot start now.
 
         If the log has nothing to clean, the request for the forced pass is dropped.
@@ -105,7 +106,7 @@ class Candidates:
                     return key, log, dirt
                 log.flush()
                 return None
-        del self.ordered[key]
+        del self.forced[key]
         return None
 
     def _find_due(self, now_ms: int) -> Iterator[None]:
@@ -135,7 +136,7 @@ class Candidates:
         record of a key.
         """
         dirt = self._dirtiness(key, log, now_ms)
-        if dirt is None or not is_due(log, dirt) or key in self.ordered:
+        if dirt is None or not is_due(log, dirt) or key in self.forced:
             return None
         if log.synced_offset >= dirt.upper_bound_offset:
             return dirt
@@ -153,7 +154,7 @@ class Candidates:
         if log.log_dir.failure is not None:
             return None
         try:
-            return dirtiness(log, self.ordered.get(key, self._offsets.get(key)), now_ms, end_offset=end_offset)
+            return dirtiness(log, self.forced.get(key, self._offsets.get(key)), now_ms, end_offset=end_offset)
         except OSError as error:
             log.log_dir.fail(error)
         except Exception as error:
@@ -170,7 +171,7 @@ class Candidates:
 
     def forget(self, key: TopicPartition) -> None:
         """Drop the state of a partition that is being deleted."""
-        self.ordered.pop(key, None)
+        self.forced.pop(key, None)
         if self.uncleanable.pop(key, None) is not None:
             self._count_uncleanable()
 

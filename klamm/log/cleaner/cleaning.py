@@ -116,7 +116,9 @@ class CleaningPass:
         Such a tombstone is removed if its segment was last modified at or before the returned time.
         """
         clean = [segment for segment in self._plan.segments if segment.base_offset < self._plan.first_dirty_offset]
-        return self._modified_ms(clean[-1]) - self._plan.delete_retention_ms if clean else 0
+        if not clean:
+            return 0
+        return self._modified_ms(clean[-1]) - self._plan.delete_retention_ms
 
     # -- reading --
 

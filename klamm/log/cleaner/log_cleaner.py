@@ -311,18 +311,18 @@ class LogCleaner:
         """Whether the cleaner has finished all passes that were due when `wake` was last called."""
         return all(worker.has_caught_up or worker.is_stopped for worker in self._workers)
 
-    def order(self, key: TopicPartition) -> None:
+    def force(self, key: TopicPartition) -> None:
         """Force a pass over all segments of a log except for the active segment, regardless of the log's
         dirty ratio.
         """
-        if key not in self._candidates.ordered:
+        if key not in self._candidates.forced:
             self._abort(key)
-            self._candidates.ordered[key] = 0
+            self._candidates.forced[key] = 0
         self.wake()
 
-    def is_ordered(self, key: TopicPartition) -> bool:
+    def is_forced(self, key: TopicPartition) -> bool:
         """Return whether a forced pass over the log is still pending or running."""
-        return key in self._candidates.ordered
+        return key in self._candidates.forced
 
     # -- rounds --
 
@@ -546,8 +546,8 @@ class LogCleaner:
     def _succeeded(self, cleaning: RunningPass) -> None:
         key, log, run = cleaning.key, cleaning.log, cleaning.run
         self.offsets[key] = run.end_offset
-        if self._candidates.ordered.pop(key, None) is not None and run.end_offset < cleaning.dirt.upper_bound_offset:
-            self._candidates.ordered[key] = run.end_offset  # the map was full
+        if self._candidates.forced.pop(key, None) is not None and run.end_offset < cleaning.dirt.upper_bound_offset:
+            self._candidates.forced[key] = run.end_offset  # the map was full
         self.metrics.ran(run.stats)
         name = f"{log.topic}-{log.partition}"
         first = cleaning.dirt.first_dirty_offset

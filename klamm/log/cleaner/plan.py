@@ -143,8 +143,10 @@ def dirtiness(
             if log.age_ms(segment, now_ms) < config.min_compaction_lag_ms:
                 uncleanable = min(uncleanable, segment.base_offset)
                 break
+    # An open transaction can begin before the dirty range, which is then empty.
     upper_bound = log.segments.floor(max(first_dirty, uncleanable)).base_offset
     clean_bytes = sum(segment.size for segment in segments if segment.base_offset < first_dirty)
+    # The dirty range can begin inside a segment, and that whole segment is cleaned.
     from_offset = log.segments.floor(min(first_dirty, upper_bound)).base_offset
     cleanable_bytes = sum(segment.size for segment in segments if from_offset <= segment.base_offset < upper_bound)
     if clean_bytes + cleanable_bytes == 0:
@@ -203,8 +205,8 @@ def prepare_plan(
     """
     config, directory, advances = log.config, log.directory, log.log_dir.ages.advances
     segments = [(segment.base_offset, segment.size) for segment in log.segments]
-    sealed = [segment.txn_index.reader() for segment in log.segments if segment is not log.active_segment]
-    growing = log.active_segment.txn_index.entries.copy()
+    sealed_readers = [segment.txn_index.reader() for segment in log.segments if segment is not log.active_segment]
+    active_aborted = log.active_segment.txn_index.entries.copy()
     entries = list(log.producers.producers.values())
 
     def make() -> CleaningPlan:
@@ -217,7 +219,7 @@ def prepare_plan(
             ],
             first_dirty_offset=dirt.first_dirty_offset,
             upper_bound_offset=dirt.upper_bound_offset,
-            aborted=[txn for read in sealed for txn in read()] + growing,
+            aborted=[txn for read in sealed_readers for txn in read()] + active_aborted,
             producers={
                 entry.producer_id: LastRecord(
                     entry.last_offset if entry.last_offset >= 0 else None, entry.producer_epoch
@@ -246,21 +248,20 @@ def group_segments(
     sizes of each segment's offset index and time index.
     """
     groups: list[list[PlannedSegment]] = []
-    total = offsets = times = 0
+    log_bytes = offset_index_bytes = time_index_bytes = 0  # of the last group, with the current segment
     for n, segment in enumerate(segments):
         offset_bytes, time_bytes = index_bytes[n]
+        log_bytes += segment.size
+        offset_index_bytes += offset_bytes
+        time_index_bytes += time_bytes
         if groups:
             after = segments[n + 1].base_offset if n + 1 < len(segments) else planned.upper_bound_offset
-            if (
-                len(groups[-1]) < SEGMENTS_PER_GROUP
-                and total + segment.size <= planned.segment_bytes
-                and offsets + offset_bytes <= planned.segment_index_bytes
-                and times + time_bytes <= planned.segment_index_bytes
-                and (segment.size == 0 or after - 1 - groups[-1][0].base_offset <= _INT32_MAX)
-            ):
+            fits_log = log_bytes <= planned.segment_bytes
+            fits_indexes = max(offset_index_bytes, time_index_bytes) <= planned.segment_index_bytes
+            fits_offsets = segment.size == 0 or after - 1 - groups[-1][0].base_offset <= _INT32_MAX
+            if len(groups[-1]) < SEGMENTS_PER_GROUP and fits_log and fits_indexes and fits_offsets:
                 groups[-1].append(segment)
-                total, offsets, times = total + segment.size, offsets + offset_bytes, times + time_bytes
                 continue
         groups.append([segment])
-        total, offsets, times = segment.size, offset_bytes, time_bytes
+        log_bytes, offset_index_bytes, time_index_bytes = segment.size, offset_bytes, time_bytes
     return groups

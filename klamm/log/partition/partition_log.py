@@ -299,7 +299,7 @@ class PartitionLog:
         try:
             if leader_epoch != self.epochs.latest_epoch:
                 self.epochs.assign(leader_epoch, first_offset)
-            if has_producer:  # first, as it may need a file descriptor, and nothing is counted yet
+            if has_producer:  # before `segment.append`, because it can fail for lack of a file descriptor
                 self._note_batch(batch, header, first_offset)
             segment.append(size, last_offset, header.max_timestamp)
             written = self._write(segment, position, batch, size, last_offset + 1)
@@ -325,7 +325,8 @@ class PartitionLog:
 
     def _duplicate(self, batch: BatchMetadata) -> Appended:
         written = self.last_write
-        if batch.last_offset - self.flushing.synced_offset >= self.config.flush_messages - 1:
+        unsynced_count = batch.last_offset + 1 - self.flushing.synced_offset
+        if unsynced_count >= self.config.flush_messages:
             # The original batch is still waiting for its sync, or was found unsynced after a restart.
             written = self.flush(required_offset=batch.last_offset + 1)
         # Kafka returns a duplicate's highest timestamp as its log append time, whatever the topic's timestamp type is.
@@ -405,16 +406,18 @@ class PartitionLog:
         now_ms = self.log_dir.clock.time_ms()
         written = None
         segment = self.active_segment
-        begin = counted = 0  # the batches in between are added to the segment, but not written yet
+        written_bytes = added_bytes = 0  # the batches in between are added to the segment, but not written yet
         position, first_offset, end_offset = segment.size, valid[0].base_offset, self.next_offset
         segment.open_or_create()  # fails before anything changes if no file descriptor is free
         try:
             for batch in valid:
                 size, last_offset, max_timestamp = batch.size_bytes, batch.last_offset, batch.max_timestamp
                 if self._must_roll(size, last_offset, max_timestamp, now_ms):
-                    if counted > begin:
-                        written = self._write(segment, position, data[begin:counted], counted - begin, end_offset)
-                        begin, position, first_offset = counted, segment.size, end_offset  # the roll may fail
+                    if added_bytes > written_bytes:
+                        unwritten = data[written_bytes:added_bytes]
+                        written = self._write(segment, position, unwritten, len(unwritten), end_offset)
+                        written_bytes = added_bytes
+                        position, first_offset = segment.size, end_offset  # where to undo from if the roll fails
                     # A gap from compaction goes inside the new segment if it fits, because recovery takes a gap between
                     # segments for lost records.
                     fits = last_offset - end_offset <= GAP_OFFSETS_MAX
@@ -425,14 +428,15 @@ class PartitionLog:
                 segment.append(size, last_offset, max_timestamp)
                 if batch.producer_id >= 0:  # the leader has checked the producer
                     self._note_batch(batch.view, batch.header, batch.base_offset)
-                counted += size
+                added_bytes += size
                 end_offset = batch.next_offset
-            written = self._write(segment, position, data[begin:counted], counted - begin, end_offset) or written
+            unwritten = data[written_bytes:added_bytes]
+            written = self._write(segment, position, unwritten, len(unwritten), end_offset) or written
         except Exception as error:
             if isinstance(error, OSError) or self.log_dir.failure is not None:
                 raise
             self._undo_append(first_offset, segment, position)
-            if not begin:
+            if written_bytes == 0:
                 raise
             # The written batches stay in the log. The rest is fetched again, and raises the error then.
             _logger.warning(
@@ -718,15 +722,12 @@ class PartitionLog:
     def _must_roll(self, size: int, last_offset: int, max_timestamp: int, now_ms: int) -> bool:
         """Return whether a batch needs a new segment, because it does not fit or `segment.ms` has passed."""
         segment, config = self.active_segment, self.config
-        position = segment.size
-        return last_offset - segment.base_offset > _INT32_MAX or (
-            position > 0
-            and (
-                position + size > config.segment_bytes
-                or segment.is_index_full
-                or segment.is_due(max_timestamp, now_ms, config)
-            )
-        )
+        if last_offset - segment.base_offset > _INT32_MAX:
+            return True
+        if segment.size == 0:
+            return False
+        is_full = segment.size + size > config.segment_bytes or segment.is_index_full
+        return is_full or segment.is_due(max_timestamp, now_ms, config)
 
     def roll(self, first_offset: int = 0) -> LogSegment:
         """Seal the active segment and start a new one at the next offset. Raises KafkaError: KAFKA_STORAGE_ERROR.
@@ -892,7 +893,9 @@ class PartitionLog:
             for index, segment in enumerate(segments):
                 is_last = index == len(segments) - 1
                 end = self.next_offset if is_last else segments[index + 1].base_offset
-                if end > self.high_watermark or (is_last and segment.size == 0) or not is_old(segment, end):
+                is_uncommitted = end > self.high_watermark
+                is_empty_active = is_last and segment.size == 0
+                if is_uncommitted or is_empty_active or not is_old(segment, end):
                     break
                 if len(old) == SEGMENTS_AT_ONCE:
                     break
@@ -904,10 +907,11 @@ class PartitionLog:
         # Under load there is always a pending write. It is above the high watermark, so not in these segments.
         if len(old) == len(segments):
             self.roll()
-        start_offset, names = self.segments[len(old)].base_offset, self.flushing.unsynced_names
-        if names and names[0] <= start_offset:
+        start_offset = self.segments[len(old)].base_offset
+        unsynced = self.flushing.unsynced_names  # the base offsets of the segments whose file names are not synced
+        if unsynced and unsynced[0] <= start_offset:
             self.increment_log_start_offset(start_offset)  # readers need not wait: see `is_deletion_waiting`
-            old = [segment for index, segment in enumerate(old) if self.segments[index + 1].base_offset < names[0]]
+            old = [segment for index, segment in enumerate(old) if self.segments[index + 1].base_offset < unsynced[0]]
         return self._delete(old)
 
     def _delete(self, old: list[LogSegment]) -> int:
@@ -981,12 +985,15 @@ class PartitionLog:
         try:
             kept = [segment for segment in self.segments if segment.base_offset < offset]
             removed, last = list(self.segments)[len(kept) :], kept[-1]
-            cut_segment, cut_position = self.reader.position_of(offset) or (None, 0)
+            position = None  # where to cut the last segment; None keeps it whole
+            if (found := self.reader.position_of(offset)) is not None:
+                cut_segment, cut_position = found
+                if cut_segment is last:
+                    position = cut_position
             # Open and read the files now, so that nothing fails halfway.
             last.open_files()
             last.txn_index.load()
             self.segments.remove(removed)
-            position = cut_position if cut_segment is last else None
             last.unseal()
             if position is not None:
                 last.forget(offset, position)
@@ -1152,7 +1159,8 @@ class PartitionLog:
         active.seal()
         is_empty = len(self.segments) == 1 and not active.size
         is_synced = flushing.synced_offset == end_offset and not is_trimmed
-        if not is_empty and (not is_synced or flushing.has_new_files or self.epochs.dirty):
+        needs_sync = not is_synced or flushing.has_new_files or self.epochs.dirty
+        if needs_sync and not is_empty:
             self._flush_job(end_offset)()
         for segment in self.segments:
             # An empty segment file needs its indexes too: after a clean shutdown, Kafka logs an error without them.

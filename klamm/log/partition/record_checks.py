@@ -116,11 +116,12 @@ def is_ordinary(batch: memoryview, header: BatchHeader, config: LogConfig, now_m
         return False
     earliest = now_ms - config.message_timestamp_before_max_ms
     latest = min(now_ms + config.message_timestamp_after_max_ms, INT64_MAX)
+    needs_keys, is_exact = config.is_compact, not codec  # `stored_form` explains `is_exact`
     if not codec:
-        result = walk(batch, HEADER_SIZE, 0, count, base_ms, earliest, latest, config.is_compact, True)
+        result = walk(batch, HEADER_SIZE, 0, count, base_ms, earliest, latest, needs_keys, is_exact)
     elif size <= SMALL_BYTES and (data := open_small(codec, batch[HEADER_SIZE:])) is not None:
         length_max = config.max_decompressed_message_bytes
-        result = walk(data, 0, 0, count, base_ms, earliest, latest, config.is_compact, False, length_max)
+        result = walk(data, 0, 0, count, base_ms, earliest, latest, needs_keys, is_exact, length_max)
     else:
         return False
     verdict, _, _, highest_timestamp, _ = result
@@ -141,7 +142,10 @@ def stored_form(batch: Batch, view: memoryview, config: LogConfig, now_ms: int, 
     """
     codec = batch.compression
     target = codec if config.target_codec is None else config.target_codec
-    data, position = (_open(batch, at_once, codec != target), 0) if codec else (view, HEADER_SIZE)
+    if codec:
+        data, position = _open(batch, at_once, is_rebuilt=codec != target), 0
+    else:
+        data, position = view, HEADER_SIZE
     # Kafka does not compare the lengths of records with their fields if it stores a compressed batch unchanged.
     is_exact = codec == compression.NONE or codec != target
     is_in_order, highest = _check(batch, data, position, config, now_ms, is_exact)
@@ -163,24 +167,25 @@ def _unexpected(message: str) -> KafkaError:
 def _open(batch: Batch, at_once: bool, is_rebuilt: bool) -> memoryview:
     """Decompress the batch's records. Raises KafkaError or TakesLong."""
     if at_once:
-        limit = REBUILT_AT_ONCE_BYTES if is_rebuilt else DECOMPRESSED_AT_ONCE_BYTES
-        # zstd decompresses in tiny steps if the limit is low. Stopping here is faster.
-        is_zstd = batch.compression == compression.ZSTD
+        limit = limit_of_codec = REBUILT_AT_ONCE_BYTES if is_rebuilt else DECOMPRESSED_AT_ONCE_BYTES
+        if batch.compression == compression.ZSTD:  # it decompresses in tiny steps if its limit is low
+            limit_of_codec = compression.DECOMPRESSED_SIZE_BYTES_MAX
         buffer: bytearray | mmap.mmap = bytearray()
     else:
-        limit, is_zstd = compression.DECOMPRESSED_SIZE_BYTES_MAX, False
+        limit = limit_of_codec = compression.DECOMPRESSED_SIZE_BYTES_MAX
         # Only pages that are written to use memory. Freeing a large bytes object would block other threads.
         buffer = SYSTEM.reserve_memory(limit)
     size = 0
     try:
-        limit_of_codec = compression.DECOMPRESSED_SIZE_BYTES_MAX if is_zstd else limit
         for part in compression.decompressed(batch.compression, batch.view[HEADER_SIZE:], limit_of_codec):
             begin, size = size, size + len(part)
             if size > limit:
                 raise TakesLong
             buffer[begin:size] = part
     except compression.DecompressedTooLarge:
-        raise TakesLong if at_once else DecompressedBatchTooLarge from None
+        if at_once:
+            raise TakesLong from None
+        raise DecompressedBatchTooLarge from None
     return memoryview(buffer)[:size]
 
 
@@ -227,10 +232,17 @@ def _check(
         is_claimed = config.is_log_append_time or timestamp == NO_TIMESTAMP
         # Otherwise Kafka treats the timestamp as a create time.
         if (is_claimed or not earliest <= timestamp <= latest) and len(refused) < batch.count:
-            without_key, code, refused = dict(refused), errors.INVALID_TIMESTAMP, []
+            code = errors.INVALID_TIMESTAMP
+            without_key = dict(refused)
+            refused = []
             for index, record in enumerate(islice(records.iter_records(batch), RECORD_ERRORS_MAX)):
-                why = _out_of_range(timestamp, record.offset, config, now_ms)
-                refused.append((index, without_key.get(index) or (_claimed(record, is_exact) if is_claimed else why)))
+                if index in without_key:
+                    why = without_key[index]
+                elif is_claimed:
+                    why = _claimed(record, is_exact)
+                else:
+                    why = _out_of_range(timestamp, record.offset, config, now_ms)
+                refused.append((index, why))
     if refused:
         raise InvalidRecords(code, refused)
     return verdict == SOUND, timestamp
@@ -264,12 +276,17 @@ def _rebuild(
     """Recompress the batch with the codec of the topic's `compression.type`."""
     has_append_time, producer_id = batch.is_log_append_time, batch.producer_id
     if not has_append_time:
-        verdict, *_ = walk(data, position, 0, batch.count, batch.base_timestamp, NO_TIMESTAMP, INT64_MAX, False, True)
+        needs_keys, is_exact = False, True
+        verdict, *_ = walk(
+            data, position, 0, batch.count, batch.base_timestamp, NO_TIMESTAMP, INT64_MAX, needs_keys, is_exact
+        )
         if verdict == OUT_OF_TIME:
             raise _unexpected("cannot recompress a record with a negative timestamp")
     level = config.compression_level(codec)
-    has_producer = batch.producer_epoch >= 0 if producer_id >= 0 else not batch.is_transactional
-    if is_in_order and has_producer and not has_append_time and _begins_with_its_base(data, position):
+    has_valid_producer_fields = not batch.is_transactional
+    if producer_id >= 0:
+        has_valid_producer_fields = batch.producer_epoch >= 0
+    if is_in_order and has_valid_producer_fields and not has_append_time and _begins_with_its_base(data, position):
         return memoryview(records.with_payload(batch, data[position:], codec, level))
     rows = [row._replace(offset=index) for index, row in enumerate(records.iter_records(batch))]
     try:

@@ -69,7 +69,7 @@ def prepare(data: memoryview, origin: int, config: LogConfig, now_ms: int, *, at
     true and the validation would block the event loop, raises TakesLong instead of validating.
     """
     if at_once and len(data) >= records.HEADER_SIZE:
-        codec = data[records.ATTRIBUTES_AT + 1] & records.COMPRESSION_MASK
+        codec = data[records.ATTRIBUTES_AT + 1] & records.COMPRESSION_MASK  # the low byte of the int16
         if takes_long(len(data), codec, config):
             raise TakesLong
     batch = first_batch(data, origin, config)

@@ -156,11 +156,10 @@ class ProducerState:
                 message = f"producer {producer_id} has epoch {producer_epoch}, but the lowest valid epoch is -1"
                 raise KafkaError(errors.INVALID_PRODUCER_EPOCH, message)
             # Unknown producers may start with any sequence number, as retention may have removed their state.
-            if (
-                producer_id in self.former
-                and first_sequence > (last := self._last_before(producer_id, producer_epoch)) + 1
-            ):
-                raise _out_of_order(producer_id, first_sequence, last)
+            if producer_id in self.former:
+                last = self._last_before(producer_id, producer_epoch)
+                if first_sequence > last + 1:
+                    raise _out_of_order(producer_id, first_sequence, last)
             return None
         rows = entry.rows
         if producer_epoch == entry.producer_epoch:

@@ -136,7 +136,7 @@ class LogSegment(SegmentFile):
         position = self.size
         if position == 0:
             self.rolling_timestamp = max_timestamp
-        if max_timestamp > (self._max_timestamp if self._max_timestamp is not None else self.max_timestamp):
+        if max_timestamp > self.max_timestamp:
             self._max_timestamp = max_timestamp
             self.max_timestamp_offset = last_offset
         if self.bytes_since_index_entry > self.index_interval_bytes:

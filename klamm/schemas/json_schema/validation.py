@@ -86,7 +86,8 @@ def check_new(tree: Any, documents: Documents) -> None:
             waiting += _inner(path, schema)
         elif isinstance(schema.get("$ref"), str):
             target, owner = documents.find(schema["$ref"])
-            waiting += [((None, schema["$ref"]), target)] if owner is documents else []
+            if owner is documents:
+                waiting.append(((None, schema["$ref"]), target))
         else:
             _check_kinds(path, schema, draft)
             waiting += _inner(path, {name: item for name, item in schema.items() if name not in _DEFINITIONS})
@@ -106,10 +107,16 @@ def _check_kinds(path: _Path, schema: dict[str, Any], draft: int) -> None:
             kind, since, words = _KINDS[name]
             if draft >= since and not isinstance(value, kind):
                 raise _invalid((path, name), f"must be {words}")
-        elif name in _COUNTS and draft <= 7 and not (isinstance(value, int) and value < 1 << 31):
+        elif name in _COUNTS and draft <= 7 and not _is_count(value):
             raise _invalid((path, name), "must be an integer of 32 bits")
-        elif name in ("exclusiveMaximum", "exclusiveMinimum") and isinstance(value, bool) != (draft == 4):
-            raise _invalid((path, name), "must be a boolean if $schema names draft 4, and otherwise a number")
+        elif name in ("exclusiveMaximum", "exclusiveMinimum"):
+            needs_boolean = draft == 4
+            if isinstance(value, bool) != needs_boolean:
+                raise _invalid((path, name), "must be a boolean if $schema names draft 4, and otherwise a number")
+
+
+def _is_count(value: object) -> bool:
+    return isinstance(value, int) and value < 1 << 31
 
 
 def check(tree: Any, documents: Documents) -> None:
@@ -217,8 +224,9 @@ def _are_strings(values: Any) -> bool:
 
 
 def _invalid(path: _Path, reason: str) -> InvalidSchemaError:
-    parent, text = path
-    while parent is not None:
-        parent, name = parent
-        text = f"{name}/{text}"
-    return InvalidSchemaError(f"Invalid JSON Schema: {text} {reason}")
+    segments = []
+    rest: _Path | None = path
+    while rest is not None:
+        rest, segment = rest
+        segments.append(str(segment))
+    return InvalidSchemaError(f"Invalid JSON Schema: {'/'.join(reversed(segments))} {reason}")

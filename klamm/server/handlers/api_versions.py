@@ -16,7 +16,7 @@ Every connection begins with this request and the response seldom changes, so th
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from functools import lru_cache, partial
 from typing import Final
 
@@ -36,8 +36,8 @@ _TRANSACTIONS_V2: Final = {apis.PRODUCE: 12, apis.END_TXN: 5, apis.TXN_OFFSET_CO
 
 _Ranges = tuple[tuple[int, tuple[int, int]], ...]
 """Pairs of an API key and its (min, max) versions."""
-_Key = tuple[str, int, bytes, bool, int, int, int, tuple[tuple[str, int], ...], _Ranges]
-_encoded: dict[_Key, bytes] = {}
+_encoded: dict[Hashable, bytes] = {}
+"""The cached responses. A key has everything that its response depends on, and is never taken apart."""
 _ENCODED_MAX: Final = 64
 _REQUEST_BYTES_MAX: Final = 256
 
@@ -54,8 +54,9 @@ def handle_cached(broker: Broker, context: RequestContext, body: bytes) -> bytes
     on_controller = context.listener_name in broker.config.listeners.controller_names
     features = tuple(image.features.items())
     controller = () if on_controller else tuple((broker.controller.versions or {}).items())
-    own = broker.cluster_id, broker.node_id
-    key = *own, body, on_controller, context.api_version, image.offset, metadata.kraft_version, features, controller
+    node = broker.cluster_id, broker.node_id, on_controller
+    known = image.offset, metadata.kraft_version, features, controller
+    key = node, known, context.api_version, body
     encoded = _encoded.get(key)
     if encoded is None:
         response = handle(broker, context, ApiVersionsRequest.decode(body, context.api_version))
@@ -70,14 +71,17 @@ def handle(broker: Broker, context: RequestContext, request: ApiVersionsRequest)
         software = (request.client_software_name, request.client_software_version)
         if not all(_SOFTWARE.fullmatch(name) for name in software):
             raise KafkaError(errors.INVALID_REQUEST)
-    if (request.cluster_id is None) is not (request.node_id == -1):
+    has_cluster_id, has_node_id = request.cluster_id is not None, request.node_id != -1
+    if has_cluster_id != has_node_id:
         raise KafkaError(errors.INVALID_REQUEST)
-    if request.cluster_id is not None and (request.cluster_id, request.node_id) != (broker.cluster_id, broker.node_id):
+    if has_cluster_id and (request.cluster_id, request.node_id) != (broker.cluster_id, broker.node_id):
         raise KafkaError(errors.REBOOTSTRAP_REQUIRED)
     on_controller = context.listener_name in broker.config.listeners.controller_names
     controller = None if on_controller else broker.controller.versions
     highest = partial(broker.highest_version, client_id=context.client_id)
-    limits = () if on_controller else tuple((key, highest(key)) for key in broker.version_limits or ())
+    limits: tuple[tuple[int, int], ...] = ()
+    if broker.version_limits and not on_controller:
+        limits = tuple((key, highest(key)) for key in broker.version_limits)
     listener = apis.CONTROLLER if on_controller else apis.BROKER
     rows = _rows(listener, limits, None if controller is None else tuple(controller.items()))
     response = ApiVersionsResponse(error_code=errors.NONE, api_keys=list(rows))
@@ -98,13 +102,14 @@ def _rows(
 
     `limits` has the highest versions that the client may use, and `controller` the versions of the active controller.
     """
-    highest, forwarded = dict(limits), None if controller is None else dict(controller)
-    return tuple(
-        ApiVersionsResponse.ApiVersion(api_key=api.key, min_version=low, max_version=high)
-        for api in served_apis(listener)
-        for low, high in (_versions(api, highest.get(api.key, api.high), forwarded),)
-        if max(low, api.low) <= high
-    )
+    highest = dict(limits)
+    forwarded = None if controller is None else dict(controller)
+    rows = []
+    for api in served_apis(listener):
+        low, high = _versions(api, highest.get(api.key, api.high), forwarded)
+        if max(low, api.low) <= high:
+            rows.append(ApiVersionsResponse.ApiVersion(api_key=api.key, min_version=low, max_version=high))
+    return tuple(rows)
 
 
 def _versions(api: Api, high: int, controller: Mapping[int, tuple[int, int]] | None) -> tuple[int, int]:

@@ -12,7 +12,7 @@
 A request with acks=0 gets no response. If it fails, the connection is closed so that the client notices.
 
 Native code serves most requests before they reach this module (`network/produce_shortcut.py`), and this module is its
-reference. A batch goes from `_append` to `Partition.produce`, and from there to `PartitionLog.append`.
+reference. A batch goes from `_append` to `Partition.produce`, and from there to `append_as_leader`.
 """
 
 from __future__ import annotations

@@ -49,7 +49,8 @@ class ReachedAddresses:
             # Rootless port mappings connect from the address of the container itself.
             if source == host or source in self._mapped_from:
                 return None
-        return ReachedAddress(self._node_id, host + _scope(local), local[1])
+        _, port, *_ = local
+        return ReachedAddress(self._node_id, host + _scope(local), port)
 
 
 def _scope(address: tuple[Any, ...]) -> str:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
     from klamm.server.network.injected_fault import InjectedFault
-    from klamm.server.network.policies import Policies
+    from klamm.server.network.policies import Observer, Policies
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import HandlerResult
 
@@ -88,7 +88,9 @@ class RequestCall:
         self._usage = None
         if policies.quotas is not None:
             self._usage = Usage(broker.clock, request_bytes, has_connection=connection is not None)
-        self._observers = policies.observers and [each for each in policies.observers if each.wants(self.context)]
+        self._observers: Sequence[Observer] = policies.observers
+        if self._observers:
+            self._observers = [each for each in policies.observers if each.wants(self.context)]
         if self._observers:
             self.began_ms = self.handled_ms = broker.clock.monotonic_ms()
             """The times at which the request arrived and its handler finished.
@@ -105,8 +107,11 @@ class RequestCall:
         if the connection must be closed.
         """
         try:
-            chunks = yield from self.encode((yield from self.respond(handling)))
-            return chunks if self._fault is None else (yield from self._fault.on_response_bytes(chunks))
+            response = yield from self.respond(handling)
+            chunks = yield from self.encode(response)
+            if self._fault is not None:
+                chunks = yield from self._fault.on_response_bytes(chunks)
+            return chunks
         except ProtocolError as error:
             if (watch := self._broker.request_counts.watch) is not None:
                 watch(self.context, error)

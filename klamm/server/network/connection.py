@@ -239,7 +239,9 @@ class Connection(Stream):
         frames = self._frames
         if not frames.tail and not frames.is_large:
             return self._scratch
-        return frames.small_buffer(READ_BYTES) if self._held_bytes and self._hooks.memory.is_short else frames.buffer()
+        if self._held_bytes and self._hooks.memory.is_short:
+            return frames.small_buffer(READ_BYTES)
+        return frames.buffer()
 
     def buffer_updated(self, nbytes: int) -> None:
         self.active_s = self._now()
@@ -250,30 +252,30 @@ class Connection(Stream):
                 received = frames.received(nbytes)
             else:
                 end = frames.join(nbytes) if frames.tail else nbytes
+                # The number of bytes served, or a negative number if all are served and the responses are sent too.
                 served = native.c.serve_produce(self.shortcut, self._scratch, end, self._out)
-                if served and nbytes > _SHORT_READ_BYTES and self._hooks.is_turn_over():
+                if served != 0 and nbytes > _SHORT_READ_BYTES and self._hooks.is_turn_over():
                     self.pause(_ORDER)  # otherwise the event loop would keep reading this connection
                     self._serve_later()
-                if served < 0:  # native code has served everything and sent the responses; else it is a byte count
+                if served < 0:
                     return
                 received = frames.split(served, end)
             if self.on_requests is not None:
                 self.on_requests(received)
             for frame in received:
-                size = len(frame) if frames.owned else 0
-                if (
-                    self._postponed
-                    or (self._slots and self._must_wait(frame))
-                    or (frame is not received[0] and self._must_yield())
-                ):
-                    self._postpone(frame, size)
+                held_bytes = len(frame) if frames.owned else 0
+                is_behind_others = self._postponed or (self._slots and self._must_wait(frame))
+                is_pipelined = frame is not received[0]
+                if is_behind_others or (is_pipelined and self._must_yield()):
+                    self._postpone(frame, held_bytes)
                 else:
-                    self._serve(frame, size)
+                    self._serve(frame, held_bytes)
             error = self._error = frames.error
         except Exception as refused:
             error = refused
         if error is not None:
-            if self._error is not None and (self._slots or self._postponed):
+            is_invalid_frame = self._error is not None  # and not a request that has failed
+            if is_invalid_frame and self.is_busy:
                 self._write()
                 self.pause(_CLOSING)
             else:
@@ -281,7 +283,9 @@ class Connection(Stream):
             self._hooks.read_done()
             return
         if frames.is_large:
-            self._hold(frames.buffer_bytes if frames.pending_bytes > SCRATCH_BYTES else 0, frames.missing_bytes)
+            # A frame is charged only once more of it has arrived than fits into one read.
+            charged_bytes = frames.buffer_bytes if frames.pending_bytes > SCRATCH_BYTES else 0
+            self._hold(charged_bytes, frames.missing_bytes)
         elif self._held_bytes:
             self._hold(0)
         if self._out:
@@ -397,10 +401,10 @@ class Connection(Stream):
 
     # --- serving
 
-    def _serve(self, frame: memoryview, size: int) -> None:
+    def _serve(self, frame: memoryview, held_bytes: int) -> None:
         """Serve a request.
 
-        `size` is the size of the frame's own buffer, or 0 if the frame is in the shared scratch buffer.
+        `held_bytes` is the size of the frame's own buffer, or 0 if the frame is in the shared scratch buffer.
         """
         if self.transport is None or self.transport.is_closing():
             return
@@ -409,11 +413,11 @@ class Connection(Stream):
             if not self._slots:
                 self._out += response
                 return
-            size = 0
-        slot = _Slot(_api_key_of(frame), size)
-        if size or self._slots:
+            held_bytes = 0
+        slot = _Slot(_api_key_of(frame), held_bytes)
+        if held_bytes or self._slots:
             self._add(slot)
-        else:
+        else:  # a single small request reaches no limit
             self._slots.append(slot)
         if isinstance(response, Reply):
             self._pending_count += 1
@@ -444,12 +448,12 @@ class Connection(Stream):
             self._write()
         return bool(self._reasons & _PEER) or self._hooks.is_turn_over()
 
-    def _postpone(self, frame: memoryview, size: int) -> None:
+    def _postpone(self, frame: memoryview, held_bytes: int) -> None:
         """Queue a request to be served later, and pause reading until then."""
-        if size:
-            self._hooks.memory.take(size)
-            self._postponed_bytes = size
-        self._postponed.append(frame if size else bytes(frame))
+        if held_bytes:
+            self._hooks.memory.take(held_bytes)
+            self._postponed_bytes = held_bytes
+        self._postponed.append(frame if held_bytes else bytes(frame))
         self.pause(_ORDER)
         if not self._is_serving_later and not self._must_wait(self._postponed[0]):
             self._serve_later()
@@ -481,14 +485,14 @@ class Connection(Stream):
         postponed = self._postponed
         error: Exception | None = None
         try:
-            while postponed and self.is_open and not self._reasons & _PEER and not self._must_wait(postponed[0]):
-                frame, size = postponed.pop(0), self._postponed_bytes
-                if size:
+            while postponed and self._can_serve(postponed[0]):
+                frame, held_bytes = postponed.pop(0), self._postponed_bytes
+                if held_bytes:
                     self._postponed_bytes = 0
-                    self._hooks.memory.give(size)
+                    self._hooks.memory.give(held_bytes)
                 if self.long_poll is not None:
                     self.long_poll.is_followed = False
-                self._serve(memoryview(frame if size else bytearray(frame)), size)
+                self._serve(memoryview(frame if held_bytes else bytearray(frame)), held_bytes)
                 if postponed and self._must_yield():
                     self._serve_later()
                     break
@@ -499,6 +503,10 @@ class Connection(Stream):
         if error is not None:
             self._fail(error)
         self._hooks.read_done()
+
+    def _can_serve(self, frame: RecordBytes) -> bool:
+        is_peer_reading = not self._reasons & _PEER
+        return self.is_open and is_peer_reading and not self._must_wait(frame)
 
     def _add(self, slot: _Slot) -> None:
         if slot.held_bytes:

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from klamm.server.network.routes import HandlerResult
 
 GREETING_BYTES_MAX: Final = 512
+_CLIENT_ID_AT: Final = 8
 
 
 class AcksZeroError(ProtocolError):
@@ -100,7 +101,7 @@ class Dispatcher:
         """
         key, version, correlation_id = read_api(frame)
         header = connection.known_headers.get(key)
-        if header is None or header.version != version or frame[8 : header.body_at] != header.data:
+        if header is None or header.version != version or frame[_CLIENT_ID_AT : header.body_at] != header.data:
             route, high = self._route(key, frame)
             if not route.api.low <= version <= high:
                 return _unsupported(route.api, version, high, frame, correlation_id)
@@ -122,7 +123,7 @@ class Dispatcher:
                 # A frame in the scratch buffer is valid only until this returns. Produce needs no copy, because the log
                 # writes batches of this size immediately.
                 if request is None:
-                    body = frame if route.is_pipelined else frame.tobytes()
+                    body = frame if key == apis.PRODUCE else frame.tobytes()
                     request, _ = route.request.decode_from(body, header.body_at, version)
                 result = route.handle(broker, header.direct_context, request)
             if type(result) is GeneratorType:
@@ -228,7 +229,8 @@ class Dispatcher:
                 connection.long_poll.is_java = b"apache-kafka-java" in greeting
                 connection.long_poll.is_kafka_python = greeting.startswith(b"kafka-python", 1)
         count = self._broker.request_counts.of(key, version, client_id)
-        header = connection.known_headers[key] = KnownHeader(route, context, count, bytes(frame[8:body_at]), body_at)
+        header = KnownHeader(route, context, count, bytes(frame[_CLIENT_ID_AT:body_at]), body_at)
+        connection.known_headers[key] = header
         if key == apis.FETCH and native.IS_ON:
             header.direct_context = copy(context)
             header.direct_context.may_be_native = True
@@ -243,12 +245,13 @@ class Dispatcher:
         self, connection: Connection, header: KnownHeader, frame: memoryview, correlation_id: int
     ) -> Encoded | Reply[Encoded]:
         call = RequestCall(self._broker, header, self._policies.of(header), len(frame), correlation_id, connection)
+        is_produce = header.route.is_pipelined
         body: RecordBytes = frame
         # Copy it out of the scratch buffer. Produce needs a writable copy, because the log writes offsets into batches.
         if len(frame) <= SCRATCH_BYTES:
-            body = memoryview(bytearray(frame)) if header.route.is_pipelined else bytes(frame)
+            body = memoryview(bytearray(frame)) if is_produce else bytes(frame)
         work = call.handle(body)
-        if header.route.is_pipelined:
+        if is_produce:
             work = self._after_previous_produce(connection, work)
         return self._steps.begin(call.serve(work))
 
@@ -258,11 +261,11 @@ class Dispatcher:
         If an earlier request has failed with an error that closes the connection, `work` is dropped. Kafka reads one
         request at a time, so it would not have read this one.
         """
-        before, has_effect = self._produces.get(connection.id), Reply[None]()
-        self._produces[connection.id] = has_effect
+        previous = self._produces.get(connection.id)
+        applied = self._produces[connection.id] = Reply[None]()
         try:
-            if before is not None:
-                yield before
+            if previous is not None:
+                yield previous
                 yield  # unwind the previous request's stack, or a long pipeline would recurse deeply
                 if connection.has_failed_request:
                     return None
@@ -270,9 +273,9 @@ class Dispatcher:
                 self._broker.runtime.steps.queue(self._broker.replicas.read_done)
             return (yield from work)
         finally:
-            if self._produces.get(connection.id) is has_effect:
+            if self._produces.get(connection.id) is applied:
                 del self._produces[connection.id]
-            has_effect.resolve(None)
+            applied.resolve(None)
 
 
 def _raised(error: Exception) -> Reply[Any]:

@@ -79,6 +79,10 @@ class Entry:
         self.response = self.response_gaps = b""
         self.response_s: float | None = None
 
+    @property
+    def api_key(self) -> int:
+        return self.request[1]  # the low byte of the int16, which is enough for every API
+
 
 class Block(NamedTuple):
     """Consecutive entries of a ring. A ring numbers its blocks in ascending order."""

@@ -69,7 +69,8 @@ def refuse(result: Result, error: KafkaError, partition: Partition | None) -> No
     result.error_code = error.code
     if partition is not None and error.code not in _ORDINARY:
         partition.failed_append_count += 1
-    if partition is not None and error.code not in _BEFORE_THE_LOG and not isinstance(error, NotOneBatch | NotVerified):
+    has_reached_log = error.code not in _BEFORE_THE_LOG and not isinstance(error, NotOneBatch | NotVerified)
+    if partition is not None and has_reached_log:
         result.log_start_offset = partition.log.log_start_offset
     if isinstance(error, NotVerified):
         result.error_message = error.client_message
@@ -181,7 +182,8 @@ class PendingProduce:
             self._continue()
 
     def _await(self, result: Result, partition: Partition, appended: Appended) -> None:
-        self._needs_followers |= self._acks == -1 and partition.replication is not None
+        if self._acks == -1 and partition.replication is not None:
+            self._needs_followers = True
         if appended.written is None:
             self._replicate(result, partition, appended)
         else:

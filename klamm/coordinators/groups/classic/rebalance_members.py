@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from itertools import chain
-from operator import attrgetter, countOf
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -12,7 +12,6 @@ if TYPE_CHECKING:
 
     from klamm.coordinators.groups.classic.classic_member import ClassicMember
 
-_JOIN_REPLY: Final = attrgetter("join_reply")
 _PROTOCOLS: Final = attrgetter("protocols")
 
 
@@ -27,7 +26,7 @@ class RebalanceMembers:
 
     def __init__(self, members: Collection[ClassicMember]) -> None:
         self.members = len(members)
-        self.joining = self.members - countOf(map(_JOIN_REPLY, members), None)
+        self.joining = len([member for member in members if member.join_reply is not None])
         """The number of members with a pending JoinGroup."""
         self._supporting: dict[str, int] = dict(Counter(chain.from_iterable(map(_PROTOCOLS, members))))
         self.pending_join: dict[str, str] = {}
@@ -41,13 +40,15 @@ class RebalanceMembers:
 
     def add(self, member: ClassicMember) -> None:
         self.members += 1
-        self.joining += member.join_reply is not None
+        if member.join_reply is not None:
+            self.joining += 1
         for name in member.protocols:
             self._supporting[name] = self._supporting.get(name, 0) + 1
 
     def remove(self, member: ClassicMember) -> None:
         self.members -= 1
-        self.joining -= member.join_reply is not None
+        if member.join_reply is not None:
+            self.joining -= 1
         for name in member.protocols:
             self._supporting[name] -= 1
             if not self._supporting[name]:
