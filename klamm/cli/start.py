@@ -295,6 +295,7 @@ async def _run_node(args: argparse.Namespace, spec: ClusterSpec) -> int:
 
     node = NodeInProcess(node_plan, _show_progress if sys.stderr.isatty() else None)
     runner = Runner(plan, [node])
+    runner.on_relocated = lambda: _announce(args, runner, runner.ready(), is_first=False)
     return await serve(runner, stopping, lambda: _announce(args, runner, runner.ready(), is_first=True))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Container, Coroutine, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Container, Coroutine, Hashable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 
@@ -15,9 +15,12 @@ from klamm.runtime.reply import Reply
 from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
+    from contextlib import AbstractContextManager
+
     from klamm.control.node_context import NodeContext
     from klamm.control.seed import Seed
     from klamm.faults.rules import Rule
+    from klamm.presets.certificates import CertificateFiles
     from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
 
@@ -49,6 +52,9 @@ class NodeIdentity(Protocol):
     @property
     def cluster_id(self) -> str: ...
 
+    @property
+    def address(self) -> str: ...
+
 
 class ControlledNode(Protocol):
     """A node as controls see it. `klamm.launch` runs it in this process or in a child process."""
@@ -70,6 +76,32 @@ class ControlledNode(Protocol):
 
         Raises KafkaError BROKER_NOT_AVAILABLE if the node is not running, or stops during the call.
         """
+
+
+class NodePlans(Protocol):
+    """Changes how the nodes start next time. `klamm.launch` implements it."""
+
+    @property
+    def certificate_files(self) -> CertificateFiles | None:
+        """The files of the secure preset, or None without its TLS."""
+
+    def replace_key_stores(self, key_stores: Mapping[str, str]) -> None:
+        """Make the brokers start with these PEM texts in place of the key store files that the keys name."""
+
+    def relocating(self, node_id: int) -> AbstractContextManager[None]:
+        """Give a broker other ports for clients, and restart it in the block. Raises ControlError."""
+
+
+class Disturbance:
+    """The pause or isolation of a node. The node is "returning" from its end until it has caught up.
+
+    `repeated` is what `ControlledCluster.repeated` had at the beginning, and so shows what the node has missed since.
+    """
+
+    def __init__(self, state: str, repeated: Mapping[Hashable, object]) -> None:
+        self.state, self.repeated = state, repeated
+        self.is_kept = False
+        """Whether it outlasts the end of a test."""
 
 
 class ControlledCluster:
@@ -117,6 +149,9 @@ class ControlledCluster:
         """Whether a restarted broker pauses client requests until the `repeated` functions have run."""
         self.down: dict[int, asyncio.Future[None]] = {}
         """The nodes that a control has stopped or killed. Each future resolves when its node is running again."""
+        self.disturbed: dict[int, Disturbance] = {}
+        """The nodes that are paused or isolated. An entry stays while its node is down, until the node restarts."""
+        self.plans: NodePlans | None = None
         self.unsaved_ms = 0
         """When a node was last stopped without `before_end` having saved what it had recorded."""
         self._start_locks = {node_id: asyncio.Lock() for node_id in self.nodes}
@@ -131,14 +166,30 @@ class ControlledCluster:
         """All broker nodes, including those that are not running."""
         return [node for node in self.nodes.values() if node.serving.is_broker]
 
+    def state_of(self, node: ControlledNode) -> str:
+        """Return "stopped", "paused", "isolated", "returning" or "running"."""
+        if not node.is_ready:
+            return "stopped"
+        disturbance = self.disturbed.get(node.serving.node_id)
+        return "running" if disturbance is None else disturbance.state
+
+    def is_available(self, node: ControlledNode) -> bool:
+        """Return whether controls can rely on a node: it is running, and neither paused nor isolated."""
+        return self.state_of(node) == "running"
+
     @property
-    def running_brokers(self) -> list[ControlledNode]:
-        return [node for node in self.brokers if node.is_ready]
+    def available_brokers(self) -> list[ControlledNode]:
+        return [node for node in self.brokers if self.is_available(node)]
+
+    @property
+    def unavailable_ids(self) -> list[int]:
+        return [node_id for node_id, node in self.nodes.items() if not self.is_available(node)]
 
     def has_quorum(self, starting: Container[ControlledNode] = ()) -> bool:
-        """Return whether a majority of the controllers is running or `starting`."""
+        """Return whether a majority of the controllers can take part in the quorum, or is `starting`."""
         voters = [each for each in self.nodes.values() if each.serving.is_controller]
-        return not voters or 2 * sum(each.is_ready or each in starting for each in voters) > len(voters)
+        active = [each for each in voters if self.state_of(each) in ("running", "returning") or each in starting]
+        return not voters or 2 * len(active) > len(voters)
 
     def singleton(self, kind: Callable[[], R]) -> R:
         """Return the cluster's instance of `kind`, creating it on first use."""
@@ -164,22 +215,48 @@ class ControlledCluster:
         return ControlCall(self, timeout_s)
 
     async def run_on_running_brokers(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
-        """Run a function inside each running broker, and return the results. Brokers that are down are skipped."""
+        """Run a function inside each broker that serves clients, and return the results.
 
+        That includes isolated brokers. Those that are down or paused are skipped.
+        """
+        return await self._run_on(
+            [each for each in self.brokers if self.state_of(each) != "paused"], function, arguments
+        )
+
+    async def read_from_brokers(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
+        """Run a function that only reads what a broker has recorded, also inside paused brokers."""
+        return await self._run_on(self.brokers, function, arguments)
+
+    async def _run_on(
+        self, nodes: Sequence[ControlledNode], function: Callable[..., Any], arguments: Sequence[Any]
+    ) -> list[Any]:
         async def results(node: ControlledNode) -> list[Any]:
             with contextlib.suppress(KafkaError):
                 return [await node.call(function, arguments)]
             return []
 
-        return [each for of_node in await asyncio.gather(*map(results, self.brokers)) for each in of_node]
+        return [each for of_node in await asyncio.gather(*map(results, nodes)) for each in of_node]
 
     async def repeat(self, key: Hashable, function: Callable[..., Any], *arguments: Any) -> None:
-        """Run a function inside the running brokers now, and inside every broker that starts later.
+        """Run a function inside the running brokers now, and inside every broker that starts or resumes later.
 
         The function replaces any earlier function that was registered under the same `key`.
         """
         self.repeated[key] = function, arguments
         await self.run_on_running_brokers(function, *arguments)
+
+    async def announce_disturbed(self) -> None:
+        """Tell the brokers which nodes the controls' operations must avoid."""
+        await self.repeat("avoided nodes", _avoid, frozenset(self.disturbed))
+
+    async def forget_disturbance(self, node: ControlledNode) -> None:
+        """Rely on a node again that has caught up after a pause or an isolation, or has restarted."""
+        if self.disturbed.pop(node.serving.node_id, None) is not None:
+            await self.announce_disturbed()
+
+    async def release_disturbed(self) -> None:
+        """Let the paused and isolated nodes go on, because other nodes cannot stop cleanly without them."""
+        await self._run_on([self.nodes[node_id] for node_id in self.disturbed], end_disturbance, ())
 
     async def end_node(self, node: ControlledNode, *, is_clean: bool) -> None:
         """Stop or kill a node.
@@ -220,8 +297,7 @@ class ControlledCluster:
                 raise
             if (back := self.down.pop(node.serving.node_id, None)) is not None:
                 back.set_result(None)
-            if node in self.brokers:  # shielded, or a cancellation would leave its clients held
-                await asyncio.shield(self.prepare_restarted(node))
+            await asyncio.shield(self.prepare_restarted(node))  # a cancellation would leave its clients held
 
     async def wait_while_starting(self, *nodes: ControlledNode) -> None:
         """Wait for the running and queued `start_node` calls for these nodes.
@@ -237,6 +313,9 @@ class ControlledCluster:
 
     async def prepare_restarted(self, node: ControlledNode) -> None:
         """Run the `repeated` functions in a broker that has just started, and then let it serve clients."""
+        await self.forget_disturbance(node)
+        if not node.serving.is_broker:
+            return
         with contextlib.suppress(KafkaError):  # the node has stopped again
             for key in list(self.repeated):
                 if key in self.repeated:  # a control can replace or remove it during the previous call
@@ -287,11 +366,20 @@ class ControlCall:
         return [node for node in self.cluster.nodes.values() if node.is_ready]
 
     @property
+    def available(self) -> list[ControlledNode]:
+        """The running nodes, without those that are paused or isolated."""
+        return [node for node in self.cluster.nodes.values() if self.cluster.is_available(node)]
+
+    @property
     def brokers(self) -> list[ControlledNode]:
-        """The running brokers. Raises ControlError if there are none."""
-        if not (brokers := self.cluster.running_brokers):
-            raise ControlError(CONFLICT, "no broker of the cluster is running: start one")
-        return brokers
+        """The available brokers. Raises ControlError if there are none."""
+        if brokers := self.cluster.available_brokers:
+            return brokers
+        for node in self.cluster.brokers:
+            if node.is_ready:
+                state = f"broker {node.serving.node_id} is {self.cluster.state_of(node)}"
+                raise ControlError(CONFLICT, f"{state}, and no other broker is available: recover ends that")
+        raise ControlError(CONFLICT, "no broker of the cluster is running: start one")
 
     def node(self, node_id: int) -> ControlledNode:
         """Return the node with that id. Raises ControlError if the cluster has none."""
@@ -315,7 +403,7 @@ class ControlCall:
     @overload
     async def run_on_any_broker(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R: ...
     async def run_on_any_broker(self, function: InNode[P, Any], *arguments: P.args, **_: P.kwargs) -> Any:
-        """Run a function inside one running broker, and return its result."""
+        """Run a function inside one available broker, and return its result."""
         return await self._call(self.brokers[0], function, arguments)
 
     @overload
@@ -323,7 +411,7 @@ class ControlCall:
     @overload
     async def run_on_brokers(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> list[R]: ...
     async def run_on_brokers(self, function: InNode[P, Any], *arguments: P.args, **_: P.kwargs) -> list[Any]:
-        """Run a function inside all running brokers concurrently, and return their results."""
+        """Run a function inside all available brokers concurrently, and return their results."""
         return list(await asyncio.gather(*(self._call(node, function, arguments) for node in self.brokers)))
 
     async def _call(self, node: ControlledNode, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
@@ -384,10 +472,10 @@ class ControlCall:
             self._deadline_ms = deadline_ms
 
     async def wait_for_metadata(self) -> None:
-        """Wait until all running brokers have caught up with the newest metadata that any running node has applied."""
+        """Wait until all available brokers have the newest metadata that an available node has applied."""
 
         async def attempt() -> None:
-            offsets = await asyncio.gather(*(self.run_on(node, _metadata_offset) for node in self.running))
+            offsets = await asyncio.gather(*(self.run_on(node, _metadata_offset) for node in self.available))
             await self.run_on_brokers(_applied, max(offsets, default=0))
 
         await self.retry(attempt)
@@ -417,6 +505,14 @@ def admit_clients(context: NodeContext) -> Work[None]:
 
     faults_of(context.broker).admit_clients("")
     yield
+
+
+def end_disturbance(context: NodeContext) -> None:
+    context.broker.runtime.end_disturbance()
+
+
+def _avoid(context: NodeContext, node_ids: Collection[int]) -> None:
+    context.avoid(node_ids)
 
 
 def _run_with_retries(

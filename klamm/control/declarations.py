@@ -37,7 +37,7 @@ KeptKind: TypeAlias = Literal["users", "acls", "quotas", "settings"]
 "users" includes delegation tokens, and "settings" includes feature levels.
 """
 Keep: TypeAlias = Collection[KeptKind] | Literal["all"]
-NodeAction: TypeAlias = Literal["kill", "stop", "start", "restart"]
+NodeAction: TypeAlias = Literal["kill", "stop", "start", "restart", "relocate", "pause", "resume", "isolate", "rejoin"]
 FaultAction: TypeAlias = Literal[
     "error", "lose_request", "lose_response", "delay", "hold", "count", "drop", "close", "cut", "garble", "throttle",
     "run",
@@ -713,16 +713,51 @@ class Controls(ABC, Generic[FaultHandle]):
         """
 
     @control("disruptions.nodes", "do", is_cancellable=False)
-    def node(self, id: int, do: NodeAction, *, timeout: Duration | None = None) -> results.NodeState:
-        """Kill, stop, start or restart a node.
+    def node(
+        self, id: int, do: NodeAction, *, failover: bool | None = None, timeout: Duration | None = None
+    ) -> results.NodeState:
+        """Stop, start, pause, isolate or relocate a node.
 
         Args:
             id: The node id.
-            do: What to do with the node. "kill" is like SIGKILL, and "stop" like SIGTERM.
+            do: What to do with the node. "kill" is like SIGKILL, "stop" like SIGTERM, and "pause" like SIGSTOP, until
+                "resume". "isolate" cuts it off from the other nodes but not from clients, until "rejoin". "relocate"
+                restarts it with other ports for clients. Apache Kafka has only "kill", "stop", "start" and "restart".
+            failover: By default, "pause" and "isolate" return when the other nodes have fenced this one and elected
+                new leaders. If false, they return at once, and the configured timeouts decide.
 
         Example:
             ```python
             cluster.node(2, "kill")
+            cluster.node(cluster.leader("orders"), "pause")
+            ```
+        """
+
+    @control("disruptions.recovery", is_cancellable=False)
+    def recover(self, *, timeout: Duration | None = None) -> results.Recovered:
+        """End all pauses and isolations, and replace an expired certificate.
+
+        `reset`, `restore` and the end of a test do this too. Stopped nodes, new addresses and fault rules stay.
+
+        Example:
+            ```python
+            cluster.recover()
+            ```
+        """
+
+    @control("disruptions.certificates", is_cancellable=False)
+    def rotate_certificates(self, *, expired: bool = False, timeout: Duration | None = None) -> results.Certificate:
+        """Make the brokers present a new certificate to new connections.
+
+        The cluster needs the secure preset with "tls" or "mtls". The certificate has a new key, and the same CA and
+        host names. Open connections stay.
+
+        Args:
+            expired: Present a certificate that has expired, until `recover` or the next rotation.
+
+        Example:
+            ```python
+            cluster.rotate_certificates(expired=True)
             ```
         """
 

@@ -152,9 +152,11 @@ class ControlPort:
         """Describe the cluster to a program that attaches. By default the client settings name only the brokers."""
         fields = self._cluster.addresses()
         fields.pop("control", None)
-        for name in "client_config", "client_properties":
-            fields[name] = {"bootstrap.servers": fields["bootstrap_servers"]}
-        return {**fields, **(self._cluster.private_fields if self._prefix else {})}
+        if self._prefix:
+            fields |= self._cluster.private_fields
+        for name in "client_config", "client_properties":  # a node may have been relocated since the startup
+            fields[name] = {**fields.get(name, {}), "bootstrap.servers": fields["bootstrap_servers"]}
+        return fields
 
     async def _array(self, items: Iterable[bytes], before: bytes = b"", after: bytes = b"") -> Response:
         """Join lazily encoded items into a JSON array, pausing regularly so that the event loop is not blocked."""

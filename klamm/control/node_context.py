@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Collection, Generator, Sequence
 from copy import copy
 from functools import cached_property, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Self, TypeVar
 
 from klamm.control.errors import NotYet
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Scope
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -49,6 +52,10 @@ class NodeContext:
         self._retry_ms = 0.0
         self._clients: list[ClusterClient] = []
         self._idle_clients: list[ClusterClient] = []
+        self.avoided: set[int] = set()
+        """The nodes that are paused or isolated. Operations treat them as if they were down."""
+        self._steps = Scope(broker.runtime.steps)
+        self._pending: dict[Reply[Any], None] = {}
 
     def retrying_for(self, time_ms: float) -> Self:
         """Return a context whose operations retry for `time_ms` while a leader or coordinator is not available."""
@@ -88,23 +95,58 @@ class NodeContext:
     def _new_client(self) -> ClusterClient:
         from klamm.server.cluster_client import ClusterClient
 
-        self._clients.append(ClusterClient(self.broker, CLIENT_ID, _REQUEST_MS))
+        self._clients.append(ClusterClient(self.broker, CLIENT_ID, _REQUEST_MS, self.avoided))
         return self._clients[-1]
 
     def execute(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Reply[Any]:
         """Schedule `function(self, *arguments)`, and return the reply for its result.
 
-        If the node stops first, the reply never resolves.
+        If the node stops first, the reply never resolves. In a paused node the function runs too, but it must then
+        wait for nothing, and must make the node answer no request.
         """
+        runtime = self.broker.runtime
 
         def work() -> Work[Any]:
             yield  # so that even an immediate error arrives through the reply
             result = function(self, *arguments)
-            return (yield from result) if isinstance(result, Generator) else result
+            if not isinstance(result, Generator):
+                return result
+            if runtime.pause is None or runtime.pause.is_on:
+                return (yield from result)
+            return (yield from self._until_interrupted(result))
 
-        reply = self.broker.runtime.steps.begin(work())
+        steps = runtime.steps if runtime.pause is None else runtime.pause.steps
+        reply = steps.begin(work())
         assert isinstance(reply, Reply)
         return reply
+
+    def _until_interrupted(self, work: Work[R]) -> Work[R]:
+        """Run `work` in the node's own scheduler, unless `interrupt_calls` ends it."""
+        result = self._steps.begin(work)
+        if not isinstance(result, Reply):
+            return result
+        self._pending[result] = None
+        try:
+            finished: R = yield result
+            return finished
+        finally:
+            del self._pending[result]
+            del result  # it can hold the error that is being raised
+
+    def interrupt_calls(self, reason: str) -> None:
+        """Abandon the functions that are running, and fail their calls as if the node had stopped."""
+        self._steps.close()
+        origin = self._origin or self
+        origin._steps = Scope(self.broker.runtime.steps)
+        for reply in list(self._pending):
+            reply.resolve(KafkaError(errors.BROKER_NOT_AVAILABLE, reason))
+
+    def avoid(self, node_ids: Collection[int]) -> None:
+        """Set `avoided`, and fail the pending requests to those nodes."""
+        self.avoided.clear()
+        self.avoided.update(node_ids)
+        for client in self._clients:
+            client.disconnect_avoided()
 
     def close(self) -> None:
         for client in self._clients:

@@ -307,10 +307,33 @@ class Moved(TypedDict):
 
 
 class NodeState(TypedDict):
-    """Whether a node is running."""
+    """Whether a node is running.
+
+    After `pause`, `resume`, `isolate` and `rejoin`, `state` is "paused", "isolated" or "running". After `pause` and
+    `isolate`, `has_failed_over` says whether the other nodes have replaced this one. After `relocate`, `address` is the
+    node's new address, and `bootstrap_servers` has the addresses of all brokers.
+    """
 
     id: int
     is_running: bool
+    state: NotRequired[str]
+    has_failed_over: NotRequired[bool]
+    address: NotRequired[str]
+    bootstrap_servers: NotRequired[str]
+
+
+class Recovered(TypedDict):
+    """The ids of the nodes that were paused or isolated, and whether the certificate was expired."""
+
+    nodes: list[int]
+    has_replaced_certificate: bool
+
+
+class Certificate(TypedDict):
+    """The brokers' certificate: its serial number in hexadecimal, and the end of its validity in ISO 8601."""
+
+    serial_number: str
+    not_after: str
 
 
 class ChangedNodes(TypedDict):

@@ -158,6 +158,7 @@ class NodeInProcess:
             services = HttpServices(config, plan)
 
         def new_services(broker: Broker, network: Network) -> list[Service]:
+            broker.replaced_key_stores = plan.replaced_key_stores
             if plan.logs_requests:
                 from klamm.server.network.request_log import BrokerRecorder
 
@@ -182,6 +183,7 @@ class NodeInProcess:
             optional_services=new_services,
             feature_levels=plan.feature_levels,
             initial_voters=plan.initial_voters,
+            can_pause=plan.can_pause,
         )
         await node.start(self._progress)
         try:

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster
     from klamm.http.message import Request, Response
     from klamm.launch.plan import ClusterPlan
+    from klamm.launch.ports import Ports
 
 _LEAVE_TIMEOUT_S: Final = 10.0
 NO_LIMIT_S: Final = 7 * 24 * 3600.0
@@ -65,6 +66,10 @@ class Runner:
         self.stand_in_pid = 0
         """If set, `ready` reports this process id instead of the nodes' own."""
         self.plan, self.nodes = plan, list(nodes)
+        self.ports: Ports | None = None
+        """The reserved ports of a test's cluster."""
+        self.on_relocated: Callable[[], None] = lambda: None
+        """Called when a node serves at another address."""
         self.preset = plan.preset
         """The security settings for clients. `start` adds the URL of the OAuth token issuer."""
         self._resources, self._port = contextlib.AsyncExitStack(), contextlib.AsyncExitStack()
@@ -81,9 +86,11 @@ class Runner:
             self.preset, issuer.on_refusal = self.preset._replace(token_url=issuer.url), self._issuer_refused
         self._resources.enter_context(self.plan.open_directory())
         has_console = self.plan.spec.console is not False or self.plan.spec.http is not False
-        if self._has_controls or has_console:
-            for node in self.nodes:
+        for node in self.nodes:
+            if self._has_controls or has_console:
                 node.plan = node.plan._replace(logs_requests=True)
+            if self._has_controls:
+                node.plan = node.plan._replace(can_pause=True)
         starts = [asyncio.ensure_future(node.start()) for node in self.nodes]
         try:
             while pending := [start for start in starts if not start.done()]:
@@ -100,11 +107,12 @@ class Runner:
             await asyncio.gather(*starts, return_exceptions=True)
         if self._has_controls or self.plan.seed is not None or (self.plan.spec.faults and len(self.nodes) > 1):
             from klamm.launch.control_setup import open_port, take_control
+            from klamm.launch.plan_changes import RunnerPlans
 
             self.controlled = await take_control(
                 self.plan, self.nodes, has_controls=self._has_controls, timeout_s=self.timeout_s
             )
-            self.controlled.addresses = self.ready
+            self.controlled.addresses, self.controlled.plans = self.ready, RunnerPlans(self)
             if self.plan.spec.control is not False:
                 self.control_url = await open_port(self.plan, self.nodes, self.controlled, self._port)
 
@@ -145,6 +153,8 @@ class Runner:
         """
         await self._port.aclose()
         async with self._resources:
+            if self.controlled is not None:
+                await self.controlled.release_disturbed()
             brokers = [node for node in self.nodes if node.plan.is_broker]
             if leaving := self._leaving_together():
                 with contextlib.suppress(TimeoutError):

@@ -168,6 +168,7 @@ def _protected(broker: Broker, network: Network, environ: Mapping[str, str]) -> 
     if access.tls is not None:
         from klamm.server.security.outgoing import TlsNetwork
 
-        network = TlsNetwork(broker.config, listener.name, broker.clock)
-        network.current.follow(broker, broker.config.of_listener(listener.name))
+        encrypted = TlsNetwork(broker.config, listener.name, broker.clock)
+        encrypted.current.follow(broker, broker.config.of_listener(listener.name))
+        network = broker.runtime.watched(encrypted)
     return access, network

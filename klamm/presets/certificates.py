@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import ipaddress
+import os
 import socket
 from pathlib import Path
 from typing import Any, Final
@@ -15,8 +16,11 @@ from klamm.tuples import NamedTuple
 
 STORE_PASSWORD: Final = "changeit"
 _STORE_ROUNDS: Final = 2048
-_DAYS: Final = 365
+_VALID_FOR: Final = datetime.timedelta(days=365)
+_EXPIRED_FOR: Final = datetime.timedelta(hours=-12)
+"""The remaining validity of an expired certificate. A client whose clock is somewhat behind must reject it too."""
 _AUTHORITY: Final = "klamm test CA"
+_AUTHORITY_KEY: Final = "klamm-ca.key"
 _HOSTS: Final = ("localhost", "127.0.0.1", "::1", "klamm", "kafka", "broker", "host.docker.internal")
 """The host names in every broker certificate: localhost, and names that are common in container networks."""
 
@@ -37,19 +41,72 @@ class CertificateFiles(NamedTuple):
         return cls(*(folder / name for name in names))
 
 
-def certificates(folder: Path, host: str, user: str, *others: str) -> CertificateFiles:
+class RotatedCertificate(NamedTuple):
+    """A broker certificate. `pem` has its private key too."""
+
+    pem: str
+    serial_number: int
+    not_after: datetime.datetime
+
+
+def certificates(
+    folder: Path, host: str, user: str, *others: str, keeps_authority_key: bool = False
+) -> CertificateFiles:
     """Return the certificate files in `folder`, creating them if they are missing, expired or not valid for `host`.
 
     `user` is the name in the client certificate. Each name in `others` gets a file NAME.pem with a key and a
     certificate. Raises ConfigError if that would overwrite a file that klamm did not create.
+
+    Whoever has the CA's key can issue certificates that the clients trust. So it is stored only with
+    `keeps_authority_key`, for `rotated_certificate`.
     """
     hosts = {name for name in (*_HOSTS, host, socket.gethostname()) if name.isascii()}
     files = CertificateFiles.of(folder)
     if not all(path.exists() for path in files) or not _is_valid(files.server, hosts):
         refuse_foreign(path for path in files if path.exists() and not _is_klamms(path, files))
         more = [folder / f"{name}.pem" for name in others]
-        _create(files, sorted(hosts), user, [path for path in more if not path.exists() or _is_klamms(path, files)])
+        writable = [path for path in more if not path.exists() or _is_klamms(path, files)]
+        key_file = folder / _AUTHORITY_KEY
+        may_write_key = not os.path.lexists(key_file) or _stored_authority(files) is not None
+        authority_key = _create(files, sorted(hosts), user, writable)
+        if may_write_key and keeps_authority_key:
+            write_private(key_file, _pem(authority_key))
+        elif may_write_key:
+            key_file.unlink(missing_ok=True)  # it belongs to the CA that has just been replaced
     return files
+
+
+def rotated_certificate(files: CertificateFiles, *, is_expired: bool) -> RotatedCertificate:
+    """Issue another broker certificate for the same hosts, without storing it. Raises ValueError."""
+    from cryptography import x509
+    from cryptography.hazmat.primitives.serialization import Encoding
+
+    authority, earlier = _stored_authority(files), _issued_by_klamm(files.server)
+    if authority is None or not earlier:
+        raise ValueError(
+            f"{files.authority.parent} lacks the key of its CA, which klamm stores only if the cluster has controls. "
+            f"Delete {files.server.name} there and restart: the cluster then gets a new CA"
+        )
+    names = earlier[0].extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    hosts = [str(name.value) for name in names]
+    key, certificate = _certificate("localhost", authority, hosts, _EXPIRED_FOR if is_expired else _VALID_FOR)
+    pem = _pem(key) + certificate.public_bytes(Encoding.PEM)
+    return RotatedCertificate(pem.decode(), certificate.serial_number, certificate.not_valid_after_utc)
+
+
+def _stored_authority(files: CertificateFiles) -> tuple[Any, Any] | None:
+    """Return the key and certificate of klamm's CA, or None if one is missing or they do not belong together."""
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+    try:
+        key = load_pem_private_key(read_limited(files.authority.with_name(_AUTHORITY_KEY)), None)
+    except (OSError, ValueError, TypeError, UnsupportedAlgorithm):
+        return None
+    for certificate in _issued_by_klamm(files.authority):
+        if certificate.public_key() == key.public_key():
+            return key, certificate
+    return None
 
 
 def _is_klamms(path: Path, files: CertificateFiles) -> bool:
@@ -110,7 +167,8 @@ def _now() -> datetime.datetime:
     return datetime.datetime.fromtimestamp(StoppedClock().time_ms() // 1000, datetime.UTC)
 
 
-def _create(files: CertificateFiles, hosts: list[str], user: str, others: list[Path]) -> None:
+def _create(files: CertificateFiles, hosts: list[str], user: str, others: list[Path]) -> Any:
+    """Write a new CA and its certificates, and return the CA's key."""
     from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
     from klamm.presets.trust_store import java_trust_store
@@ -136,6 +194,7 @@ def _create(files: CertificateFiles, hosts: list[str], user: str, others: list[P
         write_private(path, content)
     for path in (files.authority, files.client, files.trust_store):  # these contain no private key
         path.chmod(0o644)
+    return authority_key
 
 
 def _store_encryption() -> Any:
@@ -147,7 +206,9 @@ def _store_encryption() -> Any:
     return builder.key_cert_algorithm(pkcs12.PBES.PBESv2SHA256AndAES256CBC).build(STORE_PASSWORD.encode())
 
 
-def _certificate(name: str, issuer: tuple[Any, Any] | None, hosts: list[str]) -> tuple[Any, Any]:
+def _certificate(
+    name: str, issuer: tuple[Any, Any] | None, hosts: list[str], valid_for: datetime.timedelta = _VALID_FOR
+) -> tuple[Any, Any]:
     """Generate a key and its certificate. Without an `issuer`, it is a self-signed CA certificate."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
@@ -168,7 +229,7 @@ def _certificate(name: str, issuer: tuple[Any, Any] | None, hosts: list[str]) ->
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - datetime.timedelta(days=1))
-        .not_valid_after(now + datetime.timedelta(days=_DAYS))
+        .not_valid_after(now + valid_for)
         .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
         # Strict clients, such as Python 3.13, reject certificates without these extensions.
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)

@@ -8,14 +8,17 @@ its result on the event loop through the callback `done`.
 from __future__ import annotations
 
 import asyncio
+import operator
 import threading
 from collections import deque
 from collections.abc import Callable, Hashable
+from functools import partial
 from queue import SimpleQueue
 from typing import Protocol
 
 Work = Callable[[], object]
 Done = Callable[[Exception | None], None]
+Gate = Callable[[Callable[[], None]], None]
 
 
 class IoThread(Protocol):
@@ -23,6 +26,9 @@ class IoThread(Protocol):
 
     Jobs with the same `lane` key run in the order in which they were submitted.
     """
+
+    gate: Gate
+    """Runs the delivery of results on the event loop. A paused node's gate postpones it."""
 
     @property
     def is_idle(self) -> bool:
@@ -60,6 +66,9 @@ class InlineIo:
     """Runs each job and its `done` directly in `submit`. Used by simulations, tests and the in-memory disk."""
 
     is_idle = True
+
+    def __init__(self) -> None:
+        self.gate: Gate = operator.call
 
     def submit(self, work: Work, done: Done, lane: Hashable = None) -> None:
         error: Exception | None = None
@@ -101,6 +110,7 @@ class _Threads:
     def __init__(self, name: str, post: Callable[[Callable[[], None]], object]) -> None:
         self._name = name
         self._post = post
+        self.gate: Gate = operator.call
         self._finished: deque[tuple[Done, Exception | None]] = deque()
         self._unfinished = 0
         """The number of jobs whose `done` has not been called yet."""
@@ -135,7 +145,7 @@ class _Threads:
     def _ask_to_deliver(self) -> None:
         """Schedule `deliver` on the event loop, from any thread."""
         try:
-            self._post(self.deliver)
+            self._post(partial(self.gate, self.deliver))
         except RuntimeError:
             pass  # The loop is closed: `close` delivers what is left.
 

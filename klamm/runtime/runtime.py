@@ -15,6 +15,9 @@ from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
+    from klamm.runtime.network import Network
+    from klamm.runtime.pause import Pause
+    from klamm.runtime.sockets import Sockets
 
 R = TypeVar("R")
 
@@ -30,8 +33,22 @@ class Runtime:
       record timestamps. A test can move or stop `kafka_clock` while the cluster keeps running.
     """
 
-    def __init__(self, clock: Clock, kafka_clock: Clock | None = None, new_io: NewIo = new_thread_io) -> None:
-        """Create the runtime. `kafka_clock` defaults to `clock`. Simulations pass a `new_io` without real threads."""
+    def __init__(
+        self, clock: Clock, kafka_clock: Clock | None = None, new_io: NewIo = new_thread_io, *, can_pause: bool = False
+    ) -> None:
+        """Create the runtime. `kafka_clock` defaults to `clock`. Simulations pass a `new_io` without real threads.
+
+        Only a runtime with `can_pause` can be paused and isolated. That adds a call to each of its timers.
+        """
+        self.pause: Pause | None = None
+        self._sockets: Sockets | None = None
+        if can_pause:
+            from klamm.runtime import pause, sockets
+
+            self.pause, self._sockets = pause.Pause(clock), sockets.Sockets()
+            clock = pause.PausableClock(clock, self.pause)
+            if kafka_clock is not None:
+                kafka_clock = pause.PausableClock(kafka_clock, self.pause)
         self.clock = clock
         self._kafka_timers: Timers[_KafkaTimer, Callable[[], None]] = Timers(kafka_clock or clock, _call)
         self.kafka_clock = KafkaClock(kafka_clock or clock, self._kafka_timers)
@@ -77,8 +94,50 @@ class Runtime:
         close them.
         """
         io = self._new_io(name, threads)
+        if self.pause is not None:
+            io.gate = self.pause.run
         self._all_threads.add(io)
         return io
+
+    # -- pausing and isolating the node, for tests --
+
+    def watched(self, network: Network) -> Network:
+        """Return the network that the node must use in place of `network`, so that its sockets can be paused."""
+        if self._sockets is None:
+            return network
+        from klamm.runtime.sockets import WatchedNetwork
+
+        return WatchedNetwork(network, self._sockets)
+
+    def begin_pause(self) -> None:
+        """Hold the node's timers, the results of its threads, and its sockets' events."""
+        assert self.pause is not None and self._sockets is not None
+        self.pause.begin()
+        self._sockets.pause()
+
+    def isolate(self) -> None:
+        """Close the node's connections to other nodes, and fail new ones. Listeners refuse theirs by `is_isolated`."""
+        assert self._sockets is not None
+        self._sockets.isolate()
+
+    @property
+    def is_isolated(self) -> bool:
+        return self._sockets is not None and self._sockets.is_isolated
+
+    def end_disturbance(self) -> None:
+        """End a pause or an isolation, if there is one."""
+        if self.pause is not None and self._sockets is not None:
+            self._sockets.rejoin()
+            self.pause.end()
+            self._sockets.resume()
+
+    def abort_pause(self) -> None:
+        """Let a paused node run again so that it can halt, but serve nothing that has arrived during the pause."""
+        if self.pause is not None and self._sockets is not None and self.pause.is_on:
+            self._sockets.abort_paused()
+            self.pause.end()
+
+    # -- the node's state --
 
     def idle(self) -> bool:
         """Return whether the node has nothing to do until a request arrives or time passes.
@@ -92,6 +151,8 @@ class Runtime:
         """Drop all steps, `kafka_clock` timers and queued `in_thread` work, and wait for running work."""
         self._is_closed = True
         self.steps.close()
+        if self.pause is not None:
+            self.pause.steps.close()
         self._kafka_timers.close()
         for name, io in self._threads.items():
             if name in self._abandoned and isinstance(io, ThreadIo) and not io.is_idle:

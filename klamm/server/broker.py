@@ -161,6 +161,9 @@ class Broker:
     encoded bytes, and the topic and cluster metadata that the bytes were built from.
     """
 
+    replaced_key_stores: Mapping[str, str]
+    """The PEM texts that the `rotate_certificates` control has put in the place of key store files, by their path."""
+
     _groups: GroupCoordinator | None
     _share_coordinator: ShareCoordinator | None
     _share_states: ShareStateClient | None
@@ -170,6 +173,7 @@ class Broker:
 
     def __init__(self) -> None:
         self.encoded_topics = {}
+        self.replaced_key_stores = {}
         self.lifecycle = None
         self._groups = None
         self._share_coordinator = None

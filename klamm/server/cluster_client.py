@@ -7,7 +7,7 @@ another broker.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from contextlib import closing
 from copy import copy
 from functools import partial
@@ -78,13 +78,15 @@ class _Leaders(Mapping[int, int]):
 class ClusterClient:
     """Runs `klamm.client` operations from inside a broker. Looking up leaders never auto-creates a topic."""
 
-    def __init__(self, broker: Broker, client_id: str, timeout_ms: float) -> None:
+    def __init__(self, broker: Broker, client_id: str, timeout_ms: float, avoided: Container[int] = ()) -> None:
+        """Create a client. Its requests to the brokers in `avoided` fail at once, as if those brokers were down."""
         self.broker = broker
         self._client_id, self._timeout_ms = client_id, timeout_ms
         self._open: dict[int, BrokerChannel] = {}
         self._steps = Scope(broker.runtime.steps)
         self._user: Request | None = None
         self._retries_ms: float = _RETRIES_MS
+        self._avoided = avoided
 
     def for_user(self, request: Request) -> Self:
         """Return a client that shares these connections but acts as the user who sent `request`.
@@ -118,6 +120,11 @@ class ClusterClient:
         self._steps.close()
         for channel in self._open.values():
             channel.close()
+
+    def disconnect_avoided(self) -> None:
+        """Fail the pending requests to the avoided brokers."""
+        for broker_id in [each for each in self._open if each in self._avoided]:
+            self._open.pop(broker_id).close()
 
     def delay(self, time_ms: float) -> Reply[None]:
         """Return a reply that resolves after `time_ms`."""
@@ -234,6 +241,8 @@ class ClusterClient:
         return response
 
     def _channel(self, broker_id: int) -> BrokerChannel:
+        if broker_id in self._avoided:
+            raise KafkaError(errors.NETWORK_EXCEPTION, f"broker {broker_id} is paused or isolated")
         if broker_id not in self._open:
             self._open[broker_id] = self.broker.brokers.open(broker_id, self._client_id, self._timeout_ms)
         return self._open[broker_id]

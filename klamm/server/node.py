@@ -92,12 +92,13 @@ class Node:
         optional_services: Callable[[Broker, Network], list[Service]] | None = None,
         feature_levels: Mapping[str, int] | None = None,
         initial_voters: str = "",
+        can_pause: bool = False,
     ) -> None:
         """Create a node without starting it. The docstring of `Runtime` explains why there are two clocks.
 
         If `new_io` is None, disk I/O runs on threads, or on the event loop for an in-memory disk. `optional_services`
         returns the enabled extra services, such as the Schema Registry, and is used only on brokers. `feature_levels`
-        and `initial_voters` apply only if the directories are new.
+        and `initial_voters` apply only if the directories are new. `can_pause` lets controls pause and isolate it.
         """
         self.config = config
         self.node_id = config.node_id
@@ -110,7 +111,7 @@ class Node:
         self._clock, self._kafka_clock = clock, kafka_clock
         self._network = network or network_of(config)
         self._entropy = entropy or SystemEntropy()
-        self._new_io = new_io
+        self._new_io, self._can_pause = new_io, can_pause
         self._optional_services = optional_services
         self._feature_levels, self._initial_voters = feature_levels or {}, initial_voters
         self._listeners: NodeListeners | None = None
@@ -149,8 +150,9 @@ class Node:
         loop = asyncio.get_running_loop()
         self.failed, self.handed_over = loop.create_future(), loop.create_future()
         self._progress = progress
-        self.clock = self._clock or SystemClock(loop)
-        self.runtime = Runtime(self.clock, self._kafka_clock, self._new_io or new_thread_io)
+        clock = self._clock or SystemClock(loop)
+        self.runtime = Runtime(clock, self._kafka_clock, self._new_io or new_thread_io, can_pause=self._can_pause)
+        self.clock = self.runtime.clock
         started_ms = self.clock.monotonic_ms()
         for warning in self.config.warnings:
             log.warning("%s", warning)
@@ -313,7 +315,9 @@ class Node:
         self.metadata.add_publisher(self._on_image)
         self.metadata.replay()
         read_done = self.broker.replicas.read_done if self._is_broker else _nothing
-        self._listeners = self.broker.listeners = NodeListeners(self.broker, self._network, read_done)
+        self._listeners = self.broker.listeners = NodeListeners(
+            self.broker, self.runtime.watched(self._network), read_done
+        )
         self._services = self._new_services(self._listeners)
         self._lost = LostData(self.broker) if self._is_broker else None
         return self._listeners
@@ -411,8 +415,13 @@ class Node:
                 _new_cleaner_child if isinstance(self._disk, RealDisk) else None,
             ),
             PeriodicWork(broker),
-            *(self._optional_services(broker, self._network) if self._optional_services is not None else ()),
+            *self._new_optional_services(),
         ]
+
+    def _new_optional_services(self) -> list[Service]:
+        if self._optional_services is None:
+            return []
+        return self._optional_services(self.broker, self.runtime.watched(self._network))
 
     async def _start_services(self) -> None:
         lifecycle = self.broker.lifecycle
@@ -532,6 +541,7 @@ class Node:
         controller, which may be the first node to stop. With `moves_leaders=False`, neither this call nor `stop`
         changes any leader or leader epoch.
         """
+        self.runtime.end_disturbance()  # leaving needs the controller
         lifecycle = self.broker.lifecycle
         if lifecycle is None or self._has_left:
             return
@@ -564,6 +574,7 @@ class Node:
 
         The next startup recovers the logs.
         """
+        self.runtime.abort_pause()
         await self._stop_services()
         self._leave_cluster()
         await self._close_listeners()

@@ -299,6 +299,10 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
         self._protocol: Any = protocol if isinstance(protocol, asyncio.BufferedProtocol) else _Copying(protocol)
 
+    def get_protocol(self) -> asyncio.BaseProtocol:
+        protocol = self._protocol
+        return cast(asyncio.BaseProtocol, protocol.inner if isinstance(protocol, _Copying) else protocol)
+
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         return self._info[name] if name in self._info else self._transport.get_extra_info(name, default)
 
@@ -326,7 +330,7 @@ class _Copying:
     """Adapts a protocol that takes its data as bytes, such as that of HTTP, to the interface of a buffered protocol."""
 
     def __init__(self, protocol: Any) -> None:
-        self._protocol = protocol
+        self.inner = protocol
         self._buffer = memoryview(b"")
 
     def get_buffer(self, sizehint: int) -> memoryview:
@@ -334,7 +338,7 @@ class _Copying:
         return self._buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        self._protocol.data_received(self._buffer[:nbytes].tobytes())
+        self.inner.data_received(self._buffer[:nbytes].tobytes())
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._protocol, name)
+        return getattr(self.inner, name)

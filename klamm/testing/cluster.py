@@ -139,7 +139,8 @@ class ClusterNode:
         from klamm.client.blocking import Client
         from klamm.server.security.node_secret import node_login, secret_from
 
-        plan, serving, _ = self._node
+        status = self._node
+        plan, serving = status.plan, status.serving
         login = node_login(secret_from(plan.environ)) if plan.address_for_nodes else None
         with contextlib.ExitStack() as on_error:
             address = plan.address_for_nodes or serving.address
@@ -410,7 +411,7 @@ class Cluster(Controls["testing.Fault"]):
         return url
 
     def _url(self, service: str) -> str:
-        urls = min(self._brokers, key=lambda node: not node.is_running).urls
+        urls = min(self._brokers, key=lambda node: not node._node.is_available).urls
         if service not in urls:
             raise ClusterError(f"the service {service} is off: use Cluster({service}=True)")
         return urls[service]
@@ -846,8 +847,10 @@ class Cluster(Controls["testing.Fault"]):
 
     def _client(self, timeout_s: float = TIMEOUT_S) -> Client:
         for node in self._brokers:
-            if node.is_running:
+            if node._node.is_available:
                 return node._connect(timeout_s)
+        if any(node.is_running for node in self._brokers):
+            raise ClusterError("all running brokers are paused or isolated: cluster.recover() ends that")
         raise ClusterError("no broker of the cluster is running: start one with cluster.nodes[id].start()")
 
 

@@ -63,6 +63,12 @@ class NodeStatus(NamedTuple):
     plan: NodePlan
     serving: NodeInfo
     is_running: bool
+    is_disturbed: bool = False
+    """Whether it is paused or isolated."""
+
+    @property
+    def is_available(self) -> bool:
+        return self.is_running and not self.is_disturbed
 
 
 class ClusterThread:
@@ -168,7 +174,11 @@ class ClusterThread:
                     hold_clients(node.node.broker)
 
     def nodes(self) -> dict[int, NodeStatus]:
-        return {node.serving.node_id: NodeStatus(node.plan, node.serving, node.is_ready) for node in self._runner.nodes}
+        disturbed = {} if self._runner.controlled is None else self._runner.controlled.disturbed
+        return {
+            node.serving.node_id: NodeStatus(node.plan, node.serving, node.is_ready, node.serving.node_id in disturbed)
+            for node in self._runner.nodes
+        }
 
     def ready(self) -> dict[str, Any]:
         """Return the cluster's addresses and nodes, in the JSON format of `klamm start --ready-file`."""
@@ -308,7 +318,7 @@ class ClusterThread:
             from klamm.engine.runner import KafkaRunner
 
             runner = self._runner = KafkaRunner(self._spec, self._kafka, ports, self._temporary_directory(resources))
-        runner.timeout_s = self._timeout_s
+        runner.timeout_s, runner.ports = self._timeout_s, ports
         try:
             if await runner.start_unless(self._stopping):
                 ports.nodes_listen()

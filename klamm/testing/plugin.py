@@ -11,7 +11,7 @@ import contextlib
 import os
 import sys
 import threading
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder
 from typing import TYPE_CHECKING, Any, Final, get_args
 from weakref import WeakKeyDictionary
@@ -359,9 +359,11 @@ class _Watcher(testing.Watcher):
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
-        """Remove the fault rules of a failed or skipped test, and raise a crash that the test has not seen."""
+        """Undo the test's failures, remove its fault rules unless it has passed, and raise a crash that it missed."""
         self._item = None
+        self._end_failures()  # first, because a fixture that closes a client could wait for a paused broker
         outcome = yield
+        self._end_failures()
         has_passed = self._has_passed and outcome.excinfo is None
         for rules in list(self._rules.values()):
             if has_passed:
@@ -381,6 +383,25 @@ class _Watcher(testing.Watcher):
                 _type, error, _traceback = outcome.excinfo
                 error.add_note(f"Also, an application has crashed: {crash!r}")
         self._applications = []
+
+    def _end_failures(self) -> None:
+        """Undo the pauses, isolations and expired certificates, except those of shared fixtures."""
+        if self._running:
+            from klamm.control.disruptions.recovery import end_test
+
+            self._run_unlisted(end_test)
+
+    def _keep_failures(self) -> None:
+        if self._running:
+            from klamm.control.disruptions.recovery import keep_failures
+
+            self._run_unlisted(keep_failures)
+
+    def _run_unlisted(self, function: Callable[..., Any]) -> None:
+        """Run a function like a control on each cluster. As a variant of `report`, it stays out of the timeline."""
+        for cluster in list(self._running):
+            with contextlib.suppress(testing.ClusterError):  # the cluster has stopped or hangs
+                cluster._control("report", function)
 
     def _warn_of_late_checks(self) -> None:
         """Warn of the failed checks that a passed test has caught, or that belong to its teardown."""
@@ -422,6 +443,7 @@ class _Watcher(testing.Watcher):
         if is_wider:
             for rules in list(self._rules.values()):
                 rules.discover(is_shared=True)
+            self._keep_failures()
         self._wider_fixtures -= is_wider
 
     def pytest_fixture_post_finalizer(self, fixturedef: Any) -> None:

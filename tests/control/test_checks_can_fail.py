@@ -104,11 +104,12 @@ ACTIONS = {
     "compact": {"topic": "orders"},
     "move": {"topic": "orders"},
     "node": {"id": 2, "do": "kill"},
+    "rotate_certificates": {},
     "expire_sessions": {},
     "expire_tokens": {},
     "restore": {"id": 1},
 }
-WITHOUT_TARGET = {"reset", "note", "outage", "end_outage", "advance", "snapshot"}
+WITHOUT_TARGET = {"reset", "note", "outage", "end_outage", "recover", "advance", "snapshot"}
 """The controls that act on the whole cluster, so that there is no name to get wrong."""
 
 

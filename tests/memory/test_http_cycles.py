@@ -129,6 +129,8 @@ CONTROL_WORK = {
         node.ask("POST", "/control/rebalance", {"group": "rebalance", "timeout": "50ms"}, "control"),
     ),
     "move": _refused("move", topic="t", partition=0, to=2),
+    "recover": _calls(("node", {"id": 1, "do": "pause"}), ("recover", {})),
+    "rotate_certificates": _refused("rotate_certificates"),
     "expire_sessions": _refused("expire_sessions"),
     "expire_tokens": _refused("expire_tokens"),
     "advance": _calls(("advance", {"by": "1m"})),

@@ -258,7 +258,7 @@ class World:
             while True:
                 try:
                     difference = self.watch.missing_in_sync() or await sim_admin.judge(
-                        judge, (machine.name, BROKER_PORT)
+                        judge, (machine.name, BROKER_PORT + machine.port_shift)
                     )
                 except RetriableFailure:
                     difference = "no answer"

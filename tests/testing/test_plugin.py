@@ -349,3 +349,50 @@ def test_a_report_has_the_first_request_of_a_test_and_none_of_the_previous_test(
                 current.ask(HeartbeatRequest(group_id="g"), 4, HeartbeatResponse)
                 report = watcher.reports()
                 assert "from current" in report and "from previous" not in report
+
+
+FAILURES = """
+import pytest
+from confluent_kafka import Producer
+
+pytestmark = pytest.mark.klamm(secure="tls", topics=["t"])
+
+def state(cluster):
+    return cluster._running().nodes()[1].is_disturbed, "expired" in " ".join(causes(cluster))
+
+def causes(cluster):
+    cluster.note("waited", topic="t")
+    return cluster.report()["causes"]
+
+@pytest.fixture
+def producer(klamm_module_cluster):
+    producer = Producer(klamm_module_cluster.client_config)
+    yield producer
+    assert producer.flush(30) == 0
+
+def test_leaves_failures(klamm_module_cluster, producer):
+    klamm_module_cluster.rotate_certificates(expired=True)
+    klamm_module_cluster.node(1, "pause")
+    producer.produce("t", b"tea")
+    assert state(klamm_module_cluster) == (True, True)
+
+def test_they_are_undone(klamm_module_cluster):
+    assert state(klamm_module_cluster) == (False, False)
+
+class TestShared:
+    @pytest.fixture(scope="class", autouse=True)
+    def paused(self, klamm_module_cluster):
+        klamm_module_cluster.node(1, "pause")
+
+    @pytest.mark.parametrize("_", range(2))
+    def test_a_shared_fixtures_failure_stays(self, klamm_module_cluster, _):
+        assert state(klamm_module_cluster) == (True, False)
+"""
+
+
+def test_the_end_of_a_test_undoes_its_failures_before_its_fixtures_end(tmp_path: Path) -> None:
+    (tmp_path / "test_it.py").write_text(FAILURES)
+    command = [sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "4 passed" in done.stdout

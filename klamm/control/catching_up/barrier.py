@@ -47,7 +47,7 @@ async def catch_up(call: ControlCall, *finders: PartitionFinder) -> set[TopicPar
     Returns the partitions in which a stalled follower keeps records hidden.
     """
     cluster = call.cluster
-    if not cluster.running_brokers:
+    if not cluster.available_brokers:
         return set()
     waiting = cluster.new_call(max(call.remaining_ms / 1000, _LEAST_S * cluster.slowness))
     hidden: set[TopicPartition] = set()
@@ -103,7 +103,7 @@ async def _progress_of_nodes(call: ControlCall) -> dict[int, NodeProgress]:
             progress[node.serving.node_id] = await node.call(_progress, [list(call.cluster.nodes)])
 
     tasks = []
-    for node in call.running:
+    for node in call.available:
         if not questions.is_silent(node, now_ms):
             task = spawn(ask(node), "ask a node for its progress")
             questions.unanswered[task] = node, now_ms

@@ -30,8 +30,8 @@ def of_coordinator(group_id: str) -> PartitionFinder:
 
 
 async def all_available(call: ControlCall) -> list[TopicPartition]:
-    """Select all partitions, except those whose leader is down."""
-    down = [node_id for node_id, node in call.cluster.nodes.items() if not node.is_ready]
+    """Select all partitions, except those whose leader is down, paused or isolated."""
+    down = call.cluster.unavailable_ids
     return await call.retry(lambda: call.run_on_any_broker(_all_available, down))
 
 

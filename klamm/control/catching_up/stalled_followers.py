@@ -1,7 +1,7 @@
 """Finds the stalled followers, which do not replicate until the test acts, and the partitions that they block.
 
-A follower is stalled if it is dead, or if a fault rule holds its fetches or makes them all fail. A follower behind
-a `delay` or a `throttle` is only slow, and so is one that fails now and then.
+A follower is stalled if it is dead, paused or isolated, or if a fault rule holds its fetches or makes them all fail. A
+follower behind a `delay` or a `throttle` is only slow, and so is one that fails now and then.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class _Placement(NamedTuple):
 async def stalled_followers(call: ControlCall, absent: Collection[int]) -> list[StalledFollower]:
     """Return the stalled followers. `absent` has the nodes that were already dead, or did not respond."""
     brokers = {node.serving.node_id: node for node in call.cluster.brokers}
-    dead = [node_id for node_id, node in brokers.items() if node_id in absent or not node.is_ready]
+    dead = [node_id for node_id, node in brokers.items() if node_id in absent or not call.cluster.is_available(node)]
     stalled = [StalledFollower(node_id) for node_id in dead]
     rules = _stalling_rules(call)
     if not rules:

@@ -1,4 +1,4 @@
-"""The controls that disturb a cluster: fault rules, stopped nodes, rebalances, expired logins and skipped time.
+"""The controls that disturb a cluster: fault rules, failed nodes, rebalances, expired logins and skipped time.
 
 Begin with `groups.py`, which has both sides of a small control.
 

@@ -120,9 +120,7 @@ def remember_ages(call: ControlCall, ages: LogAges) -> None:
 async def _check_leaders(call: ControlCall) -> None:
     """Raise NotYet until other brokers have taken over the partitions and coordinators of the brokers that are down."""
     await call.wait_for_metadata()
-    voters = [node for node in call.cluster.nodes.values() if node.serving.is_controller]
-    has_quorum = 2 * sum(node.is_ready for node in voters) > len(voters)
-    down = [node_id for node_id, node in call.cluster.nodes.items() if has_quorum and not node.is_ready]
+    down = call.cluster.unavailable_ids if call.cluster.has_quorum() else []
     await call.run_on_brokers(_check_taken_over, down)
 
 

@@ -77,7 +77,7 @@ async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> results.AddedR
         if chosen is not None and not any(node_id in chosen for node_id in brokers):
             known = ", ".join(map(str, brokers))
             raise ControlError(NOT_FOUND, f"there is no broker {keys[key]} under control; the brokers are {known}")
-    if rule.nodes is None and any(node.is_ready for node in call.cluster.brokers):
+    if rule.nodes is None and call.cluster.available_brokers:
         await call.retry(call.require_all_brokers)
     ledger = call.cluster.singleton(FaultLedger)
     if len(ledger.active) >= _RULES_MAX:
@@ -267,8 +267,10 @@ class FaultLedger:
         """Send the active rules to the running brokers, and arrange for restarted brokers to get them too."""
         self._cluster, cluster.on_reset["faults"] = cluster, self._reset
         cluster.fault_rules = self.active
-        if "faults" not in cluster.repeated:  # it comes first, because followers cannot fetch until it has run
-            cluster.repeated = {"faults": (_install_rules, (self.active, os.getpid())), **cluster.repeated}
+        # The entry comes first, because followers cannot fetch until it has run. It is a new one each time, which shows
+        # that a paused broker has missed it.
+        cluster.repeated.pop("faults", None)
+        cluster.repeated = {"faults": (_install_rules, (self.active, os.getpid())), **cluster.repeated}
         cluster.on_rules()
         are_copies = await cluster.run_on_running_brokers(_install_rules, self.active, os.getpid())
         if any(are_copies) or (not are_copies and cluster.may_have_children):
@@ -323,7 +325,7 @@ class FaultLedger:
         Returns the number of requests that did match and are still being handled.
         """
         underway = 0
-        for rows in await cluster.run_on_running_brokers(_rule_misses, [rule.id for rule in chosen]):
+        for rows in await cluster.read_from_brokers(_rule_misses, [rule.id for rule in chosen]):
             for rule_id, count, near_misses, others in rows:
                 underway += count
                 kept_near_misses, kept_others = self._misses.setdefault(rule_id, ({}, {}))

@@ -54,10 +54,10 @@ async def move(
 
 @per_engine(lambda engine: engine.broker_ids)
 def _broker_ids(context: NodeContext) -> Work[tuple[list[int], list[int]]]:
-    """Return the ids of the unfenced brokers, and the ids of all registered brokers."""
+    """Return the ids of the brokers that can lead, and the ids of all registered brokers."""
     yield
     cluster = context.broker.metadata.image.cluster
-    return cluster.unfenced, list(cluster.brokers)
+    return [each for each in cluster.unfenced if each not in context.avoided], list(cluster.brokers)
 
 
 def _check_destination(context: NodeContext, to: int | None) -> Work[None]:

@@ -114,7 +114,7 @@ async def _remove_delegation_tokens(call: ControlCall, user: str) -> int:
     token_ids = await call.retry(lambda: call.run_on_any_broker(_delegation_tokens, user))
 
     async def attempt() -> None:
-        if not any([await call.run_on(node, _remove_on_controller, token_ids) for node in call.running]):
+        if not any([await call.run_on(node, _remove_on_controller, token_ids) for node in call.available]):
             raise NotYet("the cluster has no active controller: a majority of the controllers must be running")
 
     if token_ids:

@@ -10,28 +10,74 @@ from klamm.client import offsets, topics
 from klamm.control import results
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.declarations import NodeAction
-from klamm.control.errors import CONFLICT, ControlError, NotYet
+from klamm.control.disruptions.disturbances import disturb, undo
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, check_loaded
 from klamm.runtime.steps import Work
 
 _OTHERS_S: Final = 0.5
 """How long a start without a quorum waits for other threads to start further controllers."""
 _NO_QUORUM: Final = "a majority of the controllers must be running, so use end_outage to start several nodes at once"
+_ONLY_KLAMM: Final = {
+    **dict.fromkeys(
+        ("pause", "resume", "isolate", "rejoin"), "its controller cannot be made to fence a broker at once"
+    ),
+    "relocate": "its clients connect through proxies with fixed ports",
+}
 _SLOW_START: Final = "log recovery or the expiry of its old session can delay startup, so retry with a longer timeout"
 
 
-async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeState:
+async def node(call: ControlCall, *, id: int, do: NodeAction, failover: bool | None = None) -> results.NodeState:
     chosen = call.node(id)
+    if failover is not None and do not in ("pause", "isolate"):
+        raise ControlError(BAD_ARGUMENT, f"failover has no effect with {do}, only with pause and isolate")
+    if do in _ONLY_KLAMM:
+        call.cluster.require_klamm(f"the action {do} of node", _ONLY_KLAMM[do])
     if chosen.is_ready == (do == "start"):
         saw = {"id": id, "is_running": chosen.is_ready}
         raise ControlError(CONFLICT, f"node {id} is {'already running' if chosen.is_ready else 'not running'}", saw)
-    if do != "start":
-        await call.cluster.end_node(chosen, is_clean=do != "kill")
-    if do in ("start", "restart"):
-        cause = _SLOW_START if call.cluster.has_quorum([chosen]) else _NO_QUORUM
-        call.waits_for(f"node {id} does not serve yet: {cause}")
-        await _start(call, [chosen], f"node {id}")
+    match do:
+        case "kill" | "stop":
+            await call.cluster.end_node(chosen, is_clean=do == "stop")
+        case "start":
+            await _start_one(call, chosen)
+        case "restart":
+            await _restart(call, chosen)
+        case "relocate":
+            return await _relocate(call, chosen)
+        case "pause":
+            return await disturb(call, chosen, "paused", failover=failover is not False)
+        case "isolate":
+            return await disturb(call, chosen, "isolated", failover=failover is not False)
+        case "resume":
+            return await undo(call, chosen, "paused")
+        case "rejoin":
+            return await undo(call, chosen, "isolated")
     return {"id": id, "is_running": chosen.is_ready}
+
+
+async def _start_one(call: ControlCall, chosen: ControlledNode) -> None:
+    node_id = chosen.serving.node_id
+    cause = _SLOW_START if call.cluster.has_quorum([chosen]) else _NO_QUORUM
+    call.waits_for(f"node {node_id} does not serve yet: {cause}")
+    await _start(call, [chosen], f"node {node_id}")
+
+
+async def _restart(call: ControlCall, chosen: ControlledNode) -> None:
+    await call.cluster.end_node(chosen, is_clean=True)
+    await _start_one(call, chosen)
+
+
+async def _relocate(call: ControlCall, chosen: ControlledNode) -> results.NodeState:
+    cluster, node_id = call.cluster, chosen.serving.node_id
+    if not chosen.serving.is_broker:
+        raise ControlError(CONFLICT, f"node {node_id} is only a controller, and has no listener for clients to move")
+    assert cluster.plans is not None
+    with cluster.plans.relocating(node_id):
+        await _restart(call, chosen)
+    await call.wait_for_metadata()
+    servers = cluster.addresses()["bootstrap_servers"]
+    return {"id": node_id, "is_running": True, "address": chosen.serving.address, "bootstrap_servers": servers}
 
 
 async def outage(call: ControlCall) -> results.ChangedNodes:

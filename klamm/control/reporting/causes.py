@@ -104,13 +104,24 @@ class Diagnosis:
     # -- nodes --
 
     def _stopped_nodes(self) -> Iterator[str]:
-        overview, stopped = self._overview, listed(map(str, self._overview.stopped))
-        if not overview.has_broker:
+        overview = self._overview
+        states = [f"{node_id} is {state}" for node_id, state in overview.disturbed.items()]
+        if overview.stopped:
+            states.append(f"{listed(map(str, overview.stopped))} is not running")
+        failed = "Node " + " and node ".join(states)
+        offline = [name for name, each in overview.topics.items() if each.is_offline]
+        if not overview.has_broker and not overview.disturbed:
             yield "No broker is running, so clients cannot connect. end_outage starts the nodes again."
+        elif not overview.has_broker:
+            yield f"{failed}, and no other broker is available. recover ends pauses and isolations."
         elif not overview.has_quorum:
-            yield f"Node {stopped} is not running, so the controllers have no majority, and the metadata cannot change."
-        elif stopped and (offline := [name for name, each in overview.topics.items() if each.is_offline]):
-            yield f"Node {stopped} is not running, and topic {listed(offline)} has a partition without a leader."
+            yield f"{failed}, so the controllers have no majority, and the metadata cannot change."
+        elif states and offline:
+            yield f"{failed}, and topic {listed(offline)} has a partition without a leader."
+        elif overview.disturbed and self._has_failed:
+            yield f"{failed}. A client may stay with a paused or isolated broker until one of its own timeouts ends."
+        if overview.has_expired_certificate and self._has_failed:
+            yield "The brokers present an expired certificate, so clients that check it cannot connect."
 
     # -- names --
 

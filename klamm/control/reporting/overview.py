@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client import groups, offsets, topics, transactions
 from klamm.client.reading import Reader
+from klamm.control.disruptions.certificates import Rotations
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
 from klamm.control.topic_data.positions import group_offsets
@@ -68,7 +69,10 @@ class Overview:
         self.time_ms = time_ms
         self.holding_rules: list[str] = []
         self.stopped: list[int] = []
+        self.disturbed: dict[int, str] = {}
+        """The state of each node that is paused or isolated."""
         self.has_broker = self.has_quorum = True
+        self.has_expired_certificate = False
         self.foreign_addresses: list[str] = []
         """The addresses that brokers advertise, and that differ from those of their listeners."""
         self.topic_names: list[str] | None = None
@@ -122,12 +126,20 @@ class LastFailure:
     """When that wait began. It may have been abandoned by an earlier test."""
 
 
+def disturbed_nodes(cluster: ControlledCluster) -> dict[int, str]:
+    """Return the state of each node that is paused or isolated, by its id."""
+    states = {node_id: cluster.state_of(node) for node_id, node in cluster.nodes.items()}
+    return {node_id: state for node_id, state in states.items() if state in ("paused", "isolated")}
+
+
 async def take_overview(call: ControlCall) -> Overview:
     """Describe the cluster. The topics and groups that the latest controls have named are described first."""
     cluster = call.cluster
     overview, entries = Overview(cluster.clock.time_ms()), [*cluster.singleton(Timeline).entries][-_TOPICS_MAX:]
     overview.stopped = [node_id for node_id, node in cluster.nodes.items() if not node.is_ready]
-    overview.has_broker, overview.has_quorum = bool(cluster.running_brokers), cluster.has_quorum()
+    overview.disturbed = disturbed_nodes(cluster)
+    overview.has_expired_certificate = cluster.singleton(Rotations).is_expired
+    overview.has_broker, overview.has_quorum = bool(cluster.available_brokers), cluster.has_quorum()
     if cluster.fault_rules:
         from klamm.faults.rules import HOLD
 

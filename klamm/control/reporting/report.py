@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.earlier_behaviour import is_earlier
+from klamm.control.reporting.overview import disturbed_nodes
 from klamm.control.tracking.failure_log import recorded_rows
 from klamm.control.tracking.failure_rows import OTHER_APIS, ErrorResponse, HttpError
 from klamm.control.tracking.timeline import Entry, Timeline, failed_waits
@@ -76,7 +77,9 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     lines = [*_lines(result, errors, len(warnings)), *doubts]
     if down := [str(node_id) for node_id, node in cluster.nodes.items() if not node.is_ready]:
         lines.append(f"nodes that are not running: {', '.join(down)}")
-    has_activity = bool(recorded["events"] if is_earlier("report") else has_requests or entries)
+    disturbed = [f"node {node_id} is {state}" for node_id, state in disturbed_nodes(cluster).items()]
+    lines += disturbed
+    has_activity = bool(disturbed) or bool(recorded["events"] if is_earlier("report") else has_requests or entries)
     if has_activity or doubts or down or result["causes"] or errors or result["warnings"] or faults:
         result["text"] = "\n".join(map(plain, lines))
     return result

@@ -25,7 +25,7 @@ async def is_producer_connected(call: ControlCall, transactional_id: str) -> boo
                 used.clear()
             used.add(request.connection)
     collector = call.cluster.singleton(Collector)
-    for broker in call.cluster.running_brokers:
+    for broker in call.cluster.brokers:
         for number in await collector.open_connections(broker):
             if (broker.serving.node_id, number) in used:
                 return True

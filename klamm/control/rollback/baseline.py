@@ -61,7 +61,7 @@ async def restore_metadata(call: ControlCall, baseline: Baseline, keep: Collecti
     wanted = baseline.image._replace(configs={**baseline.image.configs, **declared})
 
     async def attempt() -> None:
-        if not any([await call.run_on(node, _restore, wanted, keep) for node in call.running]):
+        if not any([await call.run_on(node, _restore, wanted, keep) for node in call.available]):
             raise NotYet("the cluster has no active controller: a majority of the controllers must be running")
 
     if "settings" not in keep:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 async def clear_node_memory(call: ControlCall, keep: Collection[KeptKind]) -> None:
     async def attempt() -> None:
-        await asyncio.gather(*(call.run_on(node, _clear, "settings" in keep) for node in call.running))
+        await asyncio.gather(*(call.run_on(node, _clear, "settings" in keep) for node in call.available))
 
     await call.retry(attempt)
 

@@ -47,7 +47,7 @@ async def continue_epochs(call: ControlCall, highest: Mapping[str, int]) -> None
 
     `highest` maps a topic name to the highest leader epoch that the deleted topic had.
     """
-    for node in call.running:
+    for node in call.available:
         await call.run_on(node, _keep_epochs, highest)
 
 

@@ -17,6 +17,7 @@ from klamm.control import results
 from klamm.control.call import ControlCall
 from klamm.control.declarations import KeptKind
 from klamm.control.disruptions.groups import commit, group_of, groups_with_unaware_members, remove_members
+from klamm.control.disruptions.recovery import recover
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.node_context import NodeContext
 from klamm.control.rollback import sequences
@@ -43,6 +44,7 @@ _HOW_TO_GO_ON: Final = "The data is deleted, but that member may read new record
 
 
 async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> results.Deletion:
+    await recover(call)
     await call.require_all_brokers(includes_stopped=True)
     await call.run_on_brokers(_check_deletable)
     cluster, seed = call.cluster, call.cluster.seed or Seed()

@@ -98,7 +98,7 @@ async def continue_metadata(
 
     async def attempt() -> None:
         next_id = known.image.next_producer_id
-        if not any([await call.run_on(node, _write_metadata, next_id, wanted, epochs) for node in call.running]):
+        if not any([await call.run_on(node, _write_metadata, next_id, wanted, epochs) for node in call.available]):
             raise NotYet("the cluster has no active controller")
 
     await call.wait_for_metadata()
@@ -219,7 +219,7 @@ class FormerMembers:
         topics: dict[str, int] = {}
         groups: set[str] = set()
         await call.retry(lambda: call.cluster.run_on_running_brokers(check_loaded))
-        for node in call.cluster.running_brokers:
+        for node in call.cluster.available_brokers:
             groups |= await call.run_on(node, _groups)
             intervals_ms |= await call.run_on(node, _intervals_ms)
             topics |= await call.run_on(node, read_topics)

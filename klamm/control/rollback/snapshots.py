@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Protocol, cast
 from klamm.control import results
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.disruptions.advance import ClusterAges, remember_ages
+from klamm.control.disruptions.recovery import recover
 from klamm.control.disruptions.replicas import await_replication
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
@@ -74,11 +75,11 @@ class Snapshots:
 
 async def snapshot(call: ControlCall) -> results.SnapshotId:
     nodes = await _nodes_in_memory(call, "snapshot")
+    _require_all_nodes(call.cluster)
 
     async def take() -> Snapshot:
         """Copy the disks of all nodes. This never awaits, so that no node can write while the copies are made."""
-        if down := [node.serving.node_id for node in nodes if not node.is_ready]:
-            raise ControlError(CONFLICT, f"node {down[0]} is not running: a snapshot needs all nodes")
+        _require_all_nodes(call.cluster)
         _check_transactions(nodes)
         for node in nodes:
             node.node.log_dirs.checkpoint_log_start_offsets()
@@ -99,6 +100,13 @@ async def snapshot(call: ControlCall) -> results.SnapshotId:
     return {"id": len(taken)}
 
 
+def _require_all_nodes(cluster: ControlledCluster) -> None:
+    for node_id in cluster.unavailable_ids:
+        node = cluster.nodes[node_id]
+        state = cluster.state_of(node) if node.is_ready else "not running"
+        raise ControlError(CONFLICT, f"node {node_id} is {state}: a snapshot needs all nodes")
+
+
 def _store_share_starts(context: NodeContext) -> Work[None]:
     """Store where new share groups begin. Otherwise one that starts at `latest` would skip records after a restore."""
     if context.broker.has_shares:
@@ -112,6 +120,7 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
         ids = f"the ids are 1 to {len(snapshots.taken)}" if snapshots.taken else "none has been taken"
         raise ControlError(NOT_FOUND, f"there is no snapshot {id}: {ids}")
     wanted = snapshots.taken[id - 1]
+    await recover(call)
     stopped = [node for node in nodes if not node.is_ready]
 
     async def replace_nodes() -> restore_fixups.StateBeforeRestore:
@@ -208,7 +217,7 @@ async def _nodes_in_memory(call: ControlCall, control: str) -> list[NodeInMemory
             reason = "runs in a process of its own" if disk is None else "has its data on disk"
             message = f"needs all nodes in the memory of one process, but node {node_id} {reason}"
             raise ControlError(CONFLICT, message, prefix=f"{control} ")
-    if call.cluster.running_brokers:
+    if call.cluster.available_brokers:
         await call.require_all_brokers(includes_stopped=True)
     return [cast(NodeInMemory, node) for node in call.cluster.nodes.values()]
 

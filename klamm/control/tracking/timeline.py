@@ -30,7 +30,7 @@ _READS: Final = frozenset({"records", "offsets", "requests", "events"})
 WAITS: Final = frozenset({"wait", "records", "offsets", "note"})
 """The controls whose failure the report explains. A note can stand for a wait in the test's own process."""
 _NEVER_LISTED: Final = frozenset({"report", "note"})
-_CLEANUPS: Final = frozenset({"clear", "reset", "restore"})
+_CLEANUPS: Final = frozenset({"clear", "recover", "reset", "restore"})
 
 
 class _ShortRepr(reprlib.Repr):

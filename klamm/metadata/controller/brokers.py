@@ -166,6 +166,11 @@ class BrokerControl:
         broker = self._state().cluster.brokers[broker_id]
         return [*self._leadership.after_fencing(broker_id), _change(broker, fenced=FENCE)]
 
+    def end_session(self, broker_id: int) -> Decision[None, Message]:
+        """End a broker's session now, as its timeout would, and fence the broker."""
+        is_unfenced = broker_id in self._state().cluster.unfenced
+        return Decision(None, self.fence(broker_id) if is_unfenced else [], self._sessions.end(broker_id))
+
     def on_leadership(self) -> Timers:
         """Give every unfenced broker a full session timeout, because a newly active controller has not received any
         heartbeats yet.

@@ -38,7 +38,7 @@ from klamm.metadata.raft.voters import endpoint_of
 if TYPE_CHECKING:
     from klamm.metadata.raft.log_index import OffsetAndEpoch
     from klamm.metadata.raft.replica import RaftReplica
-    from klamm.metadata.raft.replica_events import SnapshotLoaded
+    from klamm.metadata.raft.replica_events import LeaderLost, SnapshotLoaded
 
 
 def poll(raft: RaftReplica, state: Follower, now_ms: float) -> float:
@@ -62,6 +62,14 @@ def poll(raft: RaftReplica, state: Follower, now_ms: float) -> float:
                 state.update_voter_deadline_ms = now_ms + raft.settings.fetch_timeout_ms
             return deadline_ms
     return min(deadline_ms, state.update_voter_deadline_ms, _fetch_from_leader(raft, state, now_ms))
+
+
+def give_up_leader(raft: RaftReplica, event: LeaderLost, now_ms: float) -> None:
+    state = raft.state
+    if isinstance(state, Follower) and state.leader_id == event.leader_id:
+        state.has_fetched = False
+        if event.stands:
+            state.fetch_deadline_ms = now_ms
 
 
 def find_leader(raft: RaftReplica, now_ms: float) -> float:

@@ -11,6 +11,8 @@ from klamm.kproto import errors
 from klamm.metadata.raft import elections, follower_role, leader_role, transitions, voter_changes
 from klamm.metadata.raft import messages as m
 from klamm.metadata.raft.replica_events import (
+    LeaderFound,
+    LeaderLost,
     LogStartMoved,
     RequestFailed,
     RequestReceived,
@@ -50,6 +52,10 @@ def handle(raft: RaftReplica, event: Input, now_ms: float) -> None:
         voter_changes.upgrade(raft, event)
     elif isinstance(event, Shutdown):
         raft.is_shutting_down = True
+    elif isinstance(event, LeaderLost):
+        follower_role.give_up_leader(raft, event, now_ms)
+    elif isinstance(event, LeaderFound):
+        transitions.maybe_transition(raft, event.leader_id, event.epoch, event.endpoints, now_ms)
 
 
 def _handle_request(raft: RaftReplica, event: RequestReceived, now_ms: float) -> None:

@@ -24,7 +24,7 @@ from klamm.metadata.raft.events import (
 )
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.raft.messages import FetchedBatch, RaftRequest, RaftResponse
-from klamm.metadata.raft.voters import VoterSet
+from klamm.metadata.raft.voters import VoterEndpoint, VoterSet
 from klamm.tuples import NamedTuple
 
 # Inputs.
@@ -43,6 +43,24 @@ class Shutdown(NamedTuple):
 
     `is_shutdown_complete` becomes True once no other replica needs this one.
     """
+
+
+class LeaderLost(NamedTuple):
+    """Input: a test has paused or isolated the leader, so a follower need not wait for its fetch timeout.
+
+    The follower grants PreVotes from now on. If it `stands`, it also starts an election.
+    """
+
+    leader_id: int
+    stands: bool
+
+
+class LeaderFound(NamedTuple):
+    """Input: a test tells an observer of a new leader, which it would otherwise look for after its fetch has failed."""
+
+    leader_id: int
+    epoch: int
+    endpoints: tuple[VoterEndpoint, ...]
 
 
 class RequestReceived(NamedTuple):
@@ -104,6 +122,8 @@ Input: TypeAlias = (
     | UpgradeKRaftVersion
     | Resign
     | Shutdown
+    | LeaderLost
+    | LeaderFound
     | RequestReceived
     | ResponseReceived
     | RequestFailed

@@ -91,6 +91,7 @@ _PIPELINED: Final = frozenset(key for key, row in ROWS.items() if row.is_pipelin
 class ConnectionHooks(Protocol):
     """The interface that a connection needs from the listener that accepted it."""
 
+    clock: Clock
     request_size_max: int
     memory: RequestMemory
     scratch: memoryview
@@ -478,7 +479,7 @@ class Connection(Stream):
         """Serve the postponed requests in the next event loop iteration."""
         if not self._is_serving_later:
             self._is_serving_later = True
-            asyncio.get_running_loop().call_soon(self._serve_postponed)
+            self._hooks.clock.call_soon(self._serve_postponed)
 
     def _serve_postponed(self) -> None:
         self._is_serving_later = False

@@ -102,6 +102,9 @@ class Dispatcher:
         key, version, correlation_id = read_api(frame)
         header = connection.known_headers.get(key)
         if header is None or header.version != version or frame[_CLIENT_ID_AT : header.body_at] != header.data:
+            if self._broker.runtime.is_isolated and self._is_from_node(frame):
+                connection.abort()
+                return []
             route, high = self._route(key, frame)
             if not route.api.low <= version <= high:
                 return _unsupported(route.api, version, high, frame, correlation_id)
@@ -186,6 +189,10 @@ class Dispatcher:
         if policies is None:
             return False
         return policies.authorizer is None or header.route.handle_cached is not None
+
+    def _is_from_node(self, frame: memoryview) -> bool:
+        """Return whether a request is from another node. Brokers often share their listener with the clients."""
+        return self._kind == apis.CONTROLLER or is_service(read_request_header(frame).client_id)
 
     def _route(self, key: int, frame: memoryview) -> tuple[Route, int]:
         """Return a request's route and the highest version that its client may use. Raises ProtocolError."""

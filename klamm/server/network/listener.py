@@ -76,7 +76,7 @@ class Listener:
         tls: TlsContext | None = None,
     ) -> None:
         """Create the listener without binding it. `tls` is None if connections are not encrypted."""
-        self._server, self._network, self._clock, self._tls = server, network, clock, tls
+        self._server, self._network, self.clock, self._tls = server, network, clock, tls
         self.memory = memory
         self.limits = limits
         self.request_size_max = limits.request_size_max
@@ -140,7 +140,7 @@ class Listener:
         Once the listener is closed, this always returns False.
         """
         connection.client_host = seen_from(self._host, canonical(connection.client_host))
-        connection.moved_ms = self._clock.monotonic_ms()
+        connection.moved_ms = self.clock.monotonic_ms()
         connection.is_counted = True
         if not self._quotas.admit(connection.client_host):
             log.info("connection from %s refused: max.connections.per.ip reached", connection.client_host)
@@ -156,7 +156,7 @@ class Listener:
             self._report(connection, Rejection(Problem.LIMIT, "connection_creation_rate"))
             connection.ignore()
             # Delayed as in Kafka, so that the client does not reconnect at once.
-            self._clock.call_later(wait_ms, connection.abort)
+            self.clock.call_later(wait_ms, connection.abort)
         return True
 
     def half_closed(self, connection: Connection) -> None:
@@ -212,10 +212,10 @@ class Listener:
         return self._next_id
 
     def is_turn_over(self) -> bool:
-        now_ms = self._clock.monotonic_ms()
+        now_ms = self.clock.monotonic_ms()
         if self._turn_end_ms is None:
             self._turn_end_ms = now_ms + MS_PER_TURN
-            self._clock.call_soon(self._begin_turn)
+            self.clock.call_soon(self._begin_turn)
         return now_ms >= self._turn_end_ms
 
     def _begin_turn(self) -> None:
@@ -244,7 +244,7 @@ class Listener:
             connection.abort()
 
     def _check_idle_later(self) -> None:
-        self._idle_timer = self._clock.call_later(self.limits.idle_max_ms / _IDLE_CHECKS, self._check_idle)
+        self._idle_timer = self.clock.call_later(self.limits.idle_max_ms / _IDLE_CHECKS, self._check_idle)
 
     def _check_idle(self) -> None:
         """Close the connections that have had no traffic in either direction for `idle_max_ms`.
@@ -252,7 +252,7 @@ class Listener:
         As in Kafka, their pending responses are dropped, because a client that does not read would otherwise keep these
         responses in memory forever.
         """
-        now_ms = self._clock.monotonic_ms()
+        now_ms = self.clock.monotonic_ms()
         for connection in list(self._connections.values()):
             if connection.has_moved():
                 connection.moved_ms = now_ms
@@ -276,7 +276,7 @@ class Listener:
         for connection in list(self._connections.values()):
             connection.close()
         if any(connection.unsent_bytes for connection in self._connections.values()):
-            self._clock.call_later(_LAST_RESPONSES_MS, self._abort)
+            self.clock.call_later(_LAST_RESPONSES_MS, self._abort)
 
     def _abort(self) -> None:
         for connection in list(self._connections.values()):

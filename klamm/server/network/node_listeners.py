@@ -24,6 +24,7 @@ from klamm.server.network.address_hint import AddressHint
 from klamm.server.network.dispatch import Dispatcher
 from klamm.server.network.listener import Listener, ListenerLimits, RequestServer
 from klamm.server.network.memory import RequestMemory
+from klamm.server.network.request_counts import is_service
 from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
 from klamm.server.security.outgoing import follow_stores
@@ -156,6 +157,14 @@ class NodeListeners:
         for listener in self.all:
             for connection in listener.connections:
                 connection.unmute()
+
+    def disconnect_nodes(self) -> None:
+        """Close the connections from other nodes. The dispatchers refuse new ones while the node is isolated."""
+        for listener in self.all:
+            for connection in listener.connections:
+                client_ids = [header.context.client_id for header in connection.known_headers.values()]
+                if listener in self._controllers or any(map(is_service, client_ids)):
+                    connection.abort()
 
     @property
     def all(self) -> list[Listener]:

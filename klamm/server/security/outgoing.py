@@ -52,7 +52,8 @@ class TlsNetwork(TcpNetwork):
 def follow_stores(broker: Broker) -> None:
     """Make new connections to other nodes use the key and trust stores from the dynamic settings."""
     for channels in (broker.controller.channels, *([broker.channels] if broker.lifecycle is not None else [])):
-        if isinstance(network := channels.network, TlsNetwork):
+        network = getattr(channels.network, "inner", channels.network)  # a `WatchedNetwork` wraps it
+        if isinstance(network, TlsNetwork):
             network.current.follow(broker, broker.config.of_listener(network.listener))
 
 
@@ -65,7 +66,7 @@ def channels_to_controllers(config: BrokerConfig, network: Network, runtime: Run
     """Return the channel factory for the first controller listener. Raises ConfigError."""
     listeners = config.listeners
     if not listeners.controller_names:
-        return Channels(network, runtime.clock)
+        return Channels(runtime.watched(network), runtime.clock)
     return _channels(config, network, runtime, listeners.controller_names[0], _TO_CONTROLLERS)
 
 
@@ -84,7 +85,7 @@ def _channels(
                 log.warning("this node cannot authenticate to nodes that join it: %s", error)
             elif not is_standalone(config):
                 raise
-    return Channels(network, runtime.clock, login)
+    return Channels(runtime.watched(network), runtime.clock, login)
 
 
 def _login(config: BrokerConfig, settings: ListenerSettings, runtime: Runtime, mechanism_setting: str) -> Login:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import re
 import threading
 import traceback
 import typing
@@ -84,6 +85,8 @@ class Machine:
         """None: `clock` is Kafka's time too, so the simulation moves both."""
         self.host = cluster.network.host(self.name)
         self._settings = settings
+        self.port_shift = self._next_port_shift = 0
+        """What relocations have added to the ports of the broker's listeners."""
         self.configure({})
         self.directory_id = bytes([node_id]) * 16
         """That of the metadata log, if the voters are dynamic."""
@@ -101,8 +104,18 @@ class Machine:
 
     def configure(self, changes: Mapping[str, str]) -> None:
         """The settings of the next lives, as changes to those of the first."""
+        self._changes = changes
         overrides = {**self._settings, **changes}
+        overrides["listeners"] = re.sub(r"(?<!CONTROLLER)(://\w+:)(\d+)", self._shifted, overrides["listeners"])
         self.config = BrokerConfig.load(profile=TEST, overrides=overrides, environ={"CLUSTER_ID": CLUSTER_ID})
+
+    def _shifted(self, address: re.Match[str]) -> str:
+        return f"{address[1]}{int(address[2]) + self._next_port_shift}"
+
+    def relocate(self) -> None:
+        """Give the next lives other ports for clients."""
+        self._next_port_shift += 10
+        self.configure(self._changes)
 
     def add_listener(self, listener: str) -> None:
         self.configure({"listeners": f"{self._settings['listeners']},{listener}"})
@@ -130,6 +143,7 @@ class Machine:
             return
         self.cluster.note("start", self.name)
         self.lives += 1
+        self.port_shift = self._next_port_shift
         self.has_refused = False
         self.host.is_up = True
         self.owner = self.host.owner = self.cluster.new_owner(f"{self.name}.{self.lives}")
@@ -146,6 +160,7 @@ class Machine:
             entropy=SeededEntropy(cluster.seed * 1009 + self.node_id * 101 + self.lives),
             new_io=None if cluster.has_default_io else self.new_io,
             optional_services=cluster.optional_services,
+            can_pause=cluster.can_pause,
         )
         try:
             await node.start()
@@ -278,6 +293,7 @@ class SimCluster:
         self.network = SimNetwork(self.loop)
         self.log: list[str] = []
         self.is_traced = False
+        self.can_pause = False
         self.has_default_io = False
         """Whether the nodes choose which work runs on threads. See `default_io`."""
         self.optional_services: Callable[[Broker, Network], list[Service]] | None = None
@@ -366,7 +382,7 @@ class SimCluster:
     @property
     def addresses(self) -> list[tuple[str, int]]:
         """Where clients may ask."""
-        return [(machine.name, BROKER_PORT) for machine in self.brokers]
+        return [(machine.name, BROKER_PORT + machine.port_shift) for machine in self.brokers]
 
 
 def _of_node(node_id: int, layout: Layout, has_dynamic_voters: bool) -> dict[str, str]:

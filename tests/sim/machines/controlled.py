@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from contextlib import contextmanager
 from types import SimpleNamespace
 from typing import Any
 
@@ -28,6 +29,7 @@ class SimNode:
             is_broker=machine.is_broker,
             is_controller=machine.is_controller,
             cluster_id="simulated",
+            address=machine.name,
         )
         self._machine, self._on_serving = machine, on_serving
         self._context: NodeContext | None = None
@@ -98,13 +100,26 @@ class SimNode:
         return value
 
 
+class SimPlans:
+    """A `klamm.control.call.NodePlans`. The simulation has no TLS."""
+
+    certificate_files = None
+
+    def __init__(self, cluster: SimCluster) -> None:
+        self._cluster = cluster
+
+    @contextmanager
+    def relocating(self, node_id: int):
+        self._cluster.machines[node_id].relocate()
+        yield
+
+
 def take_control(cluster: SimCluster, *, is_in_memory: bool = False, logs_requests: bool = False) -> ControlledCluster:
     """Before the machines start. They get the same time, as nodes under control share a computer."""
     harness = cluster.loop.harness
 
     def started(node: SimNode) -> None:
-        if node.serving.is_broker:
-            harness.spawn(controlled.prepare_restarted(node))
+        harness.spawn(controlled.prepare_restarted(node))
 
     def prepare_broker(broker, _):
         if logs_requests:
@@ -114,11 +129,13 @@ def take_control(cluster: SimCluster, *, is_in_memory: bool = False, logs_reques
         return []
 
     recorders = defaultdict(BrokerRecorder)
-    cluster.optional_services = prepare_broker
+    cluster.optional_services, cluster.can_pause = prepare_broker, True
     for machine in cluster.machines.values():
         machine.clock = SimClock(cluster.loop)
         if is_in_memory:
             machine.disk = SimMemoryDisk(machine.clock)
     nodes = [SimNode(machine, started) for machine in cluster.machines.values()]
     controlled = ControlledCluster(nodes, SimClock(cluster.loop))
+    controlled.plans = SimPlans(cluster)
+    controlled.addresses = lambda: {"bootstrap_servers": ",".join(f"{host}:{port}" for host, port in cluster.addresses)}
     return controlled

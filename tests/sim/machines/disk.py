@@ -6,6 +6,7 @@ jobs.
 
 from __future__ import annotations
 
+import operator
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -96,6 +97,7 @@ class SimIo:
     def __init__(self, loop: SimLoop, owner: Owner, delay_ms: Callable[[], float]) -> None:
         self._loop, self._owner, self._delay_ms = loop, owner, delay_ms
         self._lanes: dict[Hashable, deque[tuple[Work, Done]]] = {}
+        self.gate = operator.call
         self._ended: deque[tuple[Done, BaseException | None]] = deque()
 
     @property
@@ -118,7 +120,7 @@ class SimIo:
         if lane in self._lanes:
             self._plan(lane)
         # As a thread hands the end over to the loop, a little later and not at once.
-        self._owner.call_after(self._loop.random.random() * 0.1, self._deliver)
+        self._owner.call_after(self._loop.random.random() * 0.1, self.gate, self._deliver)
 
     def _do(self, lane: Hashable) -> None:
         jobs = self._lanes[lane]

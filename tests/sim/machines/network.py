@@ -297,6 +297,9 @@ class SimTransport(asyncio.Transport):
     def is_closing(self) -> bool:
         return self._is_closing
 
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        self._protocol = protocol
+
     def get_protocol(self) -> asyncio.BaseProtocol:
         assert self._protocol is not None
         return self._protocol
@@ -341,6 +344,12 @@ class _Listening:
 
     async def serve(self) -> None:
         self._host.listening[self.port] = self._factory
+
+    def pause(self) -> None:
+        """Do nothing: a paused node holds the connections that it accepts."""
+
+    def resume(self) -> None:
+        pass
 
     def adopt(self, transport: asyncio.Transport) -> None:
         pass

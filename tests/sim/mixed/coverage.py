@@ -14,12 +14,13 @@ NOT_SENT = {
     "SaslHandshake": "it is part of connecting, for the operations on delegation tokens",
     "SaslAuthenticate": "it is part of connecting, for the operations on delegation tokens",
 }
+NOT_CALLED = {"rotate_certificates": "the simulation has no TLS"}
 
 
 def required_names():
     """Return the APIs and controls that need an operation. The APIs without a quota are sent by the nodes."""
     apis = {APIS[key].name for key, row in ROWS.items() if row.quota is not Quota.EXEMPT}
-    return (apis - NOT_SENT.keys()) | CONTROLS.keys()
+    return (apis - NOT_SENT.keys()) | (CONTROLS.keys() - NOT_CALLED.keys())
 
 
 class Coverage:

@@ -79,9 +79,10 @@ class Worker:
         and otherwise Violation.
         """
         api, body, version = message
+        machine = self.world.cluster.machines[node_id]
         with self.world.coverage.operation(api):
             try:
-                response = await self.client.ask((f"n{node_id}", self._port), body, version)
+                response = await self.client.ask((machine.name, self._port + machine.port_shift), body, version)
             except KafkaError as error:
                 raise RetriableFailure(f"{api} to n{node_id}: {error}") from None
             for name, _, explanation in errors_in(response, TopicNames()):

@@ -9,7 +9,7 @@
 
 import asyncio
 import itertools
-from collections import defaultdict
+from collections import Counter, defaultdict
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from unittest import mock
@@ -78,6 +78,8 @@ class MixedWorld(World):
         self.snapshots = {}
         """The model at the time of each snapshot."""
         self.unregistered = set()
+        self.fencings = Counter()
+        """How often each broker has been fenced."""
         self.busy = set()
         """The keys of the sessions that a worker is using."""
         self.new_number = itertools.count(1).__next__
@@ -138,6 +140,7 @@ class MixedWorld(World):
             return
         before = self.image
         self.image = image
+        self.fencings.update(set(before.cluster.unfenced) - set(image.cluster.unfenced))
         for partition in all_partitions(self):
             self._topic_ids[partition.topic].add(partition.topic_id)
             state = self.state(partition)
@@ -274,6 +277,8 @@ class MixedWorld(World):
         await self.faults.heal()
         self._supervisor = asyncio.ensure_future(self.guarded(self._restart_stopped()))
         await work
+        if self.controlled.disturbed:  # an operation has failed before it could undo that
+            await self.insist(self.judge, partial(self.judge.control, "recover"))
 
     async def _restart_stopped(self):
         """Start the nodes that a failed control has left stopped, and restart the brokers that were unregistered."""

@@ -125,6 +125,7 @@ class CurrentTls:
         self._context = new(self._stores)
         self._following: tuple[Broker, ListenerSettings] | None = None
         self._dynamic: object = None
+        self._replaced: Mapping[str, str] | None = None
 
     def follow(self, broker: Broker, listener: ListenerSettings) -> CurrentTls:
         """From now on, take the key store and trust store from the broker's dynamic settings."""
@@ -141,6 +142,11 @@ class CurrentTls:
         self._update()
         return self._stores
 
+    @property
+    def key_store_path(self) -> str | None:
+        self._update()
+        return self._settings.text(_KEY_STORE)
+
     def with_stores_of(self, texts: Mapping[str, str]) -> StoreSettings:
         """Return the current TLS settings, but with this listener's key store and trust store settings from `texts`."""
         assert self._following is not None
@@ -151,23 +157,36 @@ class CurrentTls:
             name=lambda key: (new if key.startswith(STORE_KEYS) else old).name(key),
         )
 
+    def _has_news(self, broker: Broker) -> bool:
+        return broker.metadata.image.configs is not self._dynamic or broker.replaced_key_stores is not self._replaced
+
     def _update(self) -> None:
         now_ms = self._clock.monotonic_ms()
         broker, _ = self._following or (None, None)
-        if broker is not None and (dynamic := broker.metadata.image.configs) is not self._dynamic:
-            self._dynamic, self._settings = dynamic, self.with_stores_of(broker.setting_texts())
+        if broker is not None and self._has_news(broker):
+            self._dynamic, self._replaced = broker.metadata.image.configs, broker.replaced_key_stores
+            self._settings = self.with_stores_of(broker.setting_texts())
         elif now_ms - self._checked_ms < _CHECK_MS:
             return
         self._checked_ms = now_ms
-        if (signature := _signature(self._settings)) == self._signature:
+        settings = _with_replaced_key_store(self._settings, self._replaced or {})
+        if (signature := _signature(settings)) == self._signature:
             return
         self._signature = signature
         try:
-            stores = Stores.read(self._settings)
+            stores = Stores.read(settings)
             self._context, self._stores = self._new(stores), stores
             log.info("the certificates have changed")
         except ConfigError as error:
             log.error("cannot use the changed certificates, keeping the old ones: %s", error)
+
+
+def _with_replaced_key_store(settings: StoreSettings, replaced: Mapping[str, str]) -> StoreSettings:
+    """Return settings that have a key and its certificates as text, if `replaced` has one for their key store file."""
+    if (pem := replaced.get(settings.text(_KEY_STORE) or "")) is None:
+        return settings
+    values = {_KEY_STORE: None, "ssl.keystore.key": pem, "ssl.keystore.certificate.chain": pem}
+    return settings._replace(get=lambda key: values[key] if key in values else settings.get(key))
 
 
 def store_values(settings: StoreSettings) -> list[object]:

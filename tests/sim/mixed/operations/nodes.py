@@ -1,6 +1,7 @@
 """Changes which nodes run and which belong to the cluster, and the cluster's feature levels."""
 
 from klamm.server.topic_listing import INTERNAL_TOPICS
+from tests.sim.checks.history import Violation
 from tests.sim.clients.client import RetriableFailure
 from tests.sim.machines.cluster import CLUSTER_ID, CONTROLLER_PORT
 from tests.sim.mixed.operations.table import brokers, operation
@@ -21,6 +22,31 @@ async def restart_node(worker, node_id):
         await worker.control("node", id=node_id, do=worker.draw.choice(("kill", "stop")))
         await worker.client.rest(500)
         await worker.control("node", id=node_id, do="start", timeout=_START_S, refusals=["already running"])
+
+
+@operation("node", on=stoppable_nodes, weight=0.1)
+async def relocate_node(worker, node_id):
+    with worker.world.faults.ending_nodes():
+        await worker.control("node", id=node_id, do="relocate", timeout=_START_S, refusals=["only a controller"])
+
+
+@operation("node", "recover", on=stoppable_nodes, weight=0.5)
+async def disturb_node(worker, node_id):
+    """Pause or isolate a node for a while. After a failover, the newest metadata must show it as fenced."""
+    world = worker.world
+    do, undo = worker.draw.choice((("pause", "resume"), ("isolate", "rejoin")))
+    refusals = ["no other nodes to lose", " it first", f"node {node_id} is not paused", ": use re", "is not isolated"]
+    worker.note(do, node_id)
+    fencings = world.fencings[node_id] if node_id in world.image.cluster.unfenced else None
+    with world.faults.ending_nodes():
+        state = await worker.control("node", id=node_id, do=do, failover=worker.chance(0.7), refusals=refusals)
+        if state["has_failed_over"] and world.fencings[node_id] == fencings:
+            raise Violation(f"{do} has returned, but broker {node_id} was never fenced")
+        await worker.client.rest(worker.draw.choice((10, 700, 4000)))
+        if worker.chance(0.3):
+            await worker.control("recover", timeout=_START_S)
+        else:
+            await worker.control("node", id=node_id, do=undo, timeout=_START_S, refusals=refusals)
 
 
 @operation("outage", "end_outage", on=lambda world: stoppable_nodes(world)[:1], weight=0.05)
