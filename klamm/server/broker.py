@@ -86,6 +86,7 @@ class Broker:
         "policies",
         "producer_ids",
         "registry_port",
+        "replaced_key_stores",
         "replicas",
         "request_counts",
         "runtime",

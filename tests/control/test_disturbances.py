@@ -213,7 +213,7 @@ def test_a_wait_that_runs_in_the_paused_broker_goes_on_elsewhere():
 
 @pytest.mark.parametrize("do", UNDO)
 def test_reset_and_restore_undo_it_and_a_snapshot_is_refused(do):
-    with Cluster(brokers=3, topics=["t:1:3"], config=NEVER) as cluster:
+    with Cluster(brokers=3, topics=["t:1:3"]) as cluster:
         prepared = cluster.snapshot()
         for roll_back in (cluster.reset, lambda: cluster.restore(prepared)):
             cluster.node(2, do)
@@ -296,7 +296,7 @@ def test_all_client_listeners_move_but_not_behind_a_proxy():
     }
 
     def registered(context):
-        return {each.name: each.port for each in context.broker.metadata.image.cluster.brokers[1].endpoints}
+        return {each.name: each.port for each in context.broker.metadata.image.cluster.brokers[1].listeners}
 
     with Cluster(config=listeners) as cluster:
         before = cluster._host.run_in_node(registered)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from klamm.control.call import Disturbance, end_disturbance
-from klamm.control.disruptions.failover import fail_over
+from klamm.control.disruptions.failover import announce_controller, fail_over
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.kproto.errors import KafkaError
 
@@ -98,6 +98,7 @@ async def _check_back(call: ControlCall, node: ControlledNode) -> None:
     cluster = call.cluster
     if not cluster.has_quorum() or cluster.state_of(node) != "returning":
         return
+    await announce_controller(call, node)
     offsets = [await call.run_on(each, _controller_offset) for each in [node, *call.available]]
     broker_ids = [each.serving.node_id for each in [node, *call.available] if each.serving.is_broker]
     await call.run_on(node, _check_current, max(offsets), broker_ids)
@@ -135,6 +136,8 @@ def _check_current(context: NodeContext, offset: int, broker_ids: list[int]) -> 
     if broker.metadata.current_offset < offset:
         raise NotYet(f"node {broker.node_id} lacks the latest metadata")
     cluster = broker.metadata.image.cluster
-    for broker_id in broker_ids:
-        if broker_id in cluster.brokers and broker_id not in cluster.unfenced:
-            raise NotYet(f"broker {broker_id} is still fenced")
+    fenced = [each for each in broker_ids if each in cluster.brokers and each not in cluster.unfenced]
+    if broker.lifecycle is not None and broker.node_id in fenced:
+        broker.lifecycle.send_heartbeat_now()
+    if fenced:
+        raise NotYet(f"broker {fenced[0]} is still fenced")

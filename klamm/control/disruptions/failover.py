@@ -61,6 +61,13 @@ def _obstacle(call: ControlCall, voter_ids: list[int]) -> str:
     return ""
 
 
+async def announce_controller(call: ControlCall, returning: ControlledNode) -> None:
+    """Tell a returning node who leads the quorum. Otherwise it waits until the leader repeats its announcement."""
+    for each in call.available:
+        if (leader := (await call.run_on(each, _quorum_view)).as_leader) is not None:
+            await call.run_on(returning, _tell_quorum, leader)
+
+
 async def _elect_controller(call: ControlCall, lost_id: int) -> ControlledNode:
     """Return the quorum's leader among the available nodes. If there is none, hurry the election and raise NotYet."""
     views = [await call.run_on(each, _quorum_view) for each in call.available]

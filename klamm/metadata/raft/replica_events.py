@@ -56,7 +56,7 @@ class LeaderLost(NamedTuple):
 
 
 class LeaderFound(NamedTuple):
-    """Input: a test tells an observer of a new leader, which it would otherwise look for after its fetch has failed."""
+    """Input: a test tells a replica of a new leader, which the replica would otherwise learn after a timeout."""
 
     leader_id: int
     epoch: int
