@@ -296,7 +296,7 @@ def test_all_client_listeners_move_but_not_behind_a_proxy():
     }
 
     def registered(context):
-        return {each.name: each.port for each in context.broker.metadata.image.cluster.brokers[1].listeners}
+        return {name: each.port for name, each in context.broker.metadata.image.cluster.brokers[1].listeners.items()}
 
     with Cluster(config=listeners) as cluster:
         before = cluster._host.run_in_node(registered)
