@@ -9,7 +9,6 @@ from types import GeneratorType
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
-from klamm.kproto.codec import decode_in_steps, encode_in_steps
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.uuids import ZERO
 from klamm.metadata.image.image import GROUP_RESOURCE, TOPIC_RESOURCE
@@ -23,7 +22,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext
-    from klamm.kproto.schema import RecordBytes, Struct
+    from klamm.kproto.schema import Struct
     from klamm.server.broker import Broker
     from klamm.server.network.routes import HandlerResult, Resources, Route
 
@@ -149,9 +148,9 @@ class Authorization:
         if getattr(response, "error_code", errors.NONE):
             return response  # type: ignore[no-any-return]
         for check, outer_index in self._lists:
-            response = yield from self._leave_out(check, outer_index, response)
+            yield from self._leave_out(check, outer_index, response)
         for fields in operation_fields:
-            response = yield from self._limit_operations(fields, response)
+            yield from self._limit_operations(fields, response)
         for hide in hiding:
             hide(self._authorizer, self._context, response)
         yield from self._add_errors(response)
@@ -253,12 +252,10 @@ class Authorization:
 
     # -- the response
 
-    def _leave_out(self, check: AccessCheck, outer_index: int, response: Any) -> Work[Any]:
-        """Remove the resources that the client may not see from the response's listing, and return the response."""
+    def _leave_out(self, check: AccessCheck, outer_index: int, response: Any) -> Work[None]:
+        """Remove the resources that the client may not see from the response's listing."""
         outer, _, name = check.listed.rpartition(".")
         holder = getattr(response, outer)[outer_index] if outer else response
-        if any(type(row) is bytes for row in getattr(holder, name)):
-            response = holder = yield from self._decoded(response)
         visible: list[Any] = []
         for part in in_parts(getattr(holder, name), _ELEMENTS_PER_STEP):
             named = {row: self._resource_of(check, part[row]) for row in range(len(part))}
@@ -267,19 +264,16 @@ class Authorization:
             visible += [part[row] for row, resource in named.items() if self._is_visible(part[row], resource, refused)]
             yield
         setattr(holder, name, visible)
-        return response
 
     def _is_visible(self, row: Any, resource: Resource | None, refused: Collection[Resource]) -> bool:
         """Return whether a listing may show a row. A topic that was deleted meanwhile cannot be authorized."""
         return not self._has_unknown_id(row) if resource is None else resource not in refused
 
-    def _limit_operations(self, fields: _OperationFields, response: Any) -> Work[Any]:
+    def _limit_operations(self, fields: _OperationFields, response: Any) -> Work[None]:
         """Clear the denied operations from the response's bit masks.
 
         As in Kafka, a resource's whole mask is cleared if the client lacks DESCRIBE on the resource.
         """
-        if fields.array and any(type(row) is bytes for row in getattr(response, fields.array)):
-            response = yield from self._decoded(response)
         for part in in_parts(getattr(response, fields.array) if fields.array else [response], _ELEMENTS_PER_STEP):
             named = [CLUSTER if not fields.array else Resource(fields.type, self._name_of(row) or "") for row in part]
             for operation in Operation:
@@ -289,14 +283,6 @@ class Authorization:
                     if resource in refused and getattr(row, fields.name) > 0:
                         setattr(row, fields.name, getattr(row, fields.name) & ~removed)
             yield
-        return response
-
-    def _decoded(self, response: Any) -> Work[Any]:
-        """Return a fully decoded copy of a response that has pre-encoded parts."""
-        parts: list[RecordBytes] = []
-        yield from encode_in_steps(response, parts, self._context.api_version)
-        decoded, _ = yield from decode_in_steps(self._route.response, b"".join(parts), 0, self._context.api_version)
-        return decoded
 
     def _add_errors(self, response: Any) -> Work[None]:
         results = []
