@@ -159,10 +159,17 @@ def _add_test_arguments(parser: argparse.ArgumentParser) -> None:
         "also NAME:N:REPLICAS:CLEANUP_POLICY, as in KAFKA_CREATE_TOPICS",
     )
     group.add_argument(
+        "--group",
+        dest="groups",
+        metavar="NAME[:TYPE]",
+        action="append",
+        help="create an empty group at startup; can be repeated\nTYPE: classic (default), consumer, share or streams",
+    )
+    group.add_argument(
         "--seed",
         action=StoreLast,
         metavar="FILE",
-        help="load topics, schemas and records at startup: TOML, JSON, or the output of 'klamm consume --json'",
+        help="load topics, groups, schemas and records at startup: TOML, JSON, or lines of 'klamm consume --json'",
     )
     group.add_argument(
         "--control",

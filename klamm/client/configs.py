@@ -13,6 +13,7 @@ from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConf
 TOPIC: Final = 2
 BROKER: Final = 4
 BROKER_LOGGER: Final = 8
+GROUP: Final = 32
 """Config resource types. A broker's resource name is its id, or "" for the cluster-wide defaults."""
 SOURCES: Final = {
     1: "DYNAMIC_TOPIC_CONFIG",
@@ -24,6 +25,7 @@ SOURCES: Final = {
 }
 """Kafka's names for the config sources, by protocol code."""
 TOPIC_SOURCE, BROKER_SOURCE, BROKER_DEFAULT_SOURCE, DEFAULT_SOURCE = 1, 2, 3, 5
+GROUP_SOURCE: Final = 8
 _SET, _DELETE = 0, 1
 
 Setting = DescribeConfigsResponse.DescribeConfigsResult.DescribeConfigsResourceResult
@@ -45,6 +47,12 @@ def describe_configs(
     results = [result for result in response.results if result.error_code != errors.UNKNOWN_TOPIC_OR_PARTITION]
     check(*results)
     return {result.resource_name: list(result.configs) for result in results}
+
+
+def value_of(resource_type: int, name: str, key: str) -> Operation[str]:
+    """Return the effective value of one config, or "" if it has none."""
+    described = yield from describe_configs(resource_type, [name], keys=[key])
+    return next((row.value or "" for row in described.get(name, ()) if row.name == key), "")
 
 
 def alter_configs(

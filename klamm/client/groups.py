@@ -175,6 +175,15 @@ class Seek(NamedTuple):
     warnings: list[str]
 
 
+def can_join(client_type: str, group_type: str) -> bool:
+    """Return whether a client of `client_type` can join an empty group of `group_type`, and keep its offsets.
+
+    Classic and consumer groups are converted to each other, and a classic group also to a streams group.
+    """
+    conversions = {(CONSUMER, CLASSIC), (CLASSIC, CONSUMER), (STREAMS, CLASSIC)}
+    return client_type == group_type or (client_type, group_type) in conversions
+
+
 def list_groups() -> Operation[list[ListedGroup]]:
     """Return the groups of all brokers, sorted by id."""
     backoff = Backoff()
@@ -390,7 +399,7 @@ def _type_and_offsets(group_id: str) -> Operation[tuple[str, dict[TopicPartition
 
 
 def set_offsets(group_id: str, group_type: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
-    """Set the offsets of an empty group. For a share group, they are its start offsets."""
+    """Set the offsets of an empty group, creating it if needed. For a share group, they are its start offsets."""
     return (_alter_share_offsets if group_type == SHARE else commit_offsets)(group_id, offsets)
 
 
@@ -402,7 +411,9 @@ def _alter_share_offsets(group_id: str, offsets: Mapping[TopicPartition, int]) -
     )
     topics = [topic(topic_name=name, partitions=partitions) for name, partitions in rows.items()]
     request = AlterShareGroupOffsetsRequest(group_id=group_id, topics=topics)
-    yield from send_to_coordinator(group_id, request, lambda response: [response, *_partitions(response.responses)])
+    yield from send_to_coordinator(
+        group_id, request, lambda response: [response, *_partitions(response.responses)], is_creating=True
+    )
 
 
 def delete_offsets(

@@ -12,7 +12,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Final, get_args
 
-from klamm.control.declarations import KeptKind, NodeAction, TransactionState
+from klamm.control.declarations import GroupType, KeptKind, NodeAction, TransactionState
 from klamm.control.errors import BAD_ARGUMENT, ControlError
 from klamm.system.durations import DURATIONS, parse_duration_ms
 
@@ -197,6 +197,7 @@ CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "Settings": _settings,
     "Keep": _kept_kinds,
     "NodeAction": partial(_one_of, get_args(NodeAction)),
+    "GroupType": partial(_one_of, get_args(GroupType)),
     "FaultAction": _string,  # the rule parser checks it, with the other keys
     "FaultHandle | int": _whole_number,
     "results.SnapshotId | int": _snapshot_id,

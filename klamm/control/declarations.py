@@ -61,6 +61,7 @@ Instant: TypeAlias = "float | str | datetime"
 Position: TypeAlias = "int | str | datetime"
 """A place in a partition: an offset, "earliest", "latest", or a time as a datetime or an ISO 8601 string."""
 ApiNames: TypeAlias = str | Sequence[str]
+GroupType: TypeAlias = Literal["classic", "consumer", "share", "streams"]
 TransactionState: TypeAlias = Literal["committed", "aborted", "open"]
 Decoding: TypeAlias = bool | Literal["json"]
 
@@ -339,21 +340,25 @@ class Controls(ABC, Generic[FaultHandle]):
         partition: int | None = None,
         *,
         to: Position,
+        type: GroupType | None = None,
         timeout: Duration | None = None,
     ) -> results.GroupOffsets:
-        """Set the committed offsets of a group that has no members. A missing group is created.
+        """Set the offsets of a group that has no members. A missing group is created.
 
-        A new group is never a share group, so start a share consumer once before you seek its group.
+        For a share group, these are its start offsets, and it gets all later records again.
 
         Args:
             group: The group id.
             topic: The topic. By default, all topics in which the group has offsets are changed.
             partition: Change only this partition of `topic`.
             to: The new position. An offset is committed as it is, even if it lies outside the log.
+            type: The type of the clients that will use the group. A missing share group needs "share"; by default,
+                a new group suits the other three types. It is an error if such clients cannot join the existing group.
 
         Example:
             ```python
             cluster.seek("billing", "orders", to="earliest")
+            cluster.seek("workers", "orders", to="earliest", type="share")
             ```
         """
 

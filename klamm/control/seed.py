@@ -1,4 +1,4 @@
-"""`Seed`: the topics, schemas and records that a cluster starts with. `topic_data/seeding.py` creates them."""
+"""`Seed`: the topics, groups, schemas and records of a new cluster. `topic_data/seeding.py` creates them."""
 
 from __future__ import annotations
 
@@ -12,6 +12,9 @@ if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
 
 _FORM: Final = "NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]], such as orders:6"
+_GROUP_TYPES: Final = ("classic", "consumer", "share", "streams")
+_TYPE_BY_PREFIX: Final = {"consumer": "consumer", "share": "share", "errors": "share", "streams": "streams"}
+"""The group type that uses a setting, by the first word of its name. "errors" is for a dead-letter topic."""
 
 UNUSED_TOPIC: Final = "klamm.validated-only"
 """The name in a request that only asks what a new topic would get. No topic is created with it."""
@@ -30,6 +33,14 @@ class NewTopic(NamedTuple):
     config: Mapping[str, str] = {}
 
 
+class NewGroup(NamedTuple):
+    """A group to create, without members or offsets."""
+
+    name: str
+    type: str
+    config: Mapping[str, str] = {}
+
+
 class Seed(NamedTuple):
     """The initial content of a cluster.
 
@@ -44,6 +55,27 @@ class Seed(NamedTuple):
     schemas: Sequence[tuple[str, Mapping[str, Any]]] = ()
     line_numbers: Mapping[str, Sequence[int]] = {}
     guessed_counts: Sequence[str] = ()
+    groups: Sequence[NewGroup] = ()
+
+
+def new_group(name: str, group_type: str | None, config: Mapping[str, str]) -> NewGroup:
+    """Check a group declaration. The default type is the one that uses the settings, or classic. Raises ValueError."""
+    if not name.strip():
+        raise ValueError("a group's name must not be empty")
+    if group_type is not None and group_type.lower() not in _GROUP_TYPES:
+        raise ValueError(f"the type of group {name} must be one of {', '.join(_GROUP_TYPES)}, not {group_type!r}")
+    owners = {key: owner for key in config if (owner := _TYPE_BY_PREFIX.get(str(key).partition(".")[0]))}
+    chosen = group_type.lower() if group_type else next(iter(owners.values()), "classic")
+    for key, owner in owners.items():
+        if owner != chosen:
+            raise ValueError(f"group {name} is a {chosen} group, but {key} is a setting of {owner} groups")
+    return NewGroup(name, chosen, config)
+
+
+def parse_group(text: str) -> NewGroup:
+    """Parse a group declaration such as "workers:share". A name with a colon needs the type. Raises ValueError."""
+    name, colon, group_type = text.rpartition(":")
+    return new_group(name, group_type, {}) if colon else new_group(text, None, {})
 
 
 def parse_topic(text: str, source: str = "--topic") -> NewTopic:

@@ -39,8 +39,8 @@ if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.runtime.steps import Work
 
-_CLIENT_METRICS, _GROUP = 16, 32
-_OWN_SOURCES: Final = {_CLIENT_METRICS: 7, _GROUP: 8}
+_CLIENT_METRICS: Final = 16
+_OWN_SOURCES: Final = {_CLIENT_METRICS: 7, configs.GROUP: configs.GROUP_SOURCE}
 """Maps a config resource type to the DescribeConfigs source code of the configs that are set on the resource itself."""
 _SWITCHED_OFF: Final = (errors.SECURITY_DISABLED, errors.DELEGATION_TOKEN_AUTH_DISABLED, errors.UNSUPPORTED_VERSION)
 _OPEN_STATES: Final = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
@@ -120,6 +120,8 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
             await _run(call, partial(_create_topics, again))
             await call.wait_for_metadata()
         await _run(call, partial(_dissolve_groups, expelled))
+        if seed.groups:
+            await create_seed(Seed(groups=seed.groups), call, keeps_settings="settings" in (keep or ()))
         await fence_commits(call, [(group_id, each) for group_id, ids in expelled.items() for each in ids])
         await transactions.reject(expelled)
         await hold_requests(call, held_for_members(seed))
@@ -128,7 +130,7 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
         await _run(call, lambda: _check_back(expelled if cluster.clock.monotonic_ms() < deadline_ms else {}))
         await _run(call, partial(_delete_unused, [group_id for group_id, ids in expelled.items() if ids]))
         await transactions.end()
-        if seed.records:
+        if seed.records or seed.groups:  # a declared group is deleted if its members have not come back
             await create_seed(seed._replace(topics=()), call)
     return report_deletion(call, "reset", aborted=aborted, topics=deleted_topics, groups=expelled)
 

@@ -71,7 +71,7 @@ class KafkaRunner(Runner):
 
     def __init__(self, spec: ClusterSpec, choice: KafkaChoice, ports: Ports, directory: str) -> None:
         self._spec, self._choice, self._directory = spec, choice, Path(directory).resolve()
-        self._seed = initial_seed(spec, {}) if spec.topics or spec.seed is not None else None
+        self._seed = initial_seed(spec, {}) if spec.declares_content else None
         self._clock, self._hidden = SystemClock(asyncio.get_running_loop()), Ports()
         try:
             plan, planned = plan_kafka(spec, ports, self._hidden, self._directory)

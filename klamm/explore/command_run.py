@@ -98,7 +98,7 @@ def _without_records(seed: Seed) -> dict[str, object]:
         {"subject": subject, "type": body["schemaType"], "schema": body["schema"], "references": body["references"]}
         for subject, body in seed.schemas
     ]
-    return {"topics": topics, "schemas": schemas}
+    return {"topics": topics, "schemas": schemas, "groups": [group._asdict() for group in seed.groups]}
 
 
 def _check_dependencies(options: Options) -> None:

@@ -21,6 +21,7 @@ from klamm.system.addresses import Address, port_chosen_by
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from klamm.control.node_context import NodeContext
     from klamm.control.seed import Seed
     from klamm.launch.plan import ClusterPlan
 
@@ -110,11 +111,18 @@ async def _create_seed(cluster: ControlledCluster, seed: Seed, timeout_s: float)
         return
     try:
         await create_seed(seed, call)
+        if seed.groups:
+            await call.run_on_brokers(_forget_group_events)
         await call.run_on_brokers(admit_clients)
     except ControlError as error:
         raise ValueError(error.message) from None
     except TimeoutError:
         raise ValueError(f"after {timeout_s:g} s: {call.missing and call.missing.reason}") from None
+
+
+def _forget_group_events(context: NodeContext) -> None:
+    """Forget the members that have created the declared groups, because they are not the application's."""
+    context.broker.groups.events.clear()
 
 
 async def open_port(

@@ -1,4 +1,4 @@
-"""Reads a cluster's initial topics from `--topic`, KAFKA_CREATE_TOPICS and the `--seed` file."""
+"""Reads a cluster's initial topics and groups from `--topic`, `--group`, KAFKA_CREATE_TOPICS and the `--seed` file."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from klamm.control.seed import NewTopic, Seed, parse_topic
+from klamm.control.seed import NewGroup, NewTopic, Seed, parse_topic
 from klamm.server.config.sources.environment import CREATE_TOPICS
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ log = logging.getLogger(__name__)
 
 
 def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
-    """Return the cluster's `Seed`: its initial topics, schemas and records. Raises ValueError or OSError.
+    """Return the cluster's `Seed`: its initial topics, groups, schemas and records. Raises ValueError or OSError.
 
     If a topic is declared more than once, `--topic` overrides the seed file, which overrides KAFKA_CREATE_TOPICS.
     A seed in JSON Lines only implies its topics, so it fills in what the declarations leave open.
@@ -56,7 +56,21 @@ def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
         declared = topics.get(topic.name, topic)
         count = declared.partitions if declared.partitions > 0 else topic.partitions
         topics[topic.name] = declared._replace(partitions=count, config={**topic.config, **declared.config})
-    return seed._replace(topics=list(topics.values()), guessed_counts=guessed_counts)
+    return seed._replace(topics=list(topics.values()), guessed_counts=guessed_counts, groups=_groups(spec, seed))
+
+
+def _groups(spec: ClusterSpec, seed: Seed) -> Sequence[NewGroup]:
+    """Return the groups of the seed and of `--group`, which replaces a seed's group of the same name."""
+    if not spec.groups:
+        return seed.groups
+    from klamm.launch.seed_file import parse_groups
+
+    own = {group.name: group for group in parse_groups(spec.groups)}
+    for group in seed.groups:
+        if lost := [name for name in group.config if name not in own.get(group.name, group).config]:
+            message = "group %s is also declared outside the seed, so it lacks the seed's %s"
+            log.warning(message, group.name, ", ".join(lost))
+    return [*(group for group in seed.groups if group.name not in own), *own.values()]
 
 
 def _warn_of_overrides(seed: Seed, tables: Seed, named: Sequence[NewTopic]) -> None:

@@ -192,7 +192,7 @@ def plan_cluster(
         missing = {name: text for name, text in defaults.items() if name not in chosen}
         common = common._replace(overrides={**missing, **common.overrides})
     seed = None
-    if spec.topics or spec.seed is not None or environ.get(CREATE_TOPICS, "").strip():
+    if spec.declares_content or environ.get(CREATE_TOPICS, "").strip():
         from klamm.launch.initial_topics import initial_seed
 
         seed, common = initial_seed(spec, environ), common._replace(holds_clients=True)

@@ -1,16 +1,16 @@
-"""Parses a seed, which declares topics, schemas and records: a file in TOML, JSON or JSON Lines, or Python data."""
+"""Parses a seed, which declares topics, groups, schemas and records: TOML, JSON, JSON Lines or Python data."""
 
 from __future__ import annotations
 
 import json
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.seed import DECODED_LINE_ADVICE, NewTopic, Seed
-from klamm.launch.spec import setting_texts
+from klamm.control.seed import DECODED_LINE_ADVICE, NewGroup, NewTopic, Seed, new_group, parse_group
+from klamm.launch.spec import group_list, setting_texts
 from klamm.schemas.exact_json import Number
 from klamm.schemas.exported_records import CSV_HEADER
 from klamm.schemas.record_json import LENIENT, PARTS, SCHEMA_TYPES, from_object, from_python
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 _SEED_BYTES_MAX: Final = 1024 * MIB
 _JSON_ARRAY: Final = r"""\s*\[\s*(?:[{\]]|(?:"[^"\n]*"|[\w.-]+)\s*,)"""
 """The start of an array, such as `[{` or `["a",`. A TOML table's header also starts with a bracket."""
-_SEED_START: Final = r"""(?:\s++|#.*+)*+(?:\Z|\{|\[*+\s*+["']?(?:topics|schemas))"""
-"""The start of any seed: after comments, a JSON object or one of the two TOML keys."""
+_SEED_START: Final = r"""(?:\s++|#.*+)*+(?:\Z|\{|\[*+\s*+["']?(?:topics|schemas|groups))"""
+"""The start of any seed: after comments, a JSON object or one of the TOML keys."""
 _List: Final = list | tuple
 _TOPIC_KEYS: Final = {
     "name": str,
@@ -34,6 +34,7 @@ _TOPIC_KEYS: Final = {
     "records": _List,
     **{f"{part}_schema": str | dict for part in PARTS},
 }
+_GROUP_KEYS: Final = {"name": str, "type": str, "config": Mapping}
 _SCHEMA_KEYS: Final = {
     "subject": str,
     "type": str,
@@ -90,7 +91,7 @@ def _is_json_lines(text: str) -> bool:
         keys = LENIENT.decode(first[1]).keys() if first else set()
     except ValueError:
         return False
-    return bool(keys & {"key", "value", "offset"}) and not keys & {"topics", "schemas"}
+    return bool(keys & {"key", "value", "offset"}) and not keys & {"topics", "schemas", "groups"}
 
 
 def refuse_decoded_lines(seed: Seed, path: str) -> None:
@@ -109,7 +110,9 @@ def parse_seed(content: Any, folder: str = "", subject: str = "the seed") -> See
             for name, row in by_name.items()
         ]
         content = {**content, "topics": rows}
-    _check(content, {"topics": _List, "schemas": _List}, subject)
+    if isinstance(content, Mapping) and isinstance(content.get("groups"), Mapping):
+        content = {**content, "groups": group_list(content["groups"])}
+    _check(content, {"topics": _List, "schemas": _List, "groups": _List}, subject)
     topics: dict[str, NewTopic] = {}
     records: dict[str, list[NewRecord | dict[str, Any]]] = {}
     for number, row in enumerate(content.get("topics", ()), 1):
@@ -121,7 +124,22 @@ def parse_seed(content: Any, folder: str = "", subject: str = "the seed") -> See
         if rows := row.get("records"):
             records[name] = [_record(row, index, each) for index, each in enumerate(rows, 1)]
     schemas = [_schema(number, row, folder) for number, row in enumerate(content.get("schemas", ()), 1)]
-    return Seed(list(topics.values()), records, schemas)
+    return Seed(list(topics.values()), records, schemas, groups=parse_groups(content.get("groups", ())))
+
+
+def parse_groups(rows: Sequence[Any]) -> list[NewGroup]:
+    """Validate group declarations, each a string such as "workers:share" or a table. Raises ValueError."""
+    groups: dict[str, NewGroup] = {}
+    for number, row in enumerate(rows, 1):
+        if isinstance(row, str):
+            group = parse_group(row)
+        else:
+            _check(row, _GROUP_KEYS, f"group {number}", "name")
+            group = new_group(row["name"], row.get("type"), setting_texts(row.get("config", {})))
+        if group.name in groups:
+            raise ValueError(f"group {group.name} is declared twice")
+        groups[group.name] = group
+    return list(groups.values())
 
 
 def _check(row: Any, kinds: Mapping[str, Any], what: str, required: str | None = None) -> None:

@@ -78,13 +78,15 @@ class ClusterSpec(NamedTuple):
     topics: Sequence[str | Mapping[str, Any]] = ()
     """The topics to create at startup, such as "orders:6", or as mappings like the topics of a seed."""
     seed: str | Mapping[str, Any] | None = None
-    """The topics, schemas and records to create at startup: the path of a file, or its content."""
+    """The topics, groups, schemas and records to create at startup: the path of a file, or its content."""
     first_node_id: int = 1
     """The id of the first broker. The other brokers follow it."""
     listeners: Sequence[str] = ()
     """Each broker's value for the setting `listeners`. The first listener is the one for `bootstrap_servers`."""
     skip_unsupported: bool = False
     """Whether unknown names and unavailable Java classes in `settings` are ignored with a warning."""
+    groups: Sequence[str | Mapping[str, Any]] = ()
+    """The groups to create at startup, such as "workers:share", or as mappings with a name, type and config."""
 
     @classmethod
     def from_json(cls, text: str | bytes) -> ClusterSpec:
@@ -99,6 +101,11 @@ class ClusterSpec(NamedTuple):
         spec = cls(**{name: value for name, value in values.items() if value is not None})
         _check_types(spec)
         return spec._replace(settings=setting_texts(spec.settings))
+
+    @property
+    def declares_content(self) -> bool:
+        """Whether the cluster starts with topics, groups or a seed."""
+        return bool(self.topics or self.groups) or self.seed is not None
 
     @property
     def services(self) -> dict[str, int | bool]:
@@ -172,6 +179,10 @@ class ClusterSpec(NamedTuple):
             for text in self.topics:
                 if isinstance(text, str):
                     parse_topic(text, spell("--topic"))
+        if self.groups:
+            from klamm.launch.seed_file import parse_groups
+
+            parse_groups(self.groups)
         if self.faults:
             from klamm.faults.rules import broker_rules
 
@@ -253,6 +264,11 @@ def topic_list(topics: Mapping[str, Any]) -> list[Any]:
     return [{"name": name, **each} if isinstance(each, Mapping) else f"{name}:{each}" for name, each in topics.items()]
 
 
+def group_list(groups: Mapping[str, Any]) -> list[Any]:
+    """Convert groups by name, each with a type or a mapping of keys, to items for `ClusterSpec.groups`."""
+    return [{"name": name, **(each if isinstance(each, Mapping) else {"type": each})} for name, each in groups.items()]
+
+
 def setting_texts(settings: Mapping[str, object]) -> dict[str, str]:
     """Convert setting values to strings, because programs often pass numbers, booleans and lists."""
     return {name: _setting_text(value) for name, value in settings.items()}
@@ -271,7 +287,7 @@ _TYPES: Final[Mapping[str, tuple[str, tuple[type, ...]]]] = {
     "settings": ("a mapping of names to strings, numbers or booleans", (str, int, float, bool)),
     "features": ("a mapping of names to integers", (int,)),
     **dict.fromkeys(("http_origins", "http_hosts", "listeners"), ("a list of strings", (str,))),
-    **dict.fromkeys(("faults", "topics"), ("a list of strings or mappings", (str, Mapping))),
+    **dict.fromkeys(("faults", "topics", "groups"), ("a list of strings or mappings", (str, Mapping))),
     "seed": ("a string with a path, or a mapping", (str, Mapping)),
     "control": ('true, false, a port or "host:port"', (bool, int, str)),
 }

@@ -183,6 +183,7 @@ _HANDLERS: Final[dict[int, Callable[[_Extraction, Entry, str, Content], Iterator
     apis.SYNC_GROUP: _Extraction._membership,
     apis.LEAVE_GROUP: _Extraction._membership,
     apis.CONSUMER_GROUP_HEARTBEAT: _Extraction._membership,
+    apis.STREAMS_GROUP_HEARTBEAT: _Extraction._membership,
 }
 
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.errors import KafkaError
 from klamm.observations.facts import Write
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -22,6 +23,34 @@ class OwnWrites(deque[Write]):
 
     def __init__(self) -> None:
         super().__init__(maxlen=_KEPT)
+
+
+class StampedRecord(NamedTuple):
+    """The place and timestamp of a record that was written."""
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp_ms: int
+
+
+class StampedRecords(deque[StampedRecord]):
+    """klamm's latest records since the last reset that were given a timestamp, which retention may find too old."""
+
+    def __init__(self) -> None:
+        super().__init__(maxlen=_KEPT)
+
+    async def forget(self, _call: object) -> None:
+        self.clear()
+
+
+def stamped(topic: str, records: Sequence[NewRecord], outcomes: Sequence[Appended | KafkaError]) -> list[StampedRecord]:
+    """Return the written records that were given a timestamp."""
+    return [
+        StampedRecord(topic, outcome.partition, outcome.offset, outcome.timestamp_ms)
+        for record, outcome in zip(records[:_KEPT], outcomes, strict=False)
+        if record.timestamp_ms is not None and not isinstance(outcome, KafkaError)
+    ]
 
 
 def placed_by_key(topic: str, records: Sequence[NewRecord], outcomes: Sequence[Appended | KafkaError]) -> list[Write]:

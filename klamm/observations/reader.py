@@ -48,6 +48,7 @@ class FetchRow(NamedTuple):
     - `offset` is None if the request has none. A fetch session omits unchanged offsets, and a share fetch has none.
     - `end` follows the last record that is known to have been returned, or is 0.
     - `log_end` is the end of what the consumer could read, or -1 if the response does not say.
+    - `first_acquired` is the first offset that a share fetch has acquired, or None.
     """
 
     topic: str
@@ -57,6 +58,7 @@ class FetchRow(NamedTuple):
     error_code: int = 0
     end: int = 0
     log_end: int = -1
+    first_acquired: int | None = None
 
 
 class OffsetRow(NamedTuple):
@@ -88,6 +90,8 @@ class Content:
     is_joining = is_leaving = False
     commits_as_member = False
     """Whether an OffsetCommit request comes from a group's member, and not from a consumer that uses `assign`."""
+    acknowledges = False
+    """Whether a share consumer's request has an acknowledgement."""
     leave_reasons: Sequence[str] = ()
     expects_response = True
     has_acks_all = False
@@ -153,7 +157,17 @@ class Reader:
                 fetches.append(FetchRow(*partition, offset, bool(row.records), row.error_code))
             else:
                 end, log_end = _end_of(row.records or b""), getattr(row, end_field, -1)
-                fetches.append(FetchRow(*partition, offset, bool(row.records), 0, end, log_end))
+                acquired = min((each.first_offset for each in getattr(row, "acquired_records", ())), default=None)
+                fetches.append(FetchRow(*partition, offset, bool(row.records), 0, end, log_end, acquired))
+            yield
+
+    def _share_fetch(self, content: Content, request: Any, response: Any) -> Iterator[None]:
+        yield from self._fetch(content, request, response)
+        yield from self._acknowledge(content, request, response)
+
+    def _acknowledge(self, content: Content, request: Any, response: Any) -> Iterator[None]:
+        for _, row in self._rows(request.topics):
+            content.acknowledges |= bool(row.acknowledgement_batches)
             yield
 
     def _list_offsets(self, content: Content, request: Any, response: Any) -> Iterator[None]:
@@ -201,7 +215,7 @@ class Reader:
         content.leave_reasons = [member.reason for member in request.members if member.reason]
         yield
 
-    def _consumer_heartbeat(self, content: Content, request: Any, response: Any) -> Iterator[None]:
+    def _group_heartbeat(self, content: Content, request: Any, response: Any) -> Iterator[None]:
         content.is_joining, content.is_leaving = request.member_epoch == 0, request.member_epoch < 0
         yield
 
@@ -237,7 +251,8 @@ class Reader:
 _READERS: Final[dict[int, Callable[[Reader, Content, Any, Any], Iterator[None]]]] = {
     apis.PRODUCE: Reader._produce,
     apis.FETCH: Reader._fetch,
-    apis.SHARE_FETCH: Reader._fetch,
+    apis.SHARE_FETCH: Reader._share_fetch,
+    apis.SHARE_ACKNOWLEDGE: Reader._acknowledge,
     apis.LIST_OFFSETS: Reader._list_offsets,
     apis.OFFSET_COMMIT: Reader._commit,
     apis.TXN_OFFSET_COMMIT: Reader._commit,
@@ -245,7 +260,8 @@ _READERS: Final[dict[int, Callable[[Reader, Content, Any, Any], Iterator[None]]]
     apis.METADATA: Reader._metadata,
     apis.SYNC_GROUP: Reader._sync,
     apis.LEAVE_GROUP: Reader._leave,
-    apis.CONSUMER_GROUP_HEARTBEAT: Reader._consumer_heartbeat,
+    apis.CONSUMER_GROUP_HEARTBEAT: Reader._group_heartbeat,
+    apis.STREAMS_GROUP_HEARTBEAT: Reader._group_heartbeat,
     apis.FIND_COORDINATOR: Reader._find_coordinator,
     apis.INIT_PRODUCER_ID: Reader._init_producer_id,
     apis.END_TXN: Reader._end_transaction,

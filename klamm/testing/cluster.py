@@ -22,7 +22,7 @@ from klamm.control.errors import ClusterError as ClusterError
 from klamm.control.errors import ControlError as ControlError
 from klamm.control.errors import ControlTimeoutError as ControlTimeoutError
 from klamm.kproto.errors import REQUEST_TIMED_OUT, TOPIC_ALREADY_EXISTS, KafkaError
-from klamm.launch.spec import ClusterSpec, setting_texts, topic_list
+from klamm.launch.spec import ClusterSpec, group_list, setting_texts, topic_list
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.server.config.sources.profiles import TEST
 from klamm.system import real_time
@@ -221,8 +221,10 @@ class Cluster(Controls["testing.Fault"]):
         control: Open a control port for other processes: True for a free port, a port number, or "host:port".
         topics: The topics to create at startup and after each reset, as in `["orders:6"]`, `{"orders": 6}` or
             `{"prices": {"partitions": 2, "config": {"cleanup.policy": "compact"}, "records": ["tea"]}}`.
-        seed: The topics, schemas and records to create at startup and after each reset: a file, or its content as
-            a dict.
+        groups: The groups to create at startup and after each reset, as in `["workers:share"]` or
+            `{"workers": {"type": "share", "config": {"share.auto.offset.reset": "earliest"}}}`.
+        seed: The topics, groups, schemas and records to create at startup and after each reset: a file, or its
+            content as a dict.
         engine: "klamm", or Apache Kafka as "kafka" or "kafka-4.1". The default is pytest's `--klamm-engine`.
         provider: Where Apache Kafka comes from: "containers", "jars" or "auto".
         kafka_home: The directory of a Kafka installation to run instead.
@@ -268,6 +270,7 @@ class Cluster(Controls["testing.Fault"]):
         faults: Sequence[str | Mapping[str, Any]] = (),
         control: int | str | bool = False,
         topics: Sequence[str | Mapping[str, Any]] | Mapping[str, int | Mapping[str, Any]] = (),
+        groups: Sequence[str | Mapping[str, Any]] | Mapping[str, str | Mapping[str, Any]] = (),
         seed: str | os.PathLike[str] | Mapping[str, Any] | None = None,
         engine: str | None = None,
         provider: str | None = None,
@@ -294,6 +297,7 @@ class Cluster(Controls["testing.Fault"]):
             faults=faults,
             control=control,
             topics=topic_list(topics) if isinstance(topics, Mapping) else topics,
+            groups=group_list(groups) if isinstance(groups, Mapping) else groups,
             seed=os.fspath(seed) if isinstance(seed, os.PathLike) else seed,
             **ports,
         ).for_tests()

@@ -14,12 +14,13 @@ FULL = ClusterSpec(
     settings={"num.partitions": "3"}, data_dir="d", memory=True, host="::1", port=0, secure="tls", secure_dir="c",
     registry=True, rest=0, metrics=1, console=2, http=3, console_remote=True, release_version="4.1",
     features={"share.version": 1}, faults=["do=drop"], api_versions="2.8", control="0.0.0.0:4", topics=["t:2"],
-    seed="s.toml", http_origins=["http://a:1", "http://b"], http_hosts=["kafka"],
+    seed="s.toml", http_origins=["http://a:1", "http://b"], http_hosts=["kafka"], groups=["g:share"],
 )  # fmt: skip
 FLAGS = """--brokers 3 --controllers 1 --restart --profile kafka --config s.properties --override num.partitions=3
 --data-dir d --memory --host ::1 --port 0 --secure tls --secure-dir c --registry --rest 0 --metrics 1 --console 2
 --http 3 --console-remote --release-version 4.1 --feature share.version=1 --fault do=drop --api-versions 2.8
---control 0.0.0.0:4 --topic t:2 --seed s.toml --http-origin http://a:1 --http-origin http://b --http-host kafka"""
+--control 0.0.0.0:4 --topic t:2 --seed s.toml --http-origin http://a:1 --http-origin http://b --http-host kafka
+--group g:share"""
 
 
 def of_flags(*words):

@@ -26,6 +26,7 @@ from klamm.control.declarations import (
     ApiNames,
     Duration,
     FaultAction,
+    GroupType,
     Instant,
     Keep,
     NodeAction,

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Final, get_args
 
 from klamm.control import results
-from klamm.control.declarations import CONTROLS, Declaration, FaultAction, NodeAction, TransactionState
+from klamm.control.declarations import CONTROLS, Declaration, FaultAction, GroupType, NodeAction, TransactionState
 from klamm.engine.controlled_cluster import UNSUPPORTED
 from tools.docs.markdown import document, paragraph, table
 
@@ -60,6 +60,7 @@ _TYPES: Final = {
     "Duration": "duration",
     "Settings": "mapping",
     "Keep": "list of strings",
+    "GroupType": _one_of(GroupType),
     "NodeAction": _one_of(NodeAction),
     "FaultAction": _one_of(FaultAction),
     "FaultHandle | int": "rule id, or a `Fault`",

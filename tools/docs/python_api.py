@@ -49,6 +49,7 @@ _TYPES: Final = (
     "Timestamp",
     "Instant",
     "Position",
+    "GroupType",
     "TransactionState",
     "ApiNames",
     "Decoding",

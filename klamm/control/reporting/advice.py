@@ -88,9 +88,16 @@ FOR_ERROR: Final = {
     "UNRELEASED_INSTANCE_ID": _STATIC,
     "UNKNOWN_MEMBER_ID": _NOT_A_MEMBER,
     "ILLEGAL_GENERATION": _NOT_A_MEMBER,
+    "INVALID_RECORD_STATE": "The share consumer did not hold that record: its lock had expired, or it was already "
+    "acknowledged. Acknowledge sooner, or raise the group's share.record.lock.duration.ms.",
     "OFFSET_METADATA_TOO_LARGE": "A commit's metadata must not exceed offset.metadata.max.bytes.",
     "OFFSET_OUT_OF_RANGE": "The consumer's auto.offset.reset decides whether it then fails or skips records.",
 }
 """By error name, or by "API: error name" where the API makes a difference."""
+
+FOR_SHARE_CLIENT: Final = (
+    "A group has one type, so use another group id. If seek has created the group, pass type=share to it."
+)
+FOR_OTHER_CLIENT: Final = "A group has one type, so use another group id, or a client of that type."
 
 FOR_STATUS: Final = {401: "The client's credentials are missing or wrong.", 403: "The client lacks a permission."}

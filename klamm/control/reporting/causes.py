@@ -14,7 +14,9 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
+from klamm.client import groups
 from klamm.control.names import are_siblings, partition_names, similar_name
+from klamm.control.reporting.missed_records import deleted_by_retention, skipped_by_share_groups
 from klamm.control.reporting.missing_steps import MissingSteps, no_client
 from klamm.control.reporting.traffic import NAMES_MAX, listed
 from klamm.system.humanize import counted
@@ -42,7 +44,7 @@ class Diagnosis:
     def __init__(self, errors: ClientErrors, overview: Overview, entries: Sequence[Entry], traffic: Traffic) -> None:
         self._errors, self._overview, self._entries, self._traffic = errors, overview, entries, traffic
         self._has_failed, self._awaited_topics, self._awaited_groups = errors.waits
-        self.causes = errors.final()
+        self.causes = errors.final(overview)
 
     @property
     def _is_explained(self) -> bool:
@@ -77,9 +79,11 @@ class Diagnosis:
 
     async def check_requests(self, *, has_requests: bool) -> None:
         """Add the causes that the request log shows."""
+        self.causes += await deleted_by_retention(self._awaited_topics, self._overview, self._entries, self._traffic)
         if has_requests:
             self.causes += await self._unknown_topics()
             self.causes += await self._started_at_latest()
+            self.causes += await skipped_by_share_groups(self._overview, self._entries, self._traffic)
             if self._has_failed and not self._is_explained:
                 self.causes += [*await self._repeated_fetches(), *await self._slow_polls(), *await self._throttled()]
         if not self._is_explained:
@@ -190,7 +194,7 @@ class Diagnosis:
     async def _throttled(self) -> list[str]:
         delays = {
             each.client_id: each.content.throttle_ms
-            for each in await self._traffic.of("Produce", "Fetch")
+            for each in await self._traffic.of("Produce", "Fetch", "ShareFetch")
             if each.has_response
         }
         return [
@@ -258,6 +262,9 @@ def _has_only_aborted(topic: TopicFacts) -> bool:
 
 def _idle_members(facts: GroupFacts) -> str:
     group = facts.group
+    # The members of a share group share partitions, and spare threads are normal in a streams application.
+    if group.type in (groups.SHARE, groups.STREAMS):
+        return ""
     idle = [member.client_id for member in group.members if not member.partitions]
     if group.state != "Stable" or len(idle) in (0, len(group.members)):
         return ""

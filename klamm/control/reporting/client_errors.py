@@ -11,6 +11,7 @@ import re
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
+from klamm.client import groups
 from klamm.control.reporting import advice
 from klamm.control.reporting.recoveries import is_later, is_lookup, is_settled, topic_of
 from klamm.control.reporting.traffic import listed
@@ -34,7 +35,14 @@ _RECONNECTS: Final = frozenset({Problem.SESSION_EXPIRED, Problem.IDLE, Problem.C
 _CAUSES_MAX: Final = 5
 _ID_MAX: Final = 300
 _WRITES: Final = frozenset({"Produce", "OffsetCommit", "TxnOffsetCommit", "EndTxn"})
-_BY_PARTITION: Final = frozenset({"Produce", "Fetch", "ShareFetch", "ListOffsets", "OffsetCommit", "TxnOffsetCommit"})
+_BY_PARTITION: Final = frozenset({"Produce", "Fetch", "ShareFetch", "ShareAcknowledge", "ListOffsets", "OffsetCommit", "TxnOffsetCommit"})
+_CLIENT_TYPES: Final = {
+    "JoinGroup": groups.CLASSIC,
+    "ConsumerGroupHeartbeat": groups.CONSUMER,
+    "ShareGroupHeartbeat": groups.SHARE,
+    "StreamsGroupHeartbeat": groups.STREAMS,
+}
+"""The type of a client, by the API with which it joins its group."""
 _BY_TOPIC: Final = frozenset({"Metadata", "CreateTopics", "DeleteTopics", "CreatePartitions"})
 _MEMBERSHIP: Final = frozenset(
     {"UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS", "FENCED_MEMBER_EPOCH", "STALE_MEMBER_EPOCH"}
@@ -50,7 +58,7 @@ _HARMLESS: Final = re.compile(
     r".*: (MEMBER_ID_REQUIRED|DUPLICATE_SEQUENCE_NUMBER|OPERATION_NOT_ATTEMPTED|.*(FETCH|SHARE)_SESSION_(?!LIMIT).*)"
     r"|(ApiVersions|.*Telemetry.*|LeaveGroup): .*"
     # the usual answers to "create it unless it exists", "delete it if it exists" and "does it exist?"
-    r"|.*: (TOPIC_ALREADY_EXISTS|ELECTION_NOT_NEEDED)|(Delete|Describe|OffsetFetch).*: (UNKNOWN_TOPIC.*|.*_NOT_FOUND)"
+    r"|.*: (TOPIC_ALREADY_EXISTS|ELECTION_NOT_NEEDED)|(Delete|.*Describe|OffsetFetch).*: (UNKNOWN_TOPIC.*|.*_NOT_FOUND)"
     # `Diagnosis` explains a missing topic better
     r"|Metadata: UNKNOWN_TOPIC.*"
 )
@@ -71,6 +79,7 @@ class _Error(NamedTuple):
     last: ReportRow
     is_injected: bool
     owner: str = ""
+    group_ids: Sequence[str] = ()
 
     @property
     def topics(self) -> list[str]:
@@ -110,8 +119,9 @@ class ClientErrors:
         for index, error in enumerate(self._errors):
             is_about_owner = error.name.startswith(("GROUP_", "TRANSACTIONAL_ID_"))
             if not _is_transient(error) and (not error.places or (error.topics and is_about_owner)):
-                owners = (_owner(each.content, error.name) for each in await _requests_with(error, traffic))
-                self._errors[index] = error._replace(owner=listed(filter(None, owners)))
+                contents = [each.content for each in await _requests_with(error, traffic)]
+                owner = listed(filter(None, (_owner(each, error.name) for each in contents)))
+                self._errors[index] = error._replace(owner=owner, group_ids=[each.group_id for each in contents])
 
     async def _still_refused(self, error: _Error) -> _Error | None:
         """Return the error with only the places where it still applies, or None if there is none."""
@@ -128,14 +138,14 @@ class ClientErrors:
         ]
         return error._replace(places=[*filter(None, left)]) if left else None
 
-    def final(self) -> list[str]:
+    def final(self, overview: Overview) -> list[str]:
         """Return the causes for the errors that clients do not retry."""
         causes = [
             _rejection_text(rows)
             for rows in self._rejections
             if rows[0]["facts"].problem not in UNEXPLAINED | self._reconnects
         ]
-        causes += [self._error_text(each) for each in self._errors if not _is_transient(each)]
+        causes += [self._error_text(each, _wrong_group_type(each, overview)) for each in self._errors if not _is_transient(each)]
         for rows in _grouped(self._rows, HttpError):
             topics = [*filter(None, [topic_of(error := rows[-1]["facts"])])]
             # A failed lookup is evidence only if the test then misses something that may depend on it.
@@ -243,6 +253,18 @@ def _owner(content: Content, error_name: str) -> str:
     return f"transactional id {transactional_id[:_ID_MAX]}" if transactional_id else ""
 
 
+def _wrong_group_type(error: _Error, overview: Overview) -> str:
+    """Explain a refused join, if the group has a type that the client cannot join."""
+    client_type = _CLIENT_TYPES.get(error.api)
+    if client_type is None or error.name not in ("GROUP_ID_NOT_FOUND", "INCONSISTENT_GROUP_PROTOCOL"):
+        return ""
+    for group_id in error.group_ids:
+        if (facts := overview.groups.get(group_id)) and not groups.can_join(client_type, facts.group.type):
+            way_out = advice.FOR_SHARE_CLIENT if client_type == groups.SHARE else advice.FOR_OTHER_CLIENT
+            return f"Group {group_id} is a {facts.group.type} group, but the client needs a {client_type} group. {way_out}"
+    return ""
+
+
 async def _commit_after_leaving(error: _Error, traffic: Traffic) -> str:
     """Explain a refused commit, if the request log shows that its consumer had left the group by itself."""
     if error.api != "OffsetCommit" or error.name not in _MEMBERSHIP:
@@ -251,7 +273,7 @@ async def _commit_after_leaving(error: _Error, traffic: Traffic) -> str:
         return ""
     commit = commits[-1]
     group_id, member_id = commit.content.group_id, next(iter(commit.content.member_ids), "")
-    for each in reversed(await traffic.of("JoinGroup", "LeaveGroup", "ConsumerGroupHeartbeat")):
+    for each in reversed(await traffic.of("JoinGroup", "LeaveGroup", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")):
         if each.time > commit.time or each.content.group_id != group_id or each.client_id != commit.client_id:
             continue
         # librdkafka forgets its member id when it leaves, so only the connection identifies it.
@@ -286,11 +308,11 @@ def _errors_of(rows: Sequence[ReportRow]) -> list[_Error]:
 
 def _grouped(rows: Sequence[ReportRow], kind: type) -> list[list[ReportRow]]:
     """Return the rows whose facts are of that kind, grouped by those facts."""
-    groups: dict[Hashable, list[ReportRow]] = {}
+    by_facts: dict[Hashable, list[ReportRow]] = {}
     for row in rows:
         if isinstance(row["facts"], kind):
-            groups.setdefault((row["facts"], row["api"], row.get("place")), []).append(row)
-    return list(groups.values())
+            by_facts.setdefault((row["facts"], row["api"], row.get("place")), []).append(row)
+    return list(by_facts.values())
 
 
 def _apis_after(rejection: Rejection) -> list[str]:
@@ -298,7 +320,7 @@ def _apis_after(rejection: Rejection) -> list[str]:
 
     If a request was the reason, the client can still look up metadata, so that proves nothing.
     """
-    work = ["Produce", "Fetch", "ShareFetch", "Heartbeat", "ConsumerGroupHeartbeat"]
+    work = ["Produce", "Fetch", "ShareFetch", "Heartbeat", "ConsumerGroupHeartbeat", "ShareGroupHeartbeat", "StreamsGroupHeartbeat"]
     return work if rejection.problem is Problem.CLOSED else [*work, "Metadata"]
 
 

@@ -47,8 +47,10 @@ def _missing_topics(overview: Overview, entries: Sequence[Entry]) -> list[str]:
 def _no_members(overview: Overview, group_id: str) -> str:
     if (facts := overview.groups.get(group_id)) is None or facts.group.members:
         return ""
-    behind = ", and its committed offsets are behind" if facts.offsets["lag"] else ""
-    return f"Group {group_id} has no members{behind}."
+    if not facts.offsets["lag"]:
+        return f"Group {group_id} has no members."
+    behind = "has unacknowledged records" if facts.group.type == groups.SHARE else "its committed offsets are behind"
+    return f"Group {group_id} has no members, and {behind}."
 
 
 class MissingSteps:
@@ -122,6 +124,11 @@ class MissingSteps:
         for group, _ in self._overview.groups.values():
             if group.state in _REBALANCING:
                 sentences.append(_rebalancing(group))
+            elif group.state == "NotReady":
+                sentences.append(
+                    f"Streams group {group.group_id} is not ready: a topic of its topology is missing, or has the "
+                    "wrong number of partitions."
+                )
             elif group.members and not any(member.partitions for member in group.members):
                 sentences.append(f"The members of group {group.group_id} have no partitions: check their subscription.")
         return sentences
@@ -158,8 +165,10 @@ class MissingSteps:
             return ""
         if not facts.group.members:
             return _no_members(self._overview, group_id)
+        if facts.group.type == groups.SHARE:
+            return await self._not_acknowledged(group_id)
         commits = await self._traffic.of("OffsetCommit", "TxnOffsetCommit")
-        if any(group_id in each.groups for each in commits) or facts.group.type == groups.SHARE:
+        if any(group_id in each.groups for each in commits):
             return ""
         assigned = {partition for member in facts.group.members for partition in member.partitions}
         if assigned.isdisjoint(key for _, _, key, _ in await self._traffic.deliveries()):
@@ -167,6 +176,17 @@ class MissingSteps:
         return (
             f"The members of group {group_id} have fetched records, but have not sent a commit, and the lag counts "
             "from the committed offsets. klamm cannot see whether the application has processed them."
+        )
+
+    async def _not_acknowledged(self, group_id: str) -> str:
+        own = [each for each in await self._traffic.of("ShareFetch", "ShareAcknowledge") if group_id in each.groups]
+        if any(each.content.acknowledges for each in own):
+            return ""
+        if not any(each.delivered for each in own):
+            return f"The members of group {group_id} have not fetched a record."
+        return (
+            f"The members of group {group_id} have fetched records, but have not acknowledged any, and the lag counts "
+            "the unacknowledged records. klamm cannot see whether the application has processed them."
         )
 
 

@@ -8,18 +8,19 @@ import socket
 from collections.abc import AsyncIterator, Collection, Mapping
 from typing import TYPE_CHECKING, Final
 
-from klamm.client import groups, offsets, topics, transactions
+from klamm.client import configs, groups, offsets, topics, transactions
 from klamm.client.reading import Reader
 from klamm.control.disruptions.certificates import Rotations
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
-from klamm.control.topic_data.positions import group_offsets
+from klamm.control.topic_data.positions import SoughtGroups, group_offsets
 from klamm.control.topic_data.topics import CreatedTopics, is_automatic
 from klamm.control.tracking.timeline import Timeline
 from klamm.control.waiting.counting import count_records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import LOOPBACK
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
+from klamm.observations.own_writes import StampedRecord, StampedRecords
 from klamm.system.addresses import address_text
 from klamm.tuples import NamedTuple
 
@@ -81,6 +82,11 @@ class Overview:
         self.groups: dict[str, GroupFacts] = {}
         self.transactions: list[transactions.Transaction] = []
         """The open transactions. They are looked up only if one holds back records."""
+        self.retention_ms: dict[str, int] = {}
+        """The retention.ms of the topics that have lost records, and that delete records by their age."""
+        self.stamped_records: list[StampedRecord] = []
+        self.share_groups_at_latest: list[str] = []
+        """The share groups that start at the end of a partition, and that `seek` has not moved."""
 
     def omissions(self) -> list[str]:
         """Say which topics, records and groups could not be read."""
@@ -104,6 +110,9 @@ class Overview:
             self.topics[name] = self.topics[name]._replace(is_automatic=True)
         if any(each.has_open_transaction for each in described):
             self.transactions = await call.run_on_any_broker(_open_transactions)
+        if trimmed := [each.name for each in described if any(start for start, _ in each.ranges.values())]:
+            self.retention_ms = await call.run_on_any_broker(_retention_ms, trimmed)
+            self.stamped_records = list(call.cluster.singleton(StampedRecords))
 
     async def add_groups(self, call: ControlCall, preferred: Collection[str]) -> None:
         group_ids, described = await call.run_on_any_broker(_groups, preferred)
@@ -112,6 +121,9 @@ class Overview:
                 self.groups[group.group_id] = GroupFacts(
                     group, await group_offsets(call, group.group_id, None, _COUNTED_MAX)
                 )
+        shared = {group_id for group_id, facts in self.groups.items() if facts.group.type == groups.SHARE}
+        if unmoved := sorted(shared - call.cluster.singleton(SoughtGroups).ids):
+            self.share_groups_at_latest = await call.run_on_any_broker(_starting_at_latest, unmoved)
         self.group_ids = group_ids
 
 
@@ -220,6 +232,21 @@ def _describe_topics(chosen: list[topics.Topic]) -> Operation[list[TopicFacts]]:
         described.append(TopicFacts(topic.name, len(topic.partitions), count, own, is_held_back, is_offline))
         yield
     return described
+
+
+def _retention_ms(context: NodeContext, names: list[str]) -> Work[dict[str, int]]:
+    keys, limits = ("cleanup.policy", "retention.ms"), {}
+    for name, rows in (yield from context.run(configs.describe_configs(configs.TOPIC, names, keys=keys))).items():
+        settings = {row.name: row.value or "" for row in rows}
+        if "delete" in settings["cleanup.policy"] and int(settings["retention.ms"]) >= 0:
+            limits[name] = int(settings["retention.ms"])
+    return limits
+
+
+def _starting_at_latest(context: NodeContext, group_ids: list[str]) -> Work[list[str]]:
+    reading = configs.describe_configs(configs.GROUP, group_ids, keys=["share.auto.offset.reset"])
+    described = yield from context.run(reading)
+    return [group_id for group_id, rows in described.items() if any(row.value == "latest" for row in rows)]
 
 
 def _automatic_topics(context: NodeContext, names: list[str]) -> Work[list[str]]:

@@ -269,7 +269,7 @@ def _group_line(row: results.GroupSummary) -> str:
     partitions = sorted(row["partitions"], key=lambda each: not each["lag"])
     places = [
         f"{each['topic']}-{each['partition']} "
-        + ("has no commit" if each["offset"] is None else f"at offset {each['offset']}")
+        + ("has no offset" if each["offset"] is None else f"at offset {each['offset']}")
         + f", ends at {each['end']}"
         for each in partitions[:_PARTITIONS_SHOWN]
     ]

@@ -26,6 +26,10 @@ class Traffic:
         self.has_dropped = False
         """Whether the log has evicted requests of an API that was read, so that a missing request proves nothing."""
 
+    def from_beginning(self) -> Traffic:
+        """Return the traffic that also has the logged requests before `since_ms`."""
+        return Traffic(self._call, 0, self._until_ms)
+
     async def of(self, *apis: str) -> list[Request]:
         """Return the requests of these APIs, in order of arrival."""
         for api in set(apis).difference(self._by_api):

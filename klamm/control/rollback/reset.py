@@ -59,7 +59,7 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
         await call.wait_for_metadata()
         aborted = await abort_transactions(call)
         await reserve_schema_ids(call)
-        deleted_topics, deleted_groups = await call.uninterrupted(_replace_state(call, seed))
+        deleted_topics, deleted_groups = await call.uninterrupted(_replace_state(call, seed, keep or ()))
         await transactions.reject(deleted_groups)
         await clear_node_memory(call, keep or ())
         await hold_requests(call, held_for_members(seed))
@@ -109,13 +109,13 @@ def held_for_members(seed: Seed) -> list[int]:
     return [apis.PRODUCE, apis.LIST_OFFSETS] if seed.records else [apis.PRODUCE]
 
 
-async def _replace_state(call: ControlCall, seed: Seed) -> tuple[set[str], set[str]]:
+async def _replace_state(call: ControlCall, seed: Seed, keep: Collection[KeptKind]) -> tuple[set[str], set[str]]:
     """Replace topics, groups and schemas. Returns the names of the deleted topics and groups."""
     deleted_topics, deleted_groups = await _replace_topics(call, seed), set[str]()
     expelled: set[MemberKey] = set()
     await call.retry(partial(_dissolve_groups, call, deleted_groups, expelled))
     await fence_commits(call, expelled)
-    await create_seed(Seed(schemas=seed.schemas), call)
+    await create_seed(Seed(schemas=seed.schemas, groups=seed.groups), call, keeps_settings="settings" in keep)
     return deleted_topics, deleted_groups
 
 

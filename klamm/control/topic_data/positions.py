@@ -25,6 +25,20 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 
+class SoughtGroups:
+    """The ids of the groups that `seek` has moved since the last reset."""
+
+    def __init__(self) -> None:
+        self.ids: set[str] = set()
+
+    def add(self, call: ControlCall, group_id: str) -> None:
+        call.cluster.on_reset["sought groups"] = self._forget
+        self.ids.add(group_id)
+
+    async def _forget(self, call: ControlCall) -> None:
+        self.ids.clear()
+
+
 async def offsets(call: ControlCall, *, group: str, topic: str | None) -> results.GroupOffsets:
     await catch_up_with_group(call, group, topic)
     if topic is not None:
@@ -33,7 +47,7 @@ async def offsets(call: ControlCall, *, group: str, topic: str | None) -> result
 
 
 async def seek(
-    call: ControlCall, *, group: str, topic: str | None, partition: int | None, to: Position
+    call: ControlCall, *, group: str, topic: str | None, partition: int | None, to: Position, type: str | None = None
 ) -> results.GroupOffsets:
     if topic is None and partition is not None:
         raise ControlError(BAD_ARGUMENT, "needs a topic if it has a partition", prefix="seek ")
@@ -44,9 +58,10 @@ async def seek(
             partitions = await call.run_on_any_broker(existing_partitions, topic, partition)
         elif not (partitions := sorted(await _of_existing_group(call, group, partitions_read(call, group, None)))):
             raise ControlError(CONFLICT, f"group {group} has no offsets yet, so seek needs a topic")
-        await call.run_on_any_broker(_commit, group, partitions, to)
+        await call.run_on_any_broker(_commit, group, partitions, to, type)
 
     await call.retry(attempt)
+    call.cluster.singleton(SoughtGroups).add(call, group)
     return await call.retry(lambda: group_offsets(call, group, topic))
 
 
@@ -82,7 +97,7 @@ def _group_ids(context: NodeContext) -> Work[list[str]]:
     return [group.group_id for group in (yield from context.run(groups.list_groups()))]
 
 
-def _commit(context: NodeContext, group_id: str, partitions: Collection[TopicPartition], to: Position) -> Work[None]:
+def _commit(context: NodeContext, group_id: str, partitions: Collection[TopicPartition], to: Position, client_type: str | None) -> Work[None]:
     chosen = dict.fromkeys(partitions, to.value)
     if to.kind != "offset":
         chosen = yield from context.run(find_positions(dict.fromkeys(partitions, to)))
@@ -91,10 +106,17 @@ def _commit(context: NodeContext, group_id: str, partitions: Collection[TopicPar
     except KafkaError as error:
         if error.code != errors.GROUP_ID_NOT_FOUND:
             raise
-        group_type = groups.CLASSIC
+        # A commit creates a classic group. Its first member converts it to a consumer or streams group.
+        group_type = groups.SHARE if client_type == groups.SHARE else groups.CLASSIC
+    if client_type is not None and not groups.can_join(client_type, group_type):
+        way_out = "use another group id, or delete the group"
+        raise ControlError(CONFLICT, f"group {group_id} is a {group_type} group, not a {client_type} group: {way_out}")
     try:
         yield from context.run(groups.set_offsets(group_id, group_type, chosen))
     except KafkaError as error:
+        if error.code == errors.UNSUPPORTED_VERSION:
+            reason = "the cluster's feature levels or API versions do not allow it"
+            raise ControlError(CONFLICT, f"cannot set the offsets of the {group_type} group {group_id}: {reason}") from None
         if error.code not in groups.HAS_MEMBERS | {errors.REBALANCE_IN_PROGRESS}:
             raise
         way_out = "stop its consumers first, and call expel if one was killed"

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from klamm.control.call import ControlCall
     from klamm.control.declarations import TransactionState
     from klamm.observations.facts import Write
+    from klamm.observations.own_writes import StampedRecord
     from klamm.schemas.lookup import Schemas
 
 _GAP_MAX: Final = 1_000_000_000
@@ -56,6 +57,13 @@ class _TransactionalIds:
 
     def new(self) -> str:
         return f"{TRANSACTIONAL_ID_PREFIX}{next(self._numbers)}"
+
+
+class NotedWrites(NamedTuple):
+    """What the report needs to know of klamm's own writes, which are not in the request log."""
+
+    placed_by_key: Sequence[Write] = ()
+    stamped: Sequence[StampedRecord] = ()
 
 
 class Rows(NamedTuple):
@@ -152,12 +160,15 @@ async def produce(
     return {"topic": topic, "records": written, "transactional_id": name}
 
 
-def keep_writes(call: ControlCall, writes: list[Write]) -> None:
-    """Keep the result of `note_writes` for the report's observations."""
-    if writes:
-        from klamm.observations.own_writes import OwnWrites
+def keep_writes(call: ControlCall, writes: NotedWrites) -> None:
+    """Keep the result of `note_writes` for the report."""
+    if writes.placed_by_key or writes.stamped:
+        from klamm.observations.own_writes import OwnWrites, StampedRecords
 
-        call.cluster.singleton(OwnWrites).extend(writes)
+        call.cluster.singleton(OwnWrites).extend(writes.placed_by_key)
+        stamped = call.cluster.singleton(StampedRecords)
+        stamped.extend(writes.stamped)
+        call.cluster.on_reset["stamped records"] = stamped.forget
 
 
 async def _skip_on_leader(call: ControlCall, partition: TopicPartition, count: int) -> None:
@@ -307,7 +318,7 @@ def _write(
     transactional_id: str,
     state: TransactionState | None,
     is_replicated: bool,
-) -> Work[tuple[list[results.WrittenRecord], list[Write]]]:
+) -> Work[tuple[list[results.WrittenRecord], NotedWrites]]:
     transaction = None
     if transactional_id:  # an open transaction stays open for as long as the cluster allows
         timeout_ms = int((yield from context.run(_broker_settings(node_id)))[_TIMEOUT_MAX])
@@ -333,16 +344,16 @@ def _write(
 
 def note_writes(
     context: NodeContext, topic: str, records: Sequence[NewRecord], outcomes: Sequence[Appended | KafkaError]
-) -> list[Write]:
-    """Tell this broker's console which records klamm has placed by their key, and return them for the report."""
-    if not any(record.key for record in records):
-        return []
-    from klamm.observations.own_writes import placed_by_key  # imported here, because startup imports this module
+) -> NotedWrites:
+    """Tell this broker's console which records klamm has placed by their key, and return what the report needs."""
+    if not any(record.key or record.timestamp_ms is not None for record in records):
+        return NotedWrites()
+    from klamm.observations.own_writes import placed_by_key, stamped  # startup must not import it
 
     writes = placed_by_key(topic, records, outcomes)
     if "console" in context.services:
         cast("ConsoleService", context.services["console"]).own_writes.extend(writes)
-    return writes
+    return NotedWrites(writes, stamped(topic, records, outcomes))
 
 
 def _refusal(topic: str, outcomes: Iterable[object], written_count: int) -> ControlError:

@@ -1,11 +1,11 @@
-"""Creates a cluster's initial topics, schemas and records, at startup and after each reset."""
+"""Creates a cluster's initial topics, groups, schemas and records, at startup and after each reset."""
 
 from __future__ import annotations
 
 import json
 import logging
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import quote
 
 from klamm.client import configs, offsets
@@ -16,15 +16,12 @@ from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.seed import NewTopic, Seed
-from klamm.control.topic_data.producing import Rows, encode_rows, keep_writes, note_writes
+from klamm.control.topic_data.producing import NotedWrites, Rows, encode_rows, keep_writes, note_writes
 from klamm.control.topic_data.topics import DeletedTopics, create
 from klamm.http.message import Request
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work, waited
-
-if TYPE_CHECKING:
-    from klamm.observations.facts import Write
 
 log = logging.getLogger("klamm.control.seeding")  # a released name, which users configure
 
@@ -32,15 +29,20 @@ _SERVER_ERROR: Final = 500
 _CHECKED_KEYS: Final = 1000
 
 
-async def create_seed(seed: Seed, call: ControlCall) -> None:
-    """Create the seed's topics, schemas and records. Raises ControlError or TimeoutError.
+async def create_seed(seed: Seed, call: ControlCall, *, keeps_settings: bool = True) -> None:
+    """Create the seed's topics, groups, schemas and records. Raises ControlError or TimeoutError.
 
-    An existing topic is not changed, and a topic that has ever had a record gets no seed records.
+    An existing topic is not changed, and a topic that has ever had a record gets no seed records. With
+    `keeps_settings`, the settings that a group already has are not changed either.
     """
     call.cluster.singleton(DeletedTopics).names.update(topic.name for topic in seed.topics)
     for topic in seed.topics:
         await call.retry(lambda: _create(call, topic))  # noqa: B023  # awaited here
     await call.wait_for_metadata()
+    if seed.groups:
+        from klamm.control.topic_data.declared_groups import create_groups
+
+        await create_groups(seed.groups, call, keeps_settings=keeps_settings)
     for subject, body in seed.schemas:
         await call.retry(lambda: call.run_on_any_broker(_register, subject, body))  # noqa: B023
     for name, records in seed.records.items():
@@ -60,7 +62,7 @@ async def _create(call: ControlCall, topic: NewTopic) -> None:
                 message = "topic %s exists, and keeps its %d partitions in place of %d"
                 log.warning(message, topic.name, count, topic.partitions)
         elif error.code == errors.INVALID_REPLICATION_FACTOR and await call.run_on_any_broker(
-            _may_grow, [*call.cluster.nodes]
+            may_grow, [*call.cluster.nodes]
         ):
             raise NotYet(f"topic {topic.name} waits for more brokers: {error.message}") from None
         else:
@@ -72,7 +74,7 @@ def _partition_count(context: NodeContext, name: str) -> Work[int]:
 
 
 @per_engine(lambda engine: engine.may_grow)
-def _may_grow(context: NodeContext, own_nodes: list[int]) -> Work[bool]:
+def may_grow(context: NodeContext, own_nodes: list[int]) -> Work[bool]:
     """Return whether more brokers may still be starting.
 
     That is assumed if the quorum has voters that are not in `own_nodes`, and so were started elsewhere.
@@ -95,10 +97,10 @@ def _bytes(body: Mapping[str, Any]) -> bytes:
     return json.dumps(body).encode()
 
 
-def _produce(context: NodeContext, name: str, rows: Rows, is_count_guessed: bool) -> Work[list[Write]]:
+def _produce(context: NodeContext, name: str, rows: Rows, is_count_guessed: bool) -> Work[NotedWrites]:
     partitions = yield from context.run(partitions_of([name]))
     if any(end.offset for end in (yield from context.run(offsets.list_offsets(partitions, offsets.LATEST))).values()):
-        return []
+        return NotedWrites()
     records, doubt = yield from encode_rows(context, name, rows)
     if doubt:
         log.warning("%s", doubt)

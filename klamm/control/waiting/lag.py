@@ -119,16 +119,25 @@ def _count_blocked(partition: TopicPartition, offset: int, end: int, ongoing: se
     return count + sum(size for producer_id, size in undecided.items() if producer_id not in ongoing)
 
 
-def explanations(lags: Mapping[TopicPartition, Lag]) -> list[str]:
+def explanations(lags: Mapping[TopicPartition, Lag], *, is_share: bool) -> list[str]:
     """Return the reasons, other than a slow consumer, why these lags may never reach zero."""
     behind = {partition: lag for partition, lag in lags.items() if lag.total}
+    no_offset = (
+        "there is no committed offset in {}, so all records there count. If the consumer "
+        "starts at latest, it commits only after it has read a record in that partition"
+    )
+    if is_share:
+        no_offset = (
+            "there is no stored start offset in {}, so all records there count. A share group skips earlier records "
+            "unless its share.auto.offset.reset is earliest"
+        )
+    offset_name = "start offset" if is_share else "committed offset"
     reasons = {
         "an open transaction holds back records in {}": [partition for partition, lag in behind.items() if lag.blocked],
-        "there is no committed offset in {}, so all records there count. If the consumer "
-        "starts at latest, it commits only after it has read a record in that partition": [
+        no_offset: [
             partition for partition, lag in behind.items() if lag.offset is None
         ],
-        "the committed offset is beyond the end of {}, so all records there count": [
+        f"the {offset_name} is beyond the end of {{}}, so all records there count": [
             partition for partition, lag in behind.items() if lag.offset is not None and lag.offset > lag.log_end
         ],
         "the followers of {} have not replicated all records": [

@@ -432,7 +432,9 @@ async def _warn_if_nothing_was_read(call: ControlCall, state: results.GroupLag) 
         if any(await call.cluster.run_on_running_brokers(has_looked_up_end, committed)):
             from klamm.control.waiting.lag_doubts import warn_if_skipped
 
-            await warn_if_skipped(call, state)
+            # A share consumer neither looks up the end nor sends Fetch requests, so that lookup was another client's.
+            if await on_coordinator(call, state["group"], _group_type) != groups.SHARE:
+                await warn_if_skipped(call, state)
     elif not state["lag"]:
         own = {row["topic"] for row in state["partitions"]}
         others = set(await call.run_on_any_broker(_topic_names)) - own
@@ -495,11 +497,13 @@ def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[Topi
     state: results.GroupLag = {"group": group_id, "lag": total, "partitions": rows}
     if total > allowed:
         behind = partition_names(partition for partition, lag in lags.items() if lag.total)
-        reasons = [f"group {group_id} has a lag of {total}, in {behind}", *explanations(lags)]
+        kind = yield from _group_type(context, group_id)
+        is_share = kind == groups.SHARE
+        reasons = [f"group {group_id} has a lag of {total}, in {behind}", *explanations(lags, is_share=is_share)]
         committing = {name for (name, _), lag in lags.items() if lag.offset is not None}
         if committing and not any(lag.total for (name, _), lag in lags.items() if name in committing):
-            reasons.append("the group has caught up wherever it commits, so pass `topic` to ignore the other topics")
-        kind = yield from _group_type(context, group_id)
+            where = "wherever it has an offset" if is_share else "wherever it commits"
+            reasons.append(f"the group has caught up {where}, so pass `topic` to ignore the other topics")
         with contextlib.suppress(KafkaError):  # the first member to join can change the group's type meanwhile
             if not (yield from context.run(groups.describe_group(group_id, [kind]))).members:
                 reasons[0] = f"with no members, {reasons[0]}"
