@@ -44,7 +44,9 @@ def create_if_missing(group_id: str, group_type: str) -> Operation[str]:
         fields |= {"rebalance_timeout_ms": _REBALANCE_MS, "topic_partitions": []}
     joining = request_class(group_id=group_id, member_id=_MEMBER_ID, member_epoch=_JOINS, **fields)
     yield from send_to_coordinator(group_id, joining, is_creating=True)
-    yield from send_to_coordinator(group_id, request_class(group_id=group_id, member_id=_MEMBER_ID, member_epoch=_LEAVES))
+    yield from send_to_coordinator(
+        group_id, request_class(group_id=group_id, member_id=_MEMBER_ID, member_epoch=_LEAVES)
+    )
     return group_type
 
 

@@ -178,9 +178,9 @@ class Seek(NamedTuple):
 def can_join(client_type: str, group_type: str) -> bool:
     """Return whether a client of `client_type` can join an empty group of `group_type`, and keep its offsets.
 
-    Classic and consumer groups are converted to each other, and a classic group also to a streams group.
+    An empty classic group is converted to a consumer or streams group, and the reverse.
     """
-    conversions = {(CONSUMER, CLASSIC), (CLASSIC, CONSUMER), (STREAMS, CLASSIC)}
+    conversions = {(CONSUMER, CLASSIC), (CLASSIC, CONSUMER), (STREAMS, CLASSIC), (CLASSIC, STREAMS)}
     return client_type == group_type or (client_type, group_type) in conversions
 
 

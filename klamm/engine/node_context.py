@@ -306,6 +306,9 @@ class KafkaNodeContext(Engine):
         yield lambda: real_time.sleep(_UNSEEN_FETCH_S)
         return held
 
+    def unload_shares(self, group_id: str) -> None:
+        """Do nothing: Kafka reads the start offsets again only when the group's last share session has ended."""
+
     def expel_members(self, group_id: str, client_id: str) -> Work[list[results.Member]]:
         group = yield from self.group(group_id)
         members = [each for each in group.members if fnmatchcase(each.client_id or "", client_id)]

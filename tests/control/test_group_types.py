@@ -173,7 +173,7 @@ def check_wait(cluster, member):
     assert (state["type"], state["members"][0]["partitions"]) == (member.kind, {"t": [0]})
     assert cluster.wait(group="g", lag=2)["lag"] == 2
     text = causes_after(cluster, group="g", lag=0)
-    assert "lag of 2" in text and "have not fetched a record" in text
+    assert "lag of 2" in text and "no client has fetched" in text
 
 
 def check_offsets(cluster, member):
@@ -186,6 +186,8 @@ def check_seek(cluster, member):
     with pytest.raises(ControlError, match="has members"):
         cluster.seek("g", to=0)
     cluster.expel("g")
+    if cluster.engine != "klamm":
+        member._client.close()
     assert cluster.seek("g", to=0, type=member.kind)["lag"] == 3
     with member_of(cluster, member.kind) as successor:
         successor.join()
@@ -207,7 +209,7 @@ def check_rebalance(cluster, member):
 
 def check_events(cluster, member):
     cluster.expel("g")
-    assert {"join", "assign", "remove"} <= {event["kind"] for event in cluster.events("g")}
+    assert {"join", "rebalance", "remove"} <= {event["kind"] for event in cluster.events("g")}
 
 
 def check_move(cluster, member):
@@ -349,7 +351,11 @@ def test_the_report_names_retention_only_for_old_timestamps(process):
 @pytest.mark.parametrize("engine", ENGINES)
 def test_declared_groups_exist_at_startup_and_after_a_reset(engine):
     declared = [*(f"{kind}:group:{kind}" for kind in TYPES), "plain", {"name": "g", "config": EARLIEST}]
-    expected = {f"{kind}:group": kind for kind in TYPES} | {"streams:group": "classic", "plain": "classic", "g": "share"}
+    expected = {f"{kind}:group": kind for kind in TYPES} | {
+        "streams:group": "classic",
+        "plain": "classic",
+        "g": "share",
+    }
     with Cluster(topics=["t"], groups=declared, config=CONFIG, engine=engine, provider=provider_of(engine)) as cluster:
         for _ in range(2):
             assert (types_of(cluster), own_settings(cluster, "g")) == (expected, EARLIEST)
@@ -366,7 +372,10 @@ def test_declared_groups_exist_at_startup_and_after_a_reset(engine):
 
 @pytest.mark.parametrize("kind", TYPES)
 def test_a_client_of_the_declared_type_can_join(kind):
-    with Cluster(topics=["t"], seed={"groups": {"g": kind}}, config=CONFIG) as cluster, member_of(cluster, kind) as member:
+    with (
+        Cluster(topics=["t"], seed={"groups": {"g": kind}}, config=CONFIG) as cluster,
+        member_of(cluster, kind) as member,
+    ):
         member.join()
         assert types_of(cluster) == {"g": kind}
 
@@ -397,7 +406,10 @@ def test_a_restart_keeps_a_group_as_it_is(tmp_path, caplog):
         ({"groups": {"g": {"type": "consumer", "config": EARLIEST}}}, "is a setting of share groups"),
         ({"groups": {"g": {"config": {"auto.offset.reset": "earliest"}}}}, "group g: Unknown group config name"),
         ({"groups": {"g": {"config": {"share.auto.offset.reset": "first"}}}}, "group g: .*share.auto.offset.reset"),
-        ({"groups": ["g:share"], "api_versions": "3.9"}, "share group g: the cluster's feature levels or API"),
+        (
+            {"groups": ["g:share"], "features": {"share.version": 0}},
+            "share group g: the cluster's feature levels or API",
+        ),
         ({"groups": ["g"], "profile": "kafka"}, "offsets.topic.replication.factor is 3"),
     ],
 )

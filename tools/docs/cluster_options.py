@@ -90,8 +90,8 @@ _DESCRIPTIONS: Final = {
         '`[{"name": "prices", "config": {"cleanup.policy": "compact"}}]`.',
         "groups": '[Groups to create at startup](../guides/test-data.md#groups), such as `["workers:share"]` or '
         '`[{"name": "workers", "type": "share", "config": {"share.auto.offset.reset": "earliest"}}]`.',
-        "seed": "A [seed file](../guides/test-data.md#seed-files) with topics, groups, schemas and records to create at "
-        "startup. In Python and JSON, it can also be the file's content.",
+        "seed": "A [seed file](../guides/test-data.md#seed-files) with topics, groups, schemas and records to create "
+        "at startup. In Python and JSON, it can also be the file's content.",
         "faults": "[Fault rules](fault-rules.md) that apply from startup, such as "
         '`["api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS"]`. In Python and JSON, a rule can also be a mapping '
         "of its keys.",

@@ -35,7 +35,9 @@ _RECONNECTS: Final = frozenset({Problem.SESSION_EXPIRED, Problem.IDLE, Problem.C
 _CAUSES_MAX: Final = 5
 _ID_MAX: Final = 300
 _WRITES: Final = frozenset({"Produce", "OffsetCommit", "TxnOffsetCommit", "EndTxn"})
-_BY_PARTITION: Final = frozenset({"Produce", "Fetch", "ShareFetch", "ShareAcknowledge", "ListOffsets", "OffsetCommit", "TxnOffsetCommit"})
+_BY_PARTITION: Final = frozenset(
+    {"Produce", "Fetch", "ShareFetch", "ShareAcknowledge", "ListOffsets", "OffsetCommit", "TxnOffsetCommit"}
+)
 _CLIENT_TYPES: Final = {
     "JoinGroup": groups.CLASSIC,
     "ConsumerGroupHeartbeat": groups.CONSUMER,
@@ -145,7 +147,11 @@ class ClientErrors:
             for rows in self._rejections
             if rows[0]["facts"].problem not in UNEXPLAINED | self._reconnects
         ]
-        causes += [self._error_text(each, _wrong_group_type(each, overview)) for each in self._errors if not _is_transient(each)]
+        causes += [
+            self._error_text(each, _wrong_group_type(each, overview))
+            for each in self._errors
+            if not _is_transient(each)
+        ]
         for rows in _grouped(self._rows, HttpError):
             topics = [*filter(None, [topic_of(error := rows[-1]["facts"])])]
             # A failed lookup is evidence only if the test then misses something that may depend on it.
@@ -261,7 +267,9 @@ def _wrong_group_type(error: _Error, overview: Overview) -> str:
     for group_id in error.group_ids:
         if (facts := overview.groups.get(group_id)) and not groups.can_join(client_type, facts.group.type):
             way_out = advice.FOR_SHARE_CLIENT if client_type == groups.SHARE else advice.FOR_OTHER_CLIENT
-            return f"Group {group_id} is a {facts.group.type} group, but the client needs a {client_type} group. {way_out}"
+            return (
+                f"Group {group_id} is a {facts.group.type} group, but the client needs a {client_type} group. {way_out}"
+            )
     return ""
 
 
@@ -273,7 +281,9 @@ async def _commit_after_leaving(error: _Error, traffic: Traffic) -> str:
         return ""
     commit = commits[-1]
     group_id, member_id = commit.content.group_id, next(iter(commit.content.member_ids), "")
-    for each in reversed(await traffic.of("JoinGroup", "LeaveGroup", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")):
+    for each in reversed(
+        await traffic.of("JoinGroup", "LeaveGroup", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")
+    ):
         if each.time > commit.time or each.content.group_id != group_id or each.client_id != commit.client_id:
             continue
         # librdkafka forgets its member id when it leaves, so only the connection identifies it.
@@ -320,7 +330,15 @@ def _apis_after(rejection: Rejection) -> list[str]:
 
     If a request was the reason, the client can still look up metadata, so that proves nothing.
     """
-    work = ["Produce", "Fetch", "ShareFetch", "Heartbeat", "ConsumerGroupHeartbeat", "ShareGroupHeartbeat", "StreamsGroupHeartbeat"]
+    work = [
+        "Produce",
+        "Fetch",
+        "ShareFetch",
+        "Heartbeat",
+        "ConsumerGroupHeartbeat",
+        "ShareGroupHeartbeat",
+        "StreamsGroupHeartbeat",
+    ]
     return work if rejection.problem is Problem.CLOSED else [*work, "Metadata"]
 
 

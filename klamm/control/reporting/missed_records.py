@@ -31,7 +31,9 @@ async def deleted_by_retention(
             continue
         records = list(overview.stamped_records)
         for request in await traffic.of("Produce"):
-            records += [StampedRecord(row.topic, row.partition, row.offset, row.timestamp_ms) for row in request.content.batches]
+            records += [
+                StampedRecord(row.topic, row.partition, row.offset, row.timestamp_ms) for row in request.content.batches
+            ]
         starts = {key: start for key, (start, _) in overview.topics[name].ranges.items()}
         expired = [
             record

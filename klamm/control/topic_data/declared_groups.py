@@ -33,7 +33,9 @@ async def create_groups(declared: Sequence[NewGroup], call: ControlCall, *, keep
     With `keeps_settings`, a setting that a group already has is not changed.
     """
     broker_id = call.brokers[0].serving.node_id
-    await call.retry(partial(call.run_on_any_broker, _check_brokers, broker_id, len(call.cluster.brokers), [*call.cluster.nodes]))
+    await call.retry(
+        partial(call.run_on_any_broker, _check_brokers, broker_id, len(call.cluster.brokers), [*call.cluster.nodes])
+    )
     for group in declared:
         try:
             warnings = await call.retry(partial(call.run_on_any_broker, _declare, group, keeps_settings))
@@ -70,9 +72,10 @@ def _declare(context: NodeContext, group: NewGroup, keeps_settings: bool) -> Wor
     warnings, missing = [], dict(group.config)
     if missing and keeps_settings:
         for row in (yield from context.run(configs.describe_configs(configs.GROUP, [group.name])))[group.name]:
-            if row.config_source == configs.GROUP_SOURCE and row.name in missing:
-                if (declared := missing.pop(row.name)) != row.value:
-                    warnings.append(f"group {group.name} keeps {row.name}={row.value} in place of {declared}")
+            if row.config_source != configs.GROUP_SOURCE or row.name not in missing:
+                continue
+            if (declared := missing.pop(row.name)) != row.value:
+                warnings.append(f"group {group.name} keeps {row.name}={row.value} in place of {declared}")
     if missing:
         yield from context.run(configs.alter_configs(configs.GROUP, group.name, missing.items()))
     actual = yield from context.run(empty_groups.create_if_missing(group.name, group.type))

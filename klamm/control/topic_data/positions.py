@@ -10,6 +10,7 @@ from klamm.client.offsets import Position, find_positions
 from klamm.control.disruptions.groups import on_coordinator
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.names import suggestion
+from klamm.control.node_context import per_engine
 from klamm.control.topic_data.topics import existing_partitions
 from klamm.control.waiting.waits import catch_up_with_group, group_lags, partitions_read
 from klamm.kproto import errors
@@ -61,6 +62,7 @@ async def seek(
         await call.run_on_any_broker(_commit, group, partitions, to, type)
 
     await call.retry(attempt)
+    await call.cluster.run_on_running_brokers(_unload_shares, group)
     call.cluster.singleton(SoughtGroups).add(call, group)
     return await call.retry(lambda: group_offsets(call, group, topic))
 
@@ -93,11 +95,24 @@ async def _of_existing_group(call: ControlCall, group_id: str, attempt: Awaitabl
 # -- inside a broker --
 
 
+@per_engine(lambda engine: engine.unload_shares)
+def _unload_shares(context: NodeContext, group_id: str) -> None:
+    """Make a leader read a share group's start offsets again, as it does after a change of leader.
+
+    It would keep the old ones for as long as an expelled member has its connection open.
+    """
+    for partition in context.broker.shares.partitions if context.broker.has_shares else ():
+        if partition.key.group_id == group_id and partition.failure is None:
+            partition.close(KafkaError(errors.NOT_LEADER_OR_FOLLOWER))
+
+
 def _group_ids(context: NodeContext) -> Work[list[str]]:
     return [group.group_id for group in (yield from context.run(groups.list_groups()))]
 
 
-def _commit(context: NodeContext, group_id: str, partitions: Collection[TopicPartition], to: Position, client_type: str | None) -> Work[None]:
+def _commit(
+    context: NodeContext, group_id: str, partitions: Collection[TopicPartition], to: Position, client_type: str | None
+) -> Work[None]:
     chosen = dict.fromkeys(partitions, to.value)
     if to.kind != "offset":
         chosen = yield from context.run(find_positions(dict.fromkeys(partitions, to)))
@@ -116,7 +131,9 @@ def _commit(context: NodeContext, group_id: str, partitions: Collection[TopicPar
     except KafkaError as error:
         if error.code == errors.UNSUPPORTED_VERSION:
             reason = "the cluster's feature levels or API versions do not allow it"
-            raise ControlError(CONFLICT, f"cannot set the offsets of the {group_type} group {group_id}: {reason}") from None
+            raise ControlError(
+                CONFLICT, f"cannot set the offsets of the {group_type} group {group_id}: {reason}"
+            ) from None
         if error.code not in groups.HAS_MEMBERS | {errors.REBALANCE_IN_PROGRESS}:
             raise
         way_out = "stop its consumers first, and call expel if one was killed"

@@ -134,9 +134,7 @@ def explanations(lags: Mapping[TopicPartition, Lag], *, is_share: bool) -> list[
     offset_name = "start offset" if is_share else "committed offset"
     reasons = {
         "an open transaction holds back records in {}": [partition for partition, lag in behind.items() if lag.blocked],
-        no_offset: [
-            partition for partition, lag in behind.items() if lag.offset is None
-        ],
+        no_offset: [partition for partition, lag in behind.items() if lag.offset is None],
         f"the {offset_name} is beyond the end of {{}}, so all records there count": [
             partition for partition, lag in behind.items() if lag.offset is not None and lag.offset > lag.log_end
         ],
