@@ -304,10 +304,7 @@ class Cluster(Controls["testing.Fault"]):
         try:
             self._kafka = kafka_of(engine, provider, kafka_home)
             self._spec.check_as_arguments()
-            if isinstance(seed, Mapping) or any(isinstance(each, Mapping) for each in self._spec.topics):
-                from klamm.launch.initial_topics import initial_seed
-
-                initial_seed(self._spec, {})
+            _check_inline_seed(self._spec)
             self._earlier, self._start_timeout_s = earlier_behaviours(), _start_timeout_s(start_timeout)
         except (ValueError, OSError, ControlError) as error:
             raise InvalidArgumentError(str(error)) from None
@@ -905,6 +902,14 @@ def _integer(name: str, value: Any) -> int:
         return index(_number(value))
     except TypeError:
         raise TypeError(f"{name} must be a whole number, not {value!r}") from None
+
+
+def _check_inline_seed(spec: ClusterSpec) -> None:
+    """Validate the seed and topics that are given as Python data. Raises ValueError or OSError."""
+    if isinstance(spec.seed, Mapping) or any(isinstance(each, Mapping) for each in spec.topics):
+        from klamm.launch.initial_topics import initial_seed
+
+        initial_seed(spec, {})
 
 
 def _start_timeout_s(given: Duration | None) -> float | None:
