@@ -135,4 +135,6 @@ def test_a_duplicate_waits_for_the_sync_that_its_original_needs(harness, flush_m
     log = harness.open({"flush.messages": flush_messages})
     log.log_dir.flusher = DeferredIo()
     harness.append(log, batch())
+    log.flushing.required_offset = 0  # as after a restart
     assert (harness.append(log, batch()).written is not None) == is_synced
+    assert log.flushing.required_offset == (3 if is_synced else 0)
