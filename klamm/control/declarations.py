@@ -40,7 +40,7 @@ Keep: TypeAlias = Collection[KeptKind] | Literal["all"]
 NodeAction: TypeAlias = Literal["kill", "stop", "start", "restart", "relocate", "pause", "resume", "isolate", "rejoin"]
 FaultAction: TypeAlias = Literal[
     "error", "lose_request", "lose_response", "delay", "hold", "count", "drop", "close", "cut", "garble", "throttle",
-    "run",
+    "run", "corrupt",
 ]  # fmt: skip
 Numbers: TypeAlias = int | str | Sequence[int | str]
 """A set of numbers, such as `3`, `[1, 3]`, `"2-4"` or `"5+"`."""

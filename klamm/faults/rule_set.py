@@ -117,7 +117,7 @@ class RuleSet:
     def match(self, connection_id: int, request: MatchedRequest, node_id: int = -1, follower_id: int = -1) -> RuleMatch:
         key, version = request.api_key, request.version
         header = key, version, request.client_id, connection_id, node_id, follower_id
-        matching = [rule for rule in self.rules if rule.matches_header(*header)]
+        matching = [rule for rule in self.rules if rule.do != rules.CORRUPT and rule.matches_header(*header)]
         is_repaired = key == apis.SHARE_FETCH and connection_id in self.sessions.left_out
         has_error_rule = any(rule.do == rules.ERROR for rule in matching)
         needs_body = any(rule.needs_body for rule in matching) or (has_error_rule and key in SENT_WITHOUT_ITEMS)
@@ -137,6 +137,15 @@ class RuleSet:
             else:
                 match.candidates.append(Candidate(rule, None))
         return match
+
+    def corrupting(self, connection_id: int, request: MatchedRequest, node_id: int) -> list[Rule]:
+        """Return the rules with `do=corrupt` that match a request's header. `match` omits these rules."""
+        header = request.api_key, request.version, request.client_id, connection_id, node_id
+        return [
+            rule
+            for rule in self.rules
+            if rule.do == rules.CORRUPT and not rule.is_used_up and rule.matches_header(*header)
+        ]
 
     def describe(self, request: MatchedRequest, node_id: int, match: RuleMatch) -> str:
         """Describe a matched request with its items."""

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 from klamm.faults import targets
 from klamm.faults.reach import never_matches
 from klamm.kproto import errors
-from klamm.kproto.apis import APIS, FETCH
+from klamm.kproto.apis import APIS, FETCH, SHARE_FETCH
 from klamm.runtime.entropy import SeededEntropy
 from klamm.system.durations import DURATIONS, parse_duration_ms
 
@@ -28,14 +28,14 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-DELAY, DROP, CLOSE, ERROR, CUT, HOLD, GARBLE, THROTTLE, COUNT, RUN = (
-    "delay", "drop", "close", "error", "cut", "hold", "garble", "throttle", "count", "run",
+DELAY, DROP, CLOSE, ERROR, CUT, HOLD, GARBLE, THROTTLE, COUNT, RUN, CORRUPT = (
+    "delay", "drop", "close", "error", "cut", "hold", "garble", "throttle", "count", "run", "corrupt",
 )  # fmt: skip
 REQUEST, RESPONSE = "request", "response"
 
 _LOSSES: Final = {"lose_request": REQUEST, "lose_response": RESPONSE}
 """Aliases for `do=close` with `side=request` or `side=response`."""
-_ACTIONS: Final = (ERROR, *_LOSSES, DELAY, HOLD, COUNT, DROP, CLOSE, CUT, GARBLE, THROTTLE, RUN)
+_ACTIONS: Final = (ERROR, *_LOSSES, DELAY, HOLD, COUNT, DROP, CLOSE, CUT, GARBLE, THROTTLE, RUN, CORRUPT)
 _REQUIRED: Final = {DELAY: "ms", ERROR: "error", CUT: "bytes", GARBLE: "bytes", THROTTLE: "bytes_per_s", RUN: "control"}
 _SIDES: Final = {REQUEST: REQUEST, RESPONSE: RESPONSE, "answer": RESPONSE}
 """Maps each accepted value of the key `side` to its meaning. `answer` is the older name of `response`."""
@@ -137,6 +137,8 @@ class Rule:
         self.side = _SIDES[_choice(settings, "side", tuple(_SIDES), default_side)]
         if self.side != _LOSSES.get(do, self.side):
             raise RuleError(f"do={do} contradicts side={self.side}")
+        if do == CORRUPT and self.side == REQUEST:
+            raise RuleError("do=corrupt changes fetched batches, so it cannot have side=request")
         self.control = _control(settings, do)
         self._read_target(settings, do)
         self.versions = _ranges(settings, "version")
@@ -177,6 +179,8 @@ class Rule:
                 targets.check_follower_keys(settings, do)
                 self.followers = Ranges("0+" if settings["follower"] == "*" else settings["follower"], "follower")
                 self.api_keys = {FETCH}
+            elif do == CORRUPT:
+                self.api_keys = _fetch_api_keys(settings)
             elif "api" in settings:
                 self.api_keys = _api_keys(settings["api"])
             parse_error = _error_code if self.registry is None else targets.registry_error
@@ -319,6 +323,15 @@ def _api_keys(value: Any) -> set[int]:
             expected = f"a name such as Produce, a pattern such as *Fetch, or {targets.REGISTRY_API}"
             raise RuleError(f"unknown API {pattern}; use {expected}")
         keys |= matching
+    return keys
+
+
+def _fetch_api_keys(settings: Mapping[str, Any]) -> set[int]:
+    """Return the APIs of a rule with `do=corrupt`. By default, these are all whose responses have record batches."""
+    supported = {FETCH, SHARE_FETCH}
+    keys = _api_keys(settings["api"]) if "api" in settings else supported
+    if others := keys - supported:
+        raise RuleError(f"do=corrupt works only with api=Fetch and api=ShareFetch, not with {APIS[min(others)].name}")
     return keys
 
 

@@ -80,7 +80,7 @@ def check_follower_keys(settings: Mapping[str, Any], do: str) -> None:
         raise ValueError("a rule with follower matches only Fetch requests: remove api")
     for key in (key for key in _NOT_FOR_FOLLOWERS if key in settings):
         raise ValueError(f"{key} has no effect with follower")
-    if do in ("run", "garble"):
+    if do in ("run", "garble", "corrupt"):
         raise ValueError(f"do={do} cannot be combined with follower")
     if do not in ("error", "count") and (keys := sorted(settings.keys() & {"topic", "partition"})):
         raise ValueError(

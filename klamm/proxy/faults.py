@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client.operation import LOOKUP_CLIENT_ID
 from klamm.faults import rules
+from klamm.faults.corruption import FetchedBatches
 from klamm.faults.effects import effect_on
 from klamm.faults.injected_errors import inject_error, injected_response
-from klamm.faults.rule_set import RuleSet, decide
+from klamm.faults.rule_set import RuleSet, decide, request_text
 from klamm.kproto.errors import ProtocolError
 from klamm.proxy.addresses import Address, endpoints
 
@@ -45,7 +46,7 @@ class Faults:
 
     def __init__(self, initial_rules: Sequence[Rule], entropy: Entropy, names: TopicNames) -> None:
         self.rules = RuleSet(initial_rules, entropy, names)
-        self._entropy = entropy
+        self._entropy, self._names = entropy, names
         self._held: list[tuple[Rule, Lane, QueueSlot]] = []
         self._delayed: dict[QueueSlot, tuple[Rule, Lane]] = {}
         self.node_ids: dict[Address, int] = {}
@@ -106,6 +107,22 @@ class Faults:
             exchange.changed_frame = bytes(exchange.request_frame[: exchange.body_at]) + changed.encode(
                 exchange.version
             )
+
+    def corrupted(
+        self, connection_id: int, to: Address, exchange: Exchange, frame: bytes | memoryview
+    ) -> bytes | memoryview:
+        """Return a response frame, with corrupt batches if a rule with `do=corrupt` applies and no other rule has."""
+        if exchange.api is None or exchange.rule is not None or exchange.client_id == LOOKUP_CLIENT_ID:
+            return frame
+        node_id = self.node_ids.get(to, -1)
+        if not (corrupting := self.rules.corrupting(connection_id, exchange, node_id)):
+            return frame
+        batches = FetchedBatches(exchange, frame, self._names)
+        describe = partial(request_text, exchange.api_key, exchange.version, exchange.client_id, node_id, batches.items)
+        if not (applied := decide(batches.candidates(corrupting), describe)):
+            return frame
+        exchange.fault = applied[0].rule.name
+        return batches.corrupted(applied[0].rule)
 
     def on_request(self, exchange: Exchange) -> RequestAction:
         """Decide whether the exchange's rule forwards, answers or drops the request, or closes the connection."""

@@ -270,7 +270,10 @@ class Link:
             self.note(f"response of {len(data)} bytes without a request")
             self._to_client.put(_SIZE.pack(len(data)), data)
             return
-        self._notify_response(exchange, data)
+        received = data
+        if self._host.faults is not None:
+            data = self._host.faults.corrupted(self.id, self.to, exchange, received)
+        self._notify_response(exchange, received)
         if exchange.api is not None and has_addresses(exchange.api_key, exchange.version):
             self._replace_addresses(exchange, data)
         else:

@@ -372,7 +372,7 @@ DETAILS = {"seed", "side", "error", "forward", "whole", "ms", "bytes", "bytes_pe
 """The keys that select no requests."""
 NEEDED = {
     "error": {"error": "NOT_COORDINATOR"}, "delay": {"ms": 1}, "cut": {"bytes": 1}, "garble": {"bytes": 1},
-    "throttle": {"bytes_per_s": 1}, "run": {"control": "events"},
+    "throttle": {"bytes_per_s": 1}, "run": {"control": "events"}, "corrupt": {"api": "Fetch"},
 }  # fmt: skip
 
 
@@ -414,5 +414,6 @@ def test_a_rule_fails_if_it_selects_another_broker():
 
 @pytest.mark.parametrize("do", get_args(FaultAction))
 def test_a_rule_with_any_action_fails_if_it_never_applies(cluster, do):
-    with pytest.raises(AssertionError, match="never applied"), cluster.fault(do, api="EndTxn", **NEEDED.get(do, {})):
+    keys = {"api": "EndTxn", **NEEDED.get(do, {})}
+    with pytest.raises(AssertionError, match="never applied"), cluster.fault(do, **keys):
         send(cluster)

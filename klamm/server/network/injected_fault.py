@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
 from klamm.faults import rules
+from klamm.faults.corruption import FetchedBatches
 from klamm.faults.effects import effect_on
 from klamm.faults.injected_errors import inject_error, injected_response
 from klamm.faults.rule_set import Candidate, RuleSet, decide, request_text
@@ -43,6 +44,7 @@ applies to the fetches of followers, because a rule may cut them off.
 """
 _MISSES_MAX: Final = 20
 _PATH_SHOWN: Final = 200
+_SIZE_BYTES: Final = 4
 
 
 class _Request(NamedTuple):
@@ -134,6 +136,7 @@ class BrokerFaults:
         """Replace the rules, and release the requests that removed rules were holding or delaying."""
         before, self._has_had_rules = self._states, True
         has_new_follower_rule = any(rule.followers is not None and rule not in before for rule in given)
+        new_corrupting = [rule for rule in given if rule.do == rules.CORRUPT and rule not in before]
         self._rules.replace(given)
         self._states = {rule: before.pop(rule) if rule in before else _State() for rule in given}
         self.registry_rules = [rule for rule in given if rule.registry is not None]
@@ -142,6 +145,19 @@ class BrokerFaults:
             end_waiting_fetches(self.broker)
         for held in [held for state in before.values() for held in state.held]:
             self.broker.runtime.steps.queue(partial(held.resolve, None))
+        if new_corrupting:
+            self._end_long_polls(new_corrupting)
+
+    def _end_long_polls(self, new_rules: Sequence[Rule]) -> None:
+        """Respond now to the waiting fetches that the rules select, so that later records cannot bypass the rules."""
+        for connection in [each for listener in self.broker.listeners.all for each in listener.connections]:
+            contexts = [header.context for header in connection.known_headers.values()]
+            is_selected = any(rule.matches_header(*self._header(each)) for rule in new_rules for each in contexts)
+            if is_selected and connection.long_poll is not None and connection.long_poll.end is not None:
+                connection.long_poll.end()
+
+    def _header(self, context: RequestContext) -> tuple[int, int, str | None, int, int]:
+        return context.api_key, context.api_version, context.client_id, context.connection_id, self.broker.node_id
 
     def hold_clients(self, reason: str, api_keys: Collection[int] | None = None) -> Callable[[], None]:
         """Pause client requests of these APIs, or of all APIs if `api_keys` is None.
@@ -194,7 +210,7 @@ class BrokerFaults:
 
         Only such requests have to be passed to `fault_for`.
         """
-        header = context.api_key, context.api_version, context.client_id, context.connection_id, self.broker.node_id
+        header = self._header(context)
         if is_node(context.client_id):
             follower_id = follower_id_of(context.client_id)
             if follower_id < 0 or context.api_key != apis.FETCH:
@@ -211,7 +227,7 @@ class BrokerFaults:
         return is_needed or self.is_held(context.api_key)
 
     def _may_match_follower(self, context: RequestContext, follower_id: int) -> bool:
-        header = context.api_key, context.api_version, context.client_id, context.connection_id, self.broker.node_id
+        header = self._header(context)
         is_needed = False
         for rule, state in self._states.items():
             if rule.matches_header(*header, follower_id):
@@ -267,7 +283,9 @@ class BrokerFaults:
                 self._note(misses, context, match.items)
         describe = partial(self._rules.describe, request, self.broker.node_id, match)
         applied = (yield from waited(self.decide(match.candidates, describe))) if match.candidates else []
-        if not applied and not match.is_repaired:
+        # The HTTP services have no connection, and get decoded responses.
+        may_corrupt = connection is not None and self._rules.corrupting(connection.id, request, self.broker.node_id)
+        if not applied and not match.is_repaired and not may_corrupt:
             return None
         for each in applied:
             if follower_id >= 0 and each.rule in self._states:
@@ -277,6 +295,22 @@ class BrokerFaults:
             self._publish()  # the next request must repair the share session, even if the rule is gone by then
         request = request._replace(message=match.request or message)
         return InjectedFault(self, [each.rule for each in applied], request, items, connection)
+
+    def corrupted(self, connection_id: int, request: _Request, chunks: Encoded) -> Work[Encoded]:
+        """Return an encoded response, with corrupt batches if a rule with `do=corrupt` applies."""
+        if not (corrupting := self._rules.corrupting(connection_id, request, self.broker.node_id)):
+            return chunks
+        batches = FetchedBatches(request, memoryview(b"".join(chunks))[_SIZE_BYTES:], ImageNames(self.broker))
+        text = request_text(request.api_key, request.version, request.client_id, self.broker.node_id, batches.items)
+        for rule in corrupting:
+            if not batches.candidates([rule]) and len(misses := self._states[rule].near_misses) < _MISSES_MAX:
+                misses[text if batches.items else f"{text}, which returned no records"] = None
+        candidates = batches.candidates(corrupting)
+        applied = (yield from waited(self.decide(candidates, lambda: text))) if candidates else []
+        if not applied:
+            return chunks
+        frame = batches.corrupted(applied[0].rule)
+        return [len(frame).to_bytes(_SIZE_BYTES), frame]
 
     def registry_rule_for(self, method: str, path: str) -> Work[Rule | None]:
         """Count a request to the Schema Registry, and return the rule that applies to it, if any."""
@@ -317,7 +351,7 @@ class InjectedFault:
 
     `applied` holds the rules that fired. Several rules can fire if they inject errors for different items of the
     request. `applied` is empty if no rule fired, but the request has to restore a fetch session that an earlier fault
-    changed.
+    changed, or a rule may corrupt its response.
     """
 
     def __init__(
@@ -385,6 +419,8 @@ class InjectedFault:
     def on_response_bytes(self, chunks: Encoded) -> Work[Encoded]:
         """Apply the fault to the encoded response, and return the chunks that the client gets."""
         rule = self._rule
+        if rule is None and self._connection is not None:
+            return (yield from self._faults.corrupted(self._connection.id, self._request, chunks))
         if rule is not None and rule.side == rules.RESPONSE and (chunks or rule.do == rules.RUN):
             return (yield from self._sent(rule, chunks))
         return chunks

@@ -1,7 +1,10 @@
 """Adds fault rules, and calls the controls that only report."""
 
+from klamm.kproto.records import CorruptBatch, batches, check_crc
 from tests.sim.checks.history import Violation
-from tests.sim.mixed.operations.table import operation
+from tests.sim.mixed.operations.records import fetch_once
+from tests.sim.mixed.operations.table import operation, partitions
+from tests.sim.mixed.worker import request
 
 _CLIENT_RULES = (
     {"do": "lose_response", "api": "Produce"},
@@ -23,6 +26,36 @@ async def inject_fault(worker, _):
     added = await worker.control("fault", **rule)
     await worker.client.rest(700)
     await worker.control("clear", id=added["id"])
+
+
+@operation("fault", "Fetch", "clear", on=partitions, is_read=True, weight=0.5)
+async def corrupt_fetch(worker, partition):
+    """Fetch under a `corrupt` rule, and then read the same records whole. Only this fetch uses version 16."""
+    offset = worker.draw.randint(0, worker.model.partition(partition).end)
+    row = {"partition": partition.index, "fetch_offset": offset, "partition_max_bytes": 100_000}
+    topics = [{"topic_id": partition.topic_id, "partitions": [row]}]
+    message = request("Fetch", 16, max_wait_ms=20, min_bytes=1, topics=topics)
+    added = await worker.control("fault", do="corrupt", api="Fetch", version=16, client_id=worker.name, times=0)
+    try:
+        response = await worker.ask_leader(partition, message, refusals=["OFFSET_OUT_OF_RANGE"])
+    finally:
+        await worker.control("clear", id=added["id"])
+    fetched = list(batches(memoryview(response.responses[0].partitions[0].records or b"")))
+    with_records = [batch.base_offset for batch in fetched if batch.count and not batch.is_control]
+    corrupt = [batch.base_offset for batch in fetched if _fails_crc_check(batch)]
+    worker.note("fetches corrupt batches", corrupt, "of", with_records, "from", partition)
+    may_miss = not worker.world.is_calm  # a reset can remove the rule, and another rule can take the fetch
+    if (corrupt or not may_miss) and corrupt != with_records[:1]:
+        raise Violation(f"in {partition}, the batches {corrupt} are corrupt, instead of {with_records[:1]}")
+    await fetch_once(worker, partition, offset, 0)
+
+
+def _fails_crc_check(batch):
+    try:
+        check_crc(batch)
+    except CorruptBatch:
+        return True
+    return False
 
 
 @operation("note", "report", weight=0.3)
