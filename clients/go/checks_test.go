@@ -136,8 +136,9 @@ func TestAnUnusedRuleFailsItsOwnTest(t *testing.T) {
 		"fault.hold": {Do: klamm.Hold}, "fault.count": {Do: klamm.Count}, "fault.drop": {Do: klamm.Drop},
 		"fault.close": {Do: klamm.Close}, "fault.cut": {Do: klamm.Cut, Bytes: 1}, "fault.garble": {Do: klamm.Garble, Bytes: 1},
 		"fault.throttle": {Do: klamm.Throttle, BytesPerS: 1}, "fault.run": {Do: klamm.Run, Control: "note x"},
+		"fault.corrupt": {Do: klamm.Corrupt},
 	} {
-		rule.API, rule.Name = "Produce", name
+		rule.API, rule.Name = "Fetch", name
 		contains(t, failuresOf(t, c, func() { must(c.Fault(ctx, rule)) }), "("+name+") never applied")
 	}
 	contains(t, failuresOf(t, c, func() { ok(c.Control(ctx, "fault", klamm.Args{"do": "hold"}, nil)) }), "never applied")

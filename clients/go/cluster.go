@@ -12,11 +12,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -44,6 +42,7 @@ type Cluster struct {
 	mu           sync.Mutex
 	watches      []*watch // the tests that are running
 	rules        []trackedRule
+	failures     []failure
 	applications []*Application
 	lastStopMs   atomic.Int64 // when the test has last stopped an application, which explains the departures of consumers until then
 	waits        []*wait
@@ -148,16 +147,18 @@ func executable() (string, error) {
 }
 
 // BootstrapServers returns the addresses of the brokers.
-func (c *Cluster) BootstrapServers() []string { return strings.Split(c.ready.BootstrapServers, ",") }
+func (c *Cluster) BootstrapServers() []string {
+	return strings.Split(c.addresses().BootstrapServers, ",")
+}
 
 // ClientConfig returns the settings for a client, with the names of librdkafka.
-func (c *Cluster) ClientConfig() map[string]string { return maps.Clone(c.ready.ClientConfig) }
+func (c *Cluster) ClientConfig() map[string]string { return c.addresses().ClientConfig }
 
 // ID returns the cluster's id.
 func (c *Cluster) ID() string { return c.ready.ClusterID }
 
-// Nodes returns the nodes as they were at the start.
-func (c *Cluster) Nodes() []Node { return slices.Clone(c.ready.Nodes) }
+// Nodes returns all nodes, including those that are not running.
+func (c *Cluster) Nodes() []Node { return c.addresses().Nodes }
 
 // Services returns the URLs of the HTTP services.
 func (c *Cluster) Services() Services { return c.ready.Services }
@@ -170,6 +171,7 @@ func (c *Cluster) Close() error { return warnOfFailure(c.close()) }
 func (c *Cluster) close() (err error) {
 	c.closing.Do(func() {
 		_, unused := c.check(c.take(anyRule), true)
+		c.undoFailures(func(failure) bool { return true })
 		c.mu.Lock()
 		c.isClosed = true
 		c.mu.Unlock()

@@ -60,7 +60,7 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 	if command.StopStatus != nil && runtime.GOOS == "windows" {
 		warn("StopStatus is not checked on Windows, where Stop kills the command")
 	}
-	servers := c.ready.BootstrapServers
+	servers := c.addresses().BootstrapServers
 	fill := strings.NewReplacer("{bootstrap_servers}", servers).Replace
 	var words []string
 	for _, word := range command.Args {

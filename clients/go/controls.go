@@ -49,6 +49,7 @@ func (c *Cluster) Control(ctx context.Context, name string, args Args, result an
 	send := func(ctx context.Context) error {
 		warnings, err := c.send(ctx, name, args, timeoutOf(ctx, name), result)
 		printWarnings(warnings)
+		c.trackFailure(name, args, err)
 		return err
 	}
 	if isWait(name, args) {
@@ -97,6 +98,9 @@ func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time
 	}
 	if ctx.Value(isOwnKey{}) == nil {
 		c.observe(name, body)
+	}
+	if name == "node" {
+		c.followRelocation(body)
 	}
 	if result == nil {
 		return warnings, nil
@@ -203,8 +207,14 @@ func (c *Cluster) Seek(ctx context.Context, group, topic string, to Position) (G
 
 // SeekPartition is Seek for one partition.
 func (c *Cluster) SeekPartition(ctx context.Context, group, topic string, partition int, to Position) (GroupOffsets, error) {
+	return c.SeekWith(ctx, group, topic, partition, to, SeekOptions{})
+}
+
+// SeekWith is Seek for one partition or [AllPartitions], with options.
+func (c *Cluster) SeekWith(ctx context.Context, group, topic string, partition int, to Position, options SeekOptions) (GroupOffsets, error) {
 	return call[GroupOffsets](ctx, c, "seek", Args{
 		"group": group, "topic": unless(topic, ""), "partition": unless(partition, AllPartitions), "to": to,
+		"type": unless(options.Type, ""),
 	})
 }
 
@@ -439,6 +449,48 @@ func (c *Cluster) RestartNode(ctx context.Context, id int) error { return c.node
 
 func (c *Cluster) node(ctx context.Context, id int, do string) error {
 	return c.Control(ctx, "node", Args{"id": id, "do": do}, nil)
+}
+
+// PauseNode freezes a node as SIGSTOP does, and returns when the other nodes have taken over.
+func (c *Cluster) PauseNode(ctx context.Context, id int) (NodeState, error) {
+	return c.PauseNodeWith(ctx, id, FailureOptions{})
+}
+
+// PauseNodeWith is PauseNode with options.
+func (c *Cluster) PauseNodeWith(ctx context.Context, id int, options FailureOptions) (NodeState, error) {
+	return call[NodeState](ctx, c, "node", Args{"id": id, "do": "pause", "failover": !options.NoFailover})
+}
+
+// ResumeNode ends a node's pause.
+func (c *Cluster) ResumeNode(ctx context.Context, id int) error { return c.node(ctx, id, "resume") }
+
+// IsolateNode cuts a node off from the other nodes but not from clients, and returns when the others have taken over.
+func (c *Cluster) IsolateNode(ctx context.Context, id int) (NodeState, error) {
+	return c.IsolateNodeWith(ctx, id, FailureOptions{})
+}
+
+// IsolateNodeWith is IsolateNode with options.
+func (c *Cluster) IsolateNodeWith(ctx context.Context, id int, options FailureOptions) (NodeState, error) {
+	return call[NodeState](ctx, c, "node", Args{"id": id, "do": "isolate", "failover": !options.NoFailover})
+}
+
+// RejoinNode ends a node's isolation.
+func (c *Cluster) RejoinNode(ctx context.Context, id int) error { return c.node(ctx, id, "rejoin") }
+
+// RelocateNode restarts a broker with other ports for clients. [Cluster.BootstrapServers] follows.
+func (c *Cluster) RelocateNode(ctx context.Context, id int) (NodeState, error) {
+	return call[NodeState](ctx, c, "node", Args{"id": id, "do": "relocate"})
+}
+
+// Recover ends all pauses and isolations, and replaces an expired certificate.
+func (c *Cluster) Recover(ctx context.Context) (Recovered, error) {
+	return call[Recovered](ctx, c, "recover", nil)
+}
+
+// RotateCertificates makes the brokers present a new certificate, or an expired one, to new connections.
+// [Options.Secure] must have "tls" or "mtls".
+func (c *Cluster) RotateCertificates(ctx context.Context, expired bool) (Certificate, error) {
+	return call[Certificate](ctx, c, "rotate_certificates", Args{"expired": expired})
 }
 
 // Outage kills all nodes at once, and returns their ids. They keep their data and ports.

@@ -17,6 +17,10 @@ type Options struct {
 	Topics []string `json:"topics,omitempty"`
 	// DeclaredTopics are created at startup too, and can have settings and records.
 	DeclaredTopics []Topic `json:"-"`
+	// Groups are created at startup, such as "billing" or "workers:share".
+	Groups []string `json:"groups,omitempty"`
+	// DeclaredGroups are created at startup too, and can have settings.
+	DeclaredGroups []DeclaredGroup `json:"-"`
 	// Seed names a file with topics, schemas and records for the start.
 	Seed string `json:"seed,omitempty"`
 	// SeedData is the content of such a file, instead of Seed.
@@ -66,6 +70,7 @@ func (o Options) spec() ([]byte, error) {
 	spec := struct {
 		Options
 		Topics []any `json:"topics,omitempty"`
+		Groups []any `json:"groups,omitempty"`
 		Faults []any `json:"faults,omitempty"`
 		Seed   any   `json:"seed,omitempty"`
 	}{Options: o, Seed: unless(o.Seed, "")}
@@ -80,6 +85,12 @@ func (o Options) spec() ([]byte, error) {
 	}
 	for _, topic := range o.DeclaredTopics {
 		spec.Topics = append(spec.Topics, topic)
+	}
+	for _, group := range o.Groups {
+		spec.Groups = append(spec.Groups, group)
+	}
+	for _, group := range o.DeclaredGroups {
+		spec.Groups = append(spec.Groups, group)
 	}
 	for _, text := range o.Faults {
 		spec.Faults = append(spec.Faults, text)
@@ -111,6 +122,25 @@ type Topic struct {
 	KeySchema   any `json:"key_schema,omitempty"`
 	ValueSchema any `json:"value_schema,omitempty"`
 }
+
+// A DeclaredGroup exists from the start, and again after each reset.
+type DeclaredGroup struct {
+	Name string    `json:"name"`
+	Type GroupType `json:"type,omitempty"`
+	// Config has the group's settings, such as "share.auto.offset.reset".
+	Config map[string]string `json:"config,omitempty"`
+}
+
+// A GroupType is the protocol of a group's members.
+type GroupType string
+
+// The types of group.
+const (
+	ClassicGroup  GroupType = "classic"
+	ConsumerGroup GroupType = "consumer"
+	ShareGroup    GroupType = "share"
+	StreamsGroup  GroupType = "streams"
+)
 
 // A SeedSchema is registered at the start. It needs either Schema, which is the schema's text, or File.
 type SeedSchema struct {
@@ -216,6 +246,7 @@ const (
 	Garble       Action = "garble"   // Bytes
 	Throttle     Action = "throttle" // BytesPerS
 	Run          Action = "run"      // Control
+	Corrupt      Action = "corrupt"
 )
 
 // A Limit is the most hits that a [Rule] can have.
@@ -237,6 +268,18 @@ type TopicOptions struct {
 	Partitions        int
 	ReplicationFactor int
 	Config            map[string]string
+}
+
+// SeekOptions are the options of [Cluster.SeekWith].
+type SeekOptions struct {
+	// Type is the type that a missing group gets.
+	Type GroupType
+}
+
+// FailureOptions are the options of [Cluster.PauseNodeWith] and [Cluster.IsolateNodeWith].
+type FailureOptions struct {
+	// NoFailover makes the control return at once. The configured timeouts then decide when other nodes take over.
+	NoFailover bool
 }
 
 // A Position is a place in a partition, for [Cluster.Seek].

@@ -253,3 +253,28 @@ type Expired struct {
 	Sessions         int
 	DelegationTokens int `json:"delegation_tokens"`
 }
+
+// A NodeState is the result of a control that changes a node.
+type NodeState struct {
+	ID        int
+	IsRunning bool `json:"is_running"`
+	// State is "paused" or "isolated" after these failures.
+	State string
+	// HasFailedOver says whether the other nodes have replaced a paused or isolated node.
+	HasFailedOver bool `json:"has_failed_over"`
+	// Address and BootstrapServers are the new addresses after [Cluster.RelocateNode].
+	Address          string
+	BootstrapServers string `json:"bootstrap_servers"`
+}
+
+// Recovered has the ids of the nodes that were paused or isolated, and says whether the certificate was expired.
+type Recovered struct {
+	Nodes                  []int
+	HasReplacedCertificate bool `json:"has_replaced_certificate"`
+}
+
+// A Certificate is the one that the brokers present. SerialNumber is hexadecimal.
+type Certificate struct {
+	SerialNumber string    `json:"serial_number"`
+	NotAfter     time.Time `json:"not_after"`
+}

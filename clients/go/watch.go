@@ -22,7 +22,8 @@ type watch struct {
 	report, beforeReset string
 }
 
-// Watch is for a test that shares a cluster. When the test ends, the applications that it has started are stopped.
+// Watch is for a test that shares a cluster. When the test ends, the applications that it has started are stopped,
+// and its pauses, isolations and expired certificates are undone.
 // It fails if an application has crashed unnoticed, a rule never applied, or a rule's control has failed.
 // The rules of a test that does not pass are removed. The log of a failed test gets the report for the time since this call.
 func (c *Cluster) Watch(t testing.TB) {
@@ -75,6 +76,7 @@ func (c *Cluster) settle(w *watch, isLast bool) {
 	kept, unused := c.check(c.take(func(r trackedRule) bool { return r.isOfTest }), !hasPassed)
 	w.failures = errors.Join(w.failures, unused)
 	takeReport()
+	c.undoFailures(func(f failure) bool { return f.isOfTest }) // first, because an application may wait for a paused node
 	w.failures = errors.Join(w.failures, c.stopApplications(func(a *Application) bool { return a.isOfTest }))
 	takeReport()
 	if w.failures != nil {
@@ -127,5 +129,5 @@ func (c *Cluster) reportText(since time.Time) string {
 	} else if report.Text == "" {
 		return ""
 	}
-	return fmt.Sprintf("cluster %s\n%s", c.ready.BootstrapServers, report.Text)
+	return fmt.Sprintf("cluster %s\n%s", c.addresses().BootstrapServers, report.Text)
 }

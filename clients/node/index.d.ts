@@ -17,6 +17,8 @@ export interface Options {
   controllers?: number;
   /** Topics to create at startup, such as "orders:6". */
   topics?: readonly string[];
+  /** Groups to create at startup, such as "billing" or "workers:share". */
+  groups?: readonly (string | DeclaredGroup)[];
   /** A file with topics, schemas and records for the start. */
   seed?: string;
   /** Kafka's settings of a broker, such as `{ "num.partitions": 3 }`. */
@@ -75,6 +77,16 @@ export interface DeclaredTopic {
   valueSchema?: Exclude<SchemaChoice, number>;
 }
 
+/** A group that exists from the start, and again after each reset. */
+export interface DeclaredGroup {
+  name: string;
+  type?: GroupType;
+  /** The group's settings, such as `{ "share.auto.offset.reset": "earliest" }`. */
+  config?: Settings;
+}
+
+export type GroupType = "classic" | "consumer" | "share" | "streams";
+
 export interface Seed {
   topics?: readonly DeclaredTopic[];
   schemas?: readonly (({ schema: string | object } | { file: string }) & {
@@ -95,7 +107,7 @@ export interface Timeout {
 
 /** Each control resolves when its effect holds on all running nodes, or rejects with a `ControlError`. */
 export interface Cluster extends AsyncDisposable {
-  /** The addresses of the brokers, separated by commas. */
+  /** The addresses of the brokers, separated by commas. Like the other addresses, they follow a relocation. */
   readonly bootstrapServers: string;
   /** The same as a list, as kafkajs takes it. */
   readonly brokers: string[];
@@ -147,10 +159,10 @@ export interface Cluster extends AsyncDisposable {
     transactionalId: string,
     options?: { commit?: boolean } & Timeout,
   ): Promise<{ transactionalId: string; state: "committed" | "aborted" }>;
-  /** Sets the committed offsets of a group that has no members, by default in all of its topics. */
+  /** Sets the committed offsets of a group that has no members, by default in all of its topics. A missing group gets `type`. */
   seek(
     group: string,
-    position: { to: number | "earliest" | "latest" | Date; topic?: string; partition?: number } & Timeout,
+    position: { to: number | "earliest" | "latest" | Date; topic?: string; partition?: number; type?: GroupType } & Timeout,
   ): Promise<GroupOffsets>;
   /** Shows a group's committed offset and lag in each partition. */
   offsets(group: string, options?: { topic?: string } & Timeout): Promise<GroupOffsets>;
@@ -201,7 +213,12 @@ export interface Cluster extends AsyncDisposable {
       to?: number;
     } & Timeout,
   ): Promise<{ leader: number }>;
-  node(id: number, action: "kill" | "stop" | "start" | "restart", options?: Timeout): Promise<{ id: number; isRunning: boolean }>;
+  /** "pause" and "isolate" resolve when the other nodes have taken over, or with `failover: false` at once. */
+  node(id: number, action: NodeAction, options?: { failover?: boolean } & Timeout): Promise<NodeState>;
+  /** Ends all pauses and isolations, and replaces an expired certificate. */
+  recover(options?: Timeout): Promise<{ nodes: number[]; hasReplacedCertificate: boolean }>;
+  /** Makes the brokers present a new certificate, or an expired one, to new connections. `secure` must have "tls" or "mtls". */
+  rotateCertificates(options?: { expired?: boolean } & Timeout): Promise<{ serialNumber: string; notAfter: string }>;
   /** Kills all nodes at once. They keep their data and ports. */
   outage(options?: Timeout): Promise<{ nodes: number[] }>;
   /** Starts all nodes that are not running, and waits until every partition has a leader again. */
@@ -223,6 +240,24 @@ export interface Cluster extends AsyncDisposable {
   control(name: string, args?: Record<string, unknown>): Promise<unknown>;
   /** Stops the applications, and resolves when the cluster has stopped, or is detached. It can be called again. */
   stop(): Promise<void>;
+}
+
+/**
+ * "pause" freezes a node as SIGSTOP does, until "resume". "isolate" cuts it off from the other nodes but not from clients,
+ * until "rejoin". "relocate" restarts it with other ports for clients.
+ */
+export type NodeAction = "kill" | "stop" | "start" | "restart" | "pause" | "resume" | "isolate" | "rejoin" | "relocate";
+
+export interface NodeState {
+  id: number;
+  isRunning: boolean;
+  /** After "pause", "resume", "isolate" and "rejoin". */
+  state?: "paused" | "isolated" | "running";
+  /** Whether the other nodes have replaced a paused or isolated node. */
+  hasFailedOver?: boolean;
+  /** The new addresses after "relocate". */
+  address?: string;
+  bootstrapServers?: string;
 }
 
 export interface CommandOptions {
@@ -345,7 +380,7 @@ export interface Advanced {
 
 export type Action =
   | "error" | "lose_request" | "lose_response" | "delay" | "hold" | "count"
-  | "drop" | "close" | "cut" | "garble" | "throttle" | "run";
+  | "drop" | "close" | "cut" | "garble" | "throttle" | "run" | "corrupt";
 /** Such as 2, "2-4", "3+" or [1, 3]. */
 export type Numbers = number | string | readonly number[];
 

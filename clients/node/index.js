@@ -59,12 +59,26 @@ class Cluster {
     if (name === "reset" || name === "restore") await watcherOf().resetting(this);
     const send = (signal, timeout) => post(url, name, timeout ? { ...body, ...toArguments({ timeout }) } : body, signal);
     if (name === "records") warnOfUndefined(args.where, "where");
-    const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send()).catch(this.#rethrow);
+    const trackFailure = () => watcherOf().failures.track(this, { name, args: body }, watcherOf().isInTest);
+    const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send()).catch((error) => {
+      if (error?.status === 408) trackFailure(); // a control that has timed out may have had its effect
+      this.#rethrow(error);
+    });
+    trackFailure();
+    if (name === "node" && result.bootstrap_servers) this.#followRelocation(result);
     for (const text of warnings) warn(`klamm: ${text}`);
     if (name === "fault") watcherOf().rules.add({ cluster: this, id: result.id, isOfTest: watcherOf().isInTest, isByName: true });
     if (name === "wait" || name === "clear") for (const { id } of result.rules ?? [result]) watcherOf().rules.inspected(this, id);
     if (name === "report" && !args?.[IS_INTERNAL]) for (const { id } of result.faults) watcherOf().rules.inspected(this, id);
     return camelCase(result);
+  }
+
+  #followRelocation({ id, address, bootstrap_servers: servers }) {
+    this.bootstrapServers = servers;
+    this.brokers = servers.split(",");
+    this.nodes = this.nodes.map((node) => (node.id === id ? { ...node, address } : node));
+    this.clientConfig = { ...this.clientConfig, "bootstrap.servers": servers };
+    this.clientProperties = { ...this.clientProperties, "bootstrap.servers": servers };
   }
 
   /** Throws a control's error. If the cluster was stopped during the control, the error says so first, once. */
@@ -176,6 +190,14 @@ class Cluster {
 
   async node(id, action, options) {
     return this.control("node", { id, do: action, ...optionsOf(options) });
+  }
+
+  recover(options) {
+    return this.control("recover", options);
+  }
+
+  rotateCertificates(options) {
+    return this.control("rotate_certificates", options);
   }
 
   outage(options) {

@@ -2,6 +2,7 @@
 // @ts-nocheck: this file is older than the type check.
 "use strict";
 
+const { Failures } = require("./failures.js");
 const { IS_INTERNAL, RuleChecks } = require("./rule-checks.js");
 const { now } = require("./time.js");
 const { warn } = require("./warnings.js");
@@ -13,6 +14,7 @@ class Watcher {
   #clusters = new Map();
   #tests = new Set();
   rules = new RuleChecks();
+  failures = new Failures();
 
   get isInTest() {
     return this.#tests.size > 0;
@@ -39,7 +41,9 @@ class Watcher {
     this.#clusters.delete(cluster);
     const passed = tests.filter((test) => test.outcome() === "passed" && test.failures.length === 0);
     for (const test of tests) if (!passed.includes(test)) await this.#addReport(test, cluster, supervisor);
-    const failures = [...(await this.rules.close(cluster)), ...(await supervisor.close())];
+    const failures = await this.rules.close(cluster);
+    await this.failures.undo((failure) => failure.cluster === cluster);
+    failures.push(...(await supervisor.close()));
     // Only a later hook can still fail a test that has passed, so a timeout of 0 gives it the cheap report.
     for (const test of passed) await this.#addReport(test, cluster, supervisor, failures.length > 0 ? undefined : 0);
     if (tests.length !== 1 || !this.#tests.has(tests[0])) return failures;
@@ -88,6 +92,7 @@ class Watcher {
     }
     await addReports(); // while the applications are still in their groups
     if (!isLast) return;
+    await this.failures.undo((failure) => failure.isOfTest); // first, because an application may wait for a paused node
     for (const supervisor of supervisors) {
       test.failures.push(...(await supervisor.endTest()));
       if (supervisor.abandonWaits() && outcome === "passed") warn("klamm: a test has passed while a wait was still running: is an await missing?");

@@ -140,6 +140,7 @@ test("an unused rule fails its own test, and only a test that passes can leave a
     "fault.close": {},
     "fault.cut": { bytes: 1 },
     "fault.garble": { bytes: 1 },
+    "fault.corrupt": { api: "Fetch" },
     "fault.throttle": { bytesPerS: 1 },
     "fault.run": { control: "note x" },
   };

@@ -8,7 +8,7 @@ from typing import get_args
 import pytest
 
 from compat.harness.kafka_jars import ROOT
-from klamm.control.declarations import CONTROLS, FaultAction
+from klamm.control.declarations import CONTROLS, FaultAction, NodeAction
 from klamm.faults.rules import KEYS
 from klamm.launch.spec import ClusterSpec
 from klamm.proxy import secrets
@@ -31,7 +31,8 @@ CHECKS = {"wait", "records", "requests"}
 OTHER_CONTROLS = {
     "add_partitions", "advance", "clear", "compact", "create_topic", "delete_records", "delete_topic", "end_outage",
     "end_transaction", "events", "expel", "expire_sessions", "expire_tokens", "move", "node", "note", "offsets",
-    "outage", "produce", "rebalance", "report", "reset", "restore", "seek", "snapshot",
+    "outage", "produce", "rebalance", "recover", "report", "reset", "restore", "rotate_certificates", "seek",
+    "snapshot",
 }  # fmt: skip
 """The controls that only change or describe the cluster."""
 
@@ -107,6 +108,13 @@ def test_every_check_has_a_case_in_which_it_fails(path):
     declared |= {f"fault.{action}" for action in get_args(FaultAction)}
     names = re.findall(r'"((?:\w+\.\w+ ?)+)"', (ROOT / "clients" / path).read_text())
     assert declared - {each for name in names for each in name.split()} == set()
+
+
+def test_node_actions():
+    java = re.search(r"enum NodeAction \{ (.*) \}", (JAVA / "Controls.java").read_text())[1].lower().split(", ")
+    node = re.findall(r"\w+", re.search("type NodeAction = (.*);", (NODE / "index.d.ts").read_text())[1])
+    go = re.findall(r'(?:c\.node\(ctx, id,|"do":) "(\w+)"', (GO / "controls.go").read_text())
+    assert set(java) == set(node) == set(go) == set(get_args(NodeAction))
 
 
 def test_cluster_options():

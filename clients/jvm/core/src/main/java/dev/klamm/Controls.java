@@ -10,6 +10,7 @@ import java.net.Proxy;
 import java.net.URI;
 import java.time.Duration;
 import java.time.Instant;
+import java.time.OffsetDateTime;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Locale;
@@ -38,8 +39,33 @@ public abstract class Controls {
     public record ExpiredTokens(long sessions, long delegationTokens) {
     }
 
-    /** What {@link #node} does. */
-    public enum NodeAction { KILL, STOP, START, RESTART }
+    /**
+     * What {@link #node} does. PAUSE freezes a node as SIGSTOP does, until RESUME. ISOLATE cuts it off from the other
+     * nodes but not from clients, until REJOIN. RELOCATE restarts it with other ports for clients.
+     */
+    public enum NodeAction { KILL, STOP, START, RESTART, PAUSE, RESUME, ISOLATE, REJOIN, RELOCATE }
+
+    /**
+     * The result of {@link #node(int, NodeAction, Boolean)}. The strings are null after other actions.
+     *
+     * @param state "paused", "isolated" or "running", after PAUSE, RESUME, ISOLATE and REJOIN
+     * @param hasFailedOver whether the other nodes have replaced a paused or isolated node
+     * @param address the node's new address after RELOCATE
+     */
+    public record NodeState(int id, boolean isRunning, String state, boolean hasFailedOver, String address,
+            String bootstrapServers) {
+    }
+
+    /** The ids of the nodes that were paused or isolated, and whether the certificate was expired. */
+    public record Recovered(List<Integer> nodes, boolean hasReplacedCertificate) {
+    }
+
+    /** The brokers' certificate. The serial number is hexadecimal. */
+    public record Certificate(String serialNumber, Instant notAfter) {
+    }
+
+    /** The protocol of a group's members. */
+    public enum GroupType { CLASSIC, CONSUMER, SHARE, STREAMS }
 
     /** The default timeouts in seconds of the controls that have more than 10. */
     private static final Map<String, Integer> LONG_TIMEOUTS = Map.of("reset", 30, "end_outage", 120, "restore", 120);
@@ -86,6 +112,16 @@ public abstract class Controls {
             @Override
             protected void resetting() {
                 Controls.this.resetting();
+            }
+
+            @Override
+            void applied(String name, Map<String, ?> arguments) {
+                Controls.this.applied(name, arguments);
+            }
+
+            @Override
+            void relocated(Map<String, Object> state) {
+                Controls.this.relocated(state);
             }
 
             @Override
@@ -162,6 +198,16 @@ public abstract class Controls {
 
     public GroupOffsets seek(String group, String topic, int partition, Position to) {
         return GroupOffsets.of(call("seek", "group", group, "topic", topic, "partition", partition, "to", to.argument));
+    }
+
+    /** Seeks like {@link #seek(String, String, Position)}, and gives a missing group this type. */
+    public GroupOffsets seek(String group, String topic, Position to, GroupType type) {
+        return GroupOffsets.of(call("seek", "group", group, "topic", topic, "to", to.argument, "type", word(type)));
+    }
+
+    public GroupOffsets seek(String group, String topic, int partition, Position to, GroupType type) {
+        return GroupOffsets.of(call("seek", "group", group, "topic", topic, "partition", partition, "to", to.argument,
+                "type", word(type)));
     }
 
     /** Returns a group's committed offset and lag in each partition. */
@@ -383,7 +429,38 @@ public abstract class Controls {
     }
 
     public void node(int id, NodeAction action) {
-        call("node", "id", id, "do", action.name().toLowerCase(Locale.ROOT));
+        node(id, action, null);
+    }
+
+    /**
+     * Changes a node, and returns its state.
+     *
+     * @param failover null for the default, or false to make PAUSE and ISOLATE return before other nodes take over
+     */
+    public NodeState node(int id, NodeAction action, Boolean failover) {
+        Map<String, Object> state = call("node", "id", id, "failover", failover, "do", word(action));
+        return new NodeState(id, (Boolean) state.get("is_running"), Json.string(state, "state"),
+                (Boolean) state.getOrDefault("has_failed_over", false), Json.string(state, "address"),
+                Json.string(state, "bootstrap_servers"));
+    }
+
+    /** Ends all pauses and isolations, and replaces an expired certificate. */
+    public Recovered recover() {
+        Map<String, Object> result = call("recover");
+        List<Integer> nodes = ((List<?>) result.get("nodes")).stream().map(id -> ((Number) id).intValue()).toList();
+        return new Recovered(nodes, (Boolean) result.get("has_replaced_certificate"));
+    }
+
+    /** Makes the brokers present a new certificate to new connections. The cluster needs "tls" or "mtls". */
+    public Certificate rotateCertificates() {
+        return rotateCertificates(false);
+    }
+
+    /** Rotates like {@link #rotateCertificates()}, optionally to a certificate that has expired. */
+    public Certificate rotateCertificates(boolean expired) {
+        Map<String, Object> result = call("rotate_certificates", "expired", expired);
+        return new Certificate(Json.string(result, "serial_number"),
+                OffsetDateTime.parse(Json.string(result, "not_after")).toInstant());
     }
 
     /** Kills all nodes at once. They keep their data and ports. */
@@ -453,6 +530,8 @@ public abstract class Controls {
                     .forEach(state -> inspected(state.get("id")));
         } else if (name.equals("report")) {
             Json.objects(Json.object(result).get("faults")).forEach(state -> inspected(state.get("id")));
+        } else if (name.equals("node") && Json.object(result).containsKey("bootstrap_servers")) {
+            relocated(Json.object(result));
         }
         return result;
     }
@@ -511,7 +590,13 @@ public abstract class Controls {
             if (warnings != null) {
                 ((List<?>) Json.parse(warnings)).forEach(text -> onWarning.accept((String) text));
             }
+            applied(name, arguments);
             return result;
+        } catch (ControlException error) {
+            if (error.status() == HttpURLConnection.HTTP_CLIENT_TIMEOUT) {
+                applied(name, arguments);
+            }
+            throw error;
         } catch (IOException error) {
             throw new KlammException("klamm did not respond to the control " + name + ": " + error, error);
         }
@@ -541,6 +626,14 @@ public abstract class Controls {
     void inspected(Object ruleId) {
     }
 
+    /** Is called for a control that has had its effect, or has timed out and may have had it. */
+    void applied(String name, Map<String, ?> arguments) {
+    }
+
+    /** Is called with the result of a relocation. */
+    void relocated(Map<String, Object> state) {
+    }
+
     /** Is called before a reset or a restore. */
     protected void resetting() {
     }
@@ -560,6 +653,10 @@ public abstract class Controls {
 
     private List<Map<String, Object>> rows(String name, Object... pairs) {
         return Json.objects(control(name, Json.of(pairs)));
+    }
+
+    private static String word(Enum<?> constant) {
+        return constant.name().toLowerCase(Locale.ROOT);
     }
 
     private static double seconds(Duration duration) {

@@ -5,11 +5,13 @@ import java.io.FileOutputStream;
 import java.io.PrintStream;
 import java.net.URI;
 import java.util.ArrayList;
+import java.util.Deque;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
@@ -36,6 +38,10 @@ public class Klamm extends Controls implements AutoCloseable {
 
         void launched(Klamm klamm, Application application);
 
+        /** Is called for each pause, isolation and expired certificate. */
+        default void caused(Klamm klamm, Failure failure) {
+        }
+
         /** Is called before a running cluster is closed. */
         void closing(Klamm klamm);
     }
@@ -48,7 +54,11 @@ public class Klamm extends Controls implements AutoCloseable {
     private final int startupRuleCount;
     /** The rules that {@link #close} has to check, unless something else does so first. */
     private final List<Fault> faults = new CopyOnWriteArrayList<>();
+    /** The failures that {@link #close} has to undo, unless something else does so first. */
+    private final Deque<Failure> causedFailures = new ConcurrentLinkedDeque<>();
     private volatile Host host;
+    /** The host's description, with the addresses of the latest relocation. */
+    private volatile Map<String, Object> description;
     /** Null before the first launch. */
     private volatile Supervisor supervisor;
 
@@ -132,7 +142,9 @@ public class Klamm extends Controls implements AutoCloseable {
 
     protected final synchronized void launch() {
         supervisor = new Supervisor(this);
-        host = newHost.get();
+        Host started = newHost.get();
+        description = started.ready();
+        host = started;
         RUNNING.add(this);
         for (int id = 1; id <= startupRuleCount; id++) {
             added(new Fault(this, id, true));
@@ -241,6 +253,28 @@ public class Klamm extends Controls implements AutoCloseable {
         }
     }
 
+    @Override
+    void applied(String name, Map<String, ?> arguments) {
+        Failure.of(this, name, arguments).ifPresent(this::caused);
+    }
+
+    /** Is called for each pause, isolation and expired certificate. */
+    protected void caused(Failure failure) {
+        causedFailures.push(failure);
+        OBSERVERS.forEach(observer -> observer.caused(this, failure));
+    }
+
+    @Override
+    synchronized void relocated(Map<String, Object> state) {
+        Object servers = state.get("bootstrap_servers");
+        Map<String, Object> changed = Json.with(description, "bootstrap_servers", servers);
+        changed.put("client_properties", Json.with(clientProperties(), "bootstrap.servers", servers));
+        changed.put("nodes", Json.objects(description.get("nodes")).stream().map(node ->
+                node.get("id").equals(state.get("id")) ? Json.with(node, "address", state.get("address")) : node)
+                .toList());
+        description = changed;
+    }
+
     /** A test that has read the hits of a rule from {@link #control} may expect none. */
     @Override
     void inspected(Object ruleId) {
@@ -280,6 +314,9 @@ public class Klamm extends Controls implements AutoCloseable {
         try {
             OBSERVERS.forEach(observer -> observer.closing(this));
             List<AssertionError> unused = closeFaults(); // first, because a rule can hold an application's request
+            while (!causedFailures.isEmpty()) {
+                causedFailures.pop().undo();
+            }
             for (Application application : supervisor.close()) {
                 try {
                     application.close();
@@ -334,17 +371,12 @@ public class Klamm extends Controls implements AutoCloseable {
     }
 
     private Map<String, Object> ready() {
-        return host().ready();
-    }
-
-    private Host host() {
         if (host == null) {
             usedWhileStopped();
         }
-        Host current = host;
-        if (current == null) {
+        if (host == null) {
             throw new IllegalStateException("the cluster is not running: it has not been started yet, or is closed");
         }
-        return current;
+        return description;
     }
 }

@@ -77,6 +77,19 @@ public final class Options {
         return adding("topics", List.of(Json.data(Json.with(keys, "name", name))));
     }
 
+    /** Adds groups to create at startup, such as "billing" or "workers:share". */
+    public Options groups(String... groups) {
+        return adding("groups", List.of(groups));
+    }
+
+    /**
+     * Adds a group with the keys "type" and "config". For example:
+     * {@code group("workers", Map.of("type", "share", "config", Map.of("share.auto.offset.reset", "earliest")))}.
+     */
+    public Options group(String name, Map<String, ?> keys) {
+        return adding("groups", List.of(Json.data(Json.with(keys, "name", name))));
+    }
+
     /** Sets the content of a seed file, with the keys "topics" and "schemas", instead of {@link #seed}. */
     public Options seedData(Map<String, ?> content) {
         return with("seed", Json.data(content));

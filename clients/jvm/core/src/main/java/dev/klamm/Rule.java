@@ -76,6 +76,11 @@ public final class Rule {
         return new Rule(Json.of("do", "garble", "bytes", bytes));
     }
 
+    /** Makes a fetched batch fail its CRC check. The stored records stay whole. */
+    public static Rule corrupt() {
+        return new Rule(Json.of("do", "corrupt"));
+    }
+
     public static Rule throttle(int bytesPerSecond) {
         return new Rule(Json.of("do", "throttle", "bytes_per_s", bytesPerSecond));
     }

@@ -140,9 +140,10 @@ class ChecksTest {
                 entry("fault.delay", Rule.delay(PATIENT)), entry("fault.count", Rule.count()),
                 entry("fault.drop", Rule.drop()), entry("fault.close", Rule.drop().with("do", "close")),
                 entry("fault.cut", Rule.cut(1)), entry("fault.garble", Rule.garble(1)),
-                entry("fault.throttle", Rule.throttle(1)), entry("fault.run", Rule.run("note x")))
+                entry("fault.throttle", Rule.throttle(1)), entry("fault.run", Rule.run("note x")),
+                entry("fault.corrupt", Rule.corrupt()))
                 .forEach((name, rule) -> assertFails(AssertionError.class, "(" + name + ") never applied",
-                        klamm.fault(rule.api("Produce").with("name", name))::close));
+                        klamm.fault(rule.api("Fetch").with("name", name))::close));
 
         Klamm adding = Klamm.attach(klamm.controlUrl());
         Fault parent = adding.fault(Rule.run("fault count client_id=later").clientId("t"));

@@ -6,6 +6,7 @@ import static org.junit.platform.commons.support.HierarchyTraversalMode.TOP_DOWN
 
 import dev.klamm.Application;
 import dev.klamm.Controls;
+import dev.klamm.Failure;
 import dev.klamm.Fault;
 import dev.klamm.Klamm;
 import dev.klamm.Options;
@@ -217,6 +218,15 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     }
 
     @Override
+    protected void caused(Failure failure) {
+        super.caused(failure);
+        Use scope = current();
+        if (scope != null) {
+            scope.caused.push(failure);
+        }
+    }
+
+    @Override
     protected void launched(Application application) {
         current().applications.add(application);
     }
@@ -280,6 +290,7 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
         synchronized (scope) {
             scope.takeReport(); // while the rules still hold requests, and the applications are in their groups
             scope.closeFaults();
+            scope.undoCaused(); // before the applications stop, because they may wait for a paused node
             for (Use outer : scopes) {
                 // An aborted test cannot fail, so it leaves the crash of a shared application to a later test.
                 if ((scope.id + "/").startsWith(outer.id + "/") && !scope.isAborted()) {

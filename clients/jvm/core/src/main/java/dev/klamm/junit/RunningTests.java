@@ -1,6 +1,7 @@
 package dev.klamm.junit;
 
 import dev.klamm.Application;
+import dev.klamm.Failure;
 import dev.klamm.Fault;
 import dev.klamm.Klamm;
 import dev.klamm.KlammException;
@@ -66,6 +67,7 @@ final class RunningTests implements Klamm.Observer {
                 System.err.println("klamm: cannot check whether fault " + fault.id() + " has applied: " + error);
             }
         }
+        test.undoCaused();
     }
 
     /** Returns the latest test of the calling thread. Another thread belongs to a test only if no other one runs. */
@@ -83,6 +85,11 @@ final class RunningTests implements Klamm.Observer {
     @Override
     public void added(Klamm klamm, Fault fault) {
         current(klamm).ifPresent(test -> test.faults.add(fault));
+    }
+
+    @Override
+    public void caused(Klamm klamm, Failure failure) {
+        current(klamm).ifPresent(test -> test.caused.push(failure));
     }
 
     @Override

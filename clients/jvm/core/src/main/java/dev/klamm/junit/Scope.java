@@ -1,6 +1,7 @@
 package dev.klamm.junit;
 
 import dev.klamm.Application;
+import dev.klamm.Failure;
 import dev.klamm.Fault;
 import java.util.Deque;
 import java.util.List;
@@ -15,6 +16,8 @@ class Scope {
     final Thread thread = Thread.currentThread();
     final Deque<Fault> faults = new ConcurrentLinkedDeque<>();
     final Deque<Application> applications = new ConcurrentLinkedDeque<>();
+    /** The pauses, isolations and expired certificates, newest first. */
+    final Deque<Failure> caused = new ConcurrentLinkedDeque<>();
     final List<Throwable> failures = new CopyOnWriteArrayList<>();
     /** Whether the test's method is over, so that only its after-each methods remain. */
     volatile boolean isOver;
@@ -29,6 +32,12 @@ class Scope {
     void closeFaults() {
         for (Fault fault; (fault = faults.poll()) != null;) {
             attempt(fault::close);
+        }
+    }
+
+    void undoCaused() {
+        for (Failure failure; (failure = caused.poll()) != null;) {
+            failure.undo();
         }
     }
 

@@ -48,7 +48,7 @@ public class KlammBroker implements EmbeddedKafkaBroker {
     private String brokerListProperty = BOOT_PROPERTY;
 
     /** The port of each broker's client listener, or null before the first startup. */
-    volatile int[] boundPorts;
+    private volatile int[] boundPorts;
     private volatile Klamm klamm;
     private volatile Layout layout;
     private Path jaasFile;
@@ -84,9 +84,17 @@ public class KlammBroker implements EmbeddedKafkaBroker {
                 deleteJaasFile();
             }
         }
-        boundPorts = brokers(klamm).stream().map(Klamm.Node::address)
-                .mapToInt(address -> Integer.parseInt(address.substring(address.lastIndexOf(':') + 1))).toArray();
         addressProperties().forEach(name -> System.setProperty(name, getBrokersAsString()));
+    }
+
+    /** Returns the current ports, which a relocation changes. After the shutdown, it returns the last known ones. */
+    int[] boundPorts() {
+        Klamm cluster = klamm;
+        if (cluster != null && Klamm.running().contains(cluster)) {
+            boundPorts = brokers(cluster).stream().map(Klamm.Node::address)
+                    .mapToInt(address -> Integer.parseInt(address.substring(address.lastIndexOf(':') + 1))).toArray();
+        }
+        return boundPorts;
     }
 
     Layout newLayout() {
@@ -194,8 +202,9 @@ public class KlammBroker implements EmbeddedKafkaBroker {
 
     @Override
     public String getBrokersAsString() {
-        Assert.notNull(boundPorts, BROKER_NEEDED);
-        return String.join(",", Arrays.stream(boundPorts).mapToObj(port -> LOOPBACK + ":" + port).toList());
+        int[] ports = boundPorts();
+        Assert.notNull(ports, BROKER_NEEDED);
+        return String.join(",", Arrays.stream(ports).mapToObj(port -> LOOPBACK + ":" + port).toList());
     }
 
     @Override

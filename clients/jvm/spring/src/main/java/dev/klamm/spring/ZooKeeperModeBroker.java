@@ -56,7 +56,7 @@ public class ZooKeeperModeBroker extends KlammBroker {
 
     /** As in Spring, a port of `kafkaPorts` is reported even if the setting `listeners` has another. */
     private int port(int index) {
-        int[] bound = boundPorts;
+        int[] bound = boundPorts();
         return kafkaPorts[index] != 0 || bound == null ? kafkaPorts[index] : bound[index];
     }
 
