@@ -16,7 +16,7 @@ from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.control.test_requests import ask, connect, fetch
 from tests.proxy.conftest import Running
-from tests.server.shares.share_member import ShareMember, begin_group, topic_id_of
+from tests.server.shares.share_member import ShareMember, begin_group, coordinator_of, topic_id_of
 
 pytestmark = pytest.mark.slow
 
@@ -60,7 +60,7 @@ def test_real_clients_fail_their_check_with_each_codec(shared):
 
     for offset in offsets:
         consumer = KafkaConsumer(bootstrap_servers=shared.bootstrap_servers, fetch_max_wait_ms=10)
-        with shared.fault("corrupt", api="Fetch"), pytest.raises(CorruptRecordError, match="Invalid crc"):
+        with shared.fault("corrupt", api="Fetch"), pytest.raises(CorruptRecordError, match="failed crc check"):
             consumer.assign([PythonPartition("t", 0)])
             consumer.seek(PythonPartition("t", 0), offset)
             consumer.poll(30_000)
@@ -103,6 +103,7 @@ def test_a_share_fetch(shared):
     with connect(shared) as client:
         topic_id = topic_id_of(client, "u")
         shared.produce("u", "tea")
+        coordinator_of(client, "workers", topic_id)
         begin_group(client, "workers", topic_id)
         with shared.fault("corrupt", group="others", optional=True) as other, shared.fault("corrupt", group="workers"):
             member = ShareMember(client, "workers", topic_id)
