@@ -107,7 +107,7 @@ def test_a_share_fetch(shared):
         begin_group(client, "workers", topic_id)
         with shared.fault("corrupt", group="others", optional=True) as other, shared.fault("corrupt", group="workers"):
             member = ShareMember(client, "workers", topic_id)
-            found = wait_until(lambda: validity(member.ask_fetch()), "records")
+            found = validity(member.ask_fetch(max_wait_ms=10_000))
             assert (found, other.hits) == ([[False]], 0)
 
 
