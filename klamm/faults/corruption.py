@@ -45,8 +45,9 @@ class FetchedBatches:
         body_at = _CORRELATION_ID_BYTES + api.response_header_version(request.version)
         self._header = bytes(frame[:body_at])
         self._targets: list[_Target] = []
+        response_class: Any = message_class(f"{api.name}Response")
         try:
-            self._response: Any = message_class(f"{api.name}Response").decode_from(frame, body_at, request.version)[0]
+            self._response, _ = response_class.decode_from(frame, body_at, request.version)
         except ProtocolError:
             return
         group = getattr(request.decoded_request(), "group_id", None) if api.key == apis.SHARE_FETCH else None
