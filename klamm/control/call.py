@@ -121,6 +121,8 @@ class ControlledCluster:
     """How long an operation inside a node retries by default."""
     run_control: Callable[[ControlledCluster, str, Mapping[str, Any]], Awaitable[Any]]
     """Runs a control for a fault rule. The cluster's creator sets it, because `dispatch.py` imports all controls."""
+    plans: Callable[[], NodePlans]
+    """Set by the creator of a cluster of klamm's nodes."""
 
     def __init__(self, nodes: Iterable[ControlledNode], clock: Clock) -> None:
         self.clock = clock
@@ -151,7 +153,6 @@ class ControlledCluster:
         """The nodes that a control has stopped or killed. Each future resolves when its node is running again."""
         self.disturbed: dict[int, Disturbance] = {}
         """The nodes that are paused or isolated. An entry stays while its node is down, until the node restarts."""
-        self.plans: NodePlans | None = None
         self.unsaved_ms = 0
         """When a node was last stopped without `before_end` having saved what it had recorded."""
         self._start_locks = {node_id: asyncio.Lock() for node_id in self.nodes}

@@ -19,7 +19,7 @@ from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.system.collector import collect_periodically, collector_paused
 
 if TYPE_CHECKING:
-    from klamm.control.call import ControlledCluster
+    from klamm.control.call import ControlledCluster, NodePlans
     from klamm.http.message import Request, Response
     from klamm.launch.plan import ClusterPlan
     from klamm.launch.ports import Ports
@@ -107,14 +107,18 @@ class Runner:
             await asyncio.gather(*starts, return_exceptions=True)
         if self._has_controls or self.plan.seed is not None or (self.plan.spec.faults and len(self.nodes) > 1):
             from klamm.launch.control_setup import open_port, take_control
-            from klamm.launch.plan_changes import RunnerPlans
 
             self.controlled = await take_control(
                 self.plan, self.nodes, has_controls=self._has_controls, timeout_s=self.timeout_s
             )
-            self.controlled.addresses, self.controlled.plans = self.ready, RunnerPlans(self)
+            self.controlled.addresses, self.controlled.plans = self.ready, self._plans
             if self.plan.spec.control is not False:
                 self.control_url = await open_port(self.plan, self.nodes, self.controlled, self._port)
+
+    def _plans(self) -> NodePlans:
+        from klamm.launch.plan_changes import RunnerPlans
+
+        return RunnerPlans(self)
 
     def _issuer_refused(self, request: Request, response: Response) -> None:
         if self.controlled is not None:

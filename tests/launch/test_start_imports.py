@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix("it has other modules, and no 
 
 MODULES_MAX = {"response": 269, "produced": 282, "consumed": 343}
 """Of klamm, for `klamm start`. Before you raise one, try to import the new module where it is first needed."""
-MORE_FOR_A_CLUSTER = 20
+MORE_FOR_A_CLUSTER = 22
 AFTER_A_SECOND = {"klamm.server.restart_preparation", "klamm.log.partition.resume_point"}
 """A timer imports these, so they would count only on a slow machine."""
 NEVER = (

@@ -27,7 +27,7 @@ class Rotations:
 
 async def rotate_certificates(call: ControlCall, *, expired: bool) -> results.Certificate:
     cluster = call.cluster
-    if cluster.plans is None or (files := cluster.plans.certificate_files) is None:
+    if (files := cluster.plans().certificate_files) is None:
         raise ControlError(CONFLICT, 'the cluster has no certificates of klamm: start it with secure="tls"')
     if cluster.available_brokers:
         await call.retry(call.require_all_brokers)
@@ -57,8 +57,7 @@ async def end_expiry(cluster: ControlledCluster) -> None:
 
 
 async def _present(cluster: ControlledCluster, key_stores: Mapping[str, str]) -> None:
-    assert cluster.plans is not None
-    cluster.plans.replace_key_stores(key_stores)  # a restarted broker accepts connections before controls reach it
+    cluster.plans().replace_key_stores(key_stores)  # a restarted broker accepts connections before controls reach it
     await cluster.repeat("key stores", _replace_key_stores, key_stores)
 
 

@@ -72,8 +72,7 @@ async def _relocate(call: ControlCall, chosen: ControlledNode) -> results.NodeSt
     cluster, node_id = call.cluster, chosen.serving.node_id
     if not chosen.serving.is_broker:
         raise ControlError(CONFLICT, f"node {node_id} is only a controller, and has no listener for clients to move")
-    assert cluster.plans is not None
-    with cluster.plans.relocating(node_id):
+    with cluster.plans().relocating(node_id):
         await _restart(call, chosen)
     await call.wait_for_metadata()
     servers = cluster.addresses()["bootstrap_servers"]

@@ -136,6 +136,6 @@ def take_control(cluster: SimCluster, *, is_in_memory: bool = False, logs_reques
             machine.disk = SimMemoryDisk(machine.clock)
     nodes = [SimNode(machine, started) for machine in cluster.machines.values()]
     controlled = ControlledCluster(nodes, SimClock(cluster.loop))
-    controlled.plans = SimPlans(cluster)
+    controlled.plans = lambda: SimPlans(cluster)
     controlled.addresses = lambda: {"bootstrap_servers": ",".join(f"{host}:{port}" for host, port in cluster.addresses)}
     return controlled
