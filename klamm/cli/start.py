@@ -163,7 +163,8 @@ def _add_test_arguments(parser: argparse.ArgumentParser) -> None:
         dest="groups",
         metavar="NAME[:TYPE]",
         action="append",
-        help="create an empty group at startup; can be repeated\nTYPE: classic (default), consumer, share or streams",
+        help="create an empty group at startup, which expires like any other; can be repeated\n"
+        "TYPE: classic (default), consumer, share or streams",
     )
     group.add_argument(
         "--seed",

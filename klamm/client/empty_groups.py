@@ -19,6 +19,8 @@ _NO_TOPIC: Final = "klamm.no-topic"
 """The member's subscription, which must not be empty. No topic is created with this name."""
 _JOINS, _LEAVES = 0, -1
 _REBALANCE_MS: Final = 10_000
+_SESSION_MIN_MS: Final = 1000
+"""The session is short, because the id of an interrupted attempt delays the group's first rebalance until it ends."""
 
 
 def create_if_missing(group_id: str, group_type: str) -> Operation[str]:
@@ -53,10 +55,10 @@ def create_if_missing(group_id: str, group_type: str) -> Operation[str]:
 def _create_classic(group_id: str) -> Operation[None]:
     """Ask for a member id, which creates the group, and give the id back without joining."""
     coordinator = yield FindCoordinator(group_id, True)
-    session_ms = int((yield from configs.value_of(configs.BROKER, str(coordinator), "group.max.session.timeout.ms")))
+    session_ms = int((yield from configs.value_of(configs.BROKER, str(coordinator), "group.min.session.timeout.ms")))
     request = JoinGroupRequest(
         group_id=group_id,
-        session_timeout_ms=session_ms,
+        session_timeout_ms=max(session_ms, _SESSION_MIN_MS),
         rebalance_timeout_ms=_REBALANCE_MS,
         member_id="",
         protocol_type=groups.CONSUMER,

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection, Container, Coroutine, Hashable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Final, Literal, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.kproto import errors
@@ -31,6 +31,8 @@ InNode: TypeAlias = "Callable[Concatenate[NodeContext, P], R]"
 
 If the function waits, or does long work in steps, it is a generator, and its return type R is a `Work`.
 """
+
+NodeState: TypeAlias = Literal["stopped", "paused", "isolated", "returning", "running"]
 
 _POLL_FIRST_MS, _POLL_MAX_MS = 1, 20
 _FINISH_MS: Final = 10_000
@@ -92,16 +94,27 @@ class NodePlans(Protocol):
         """Give a broker other ports for clients, and restart it in the block. Raises ControlError."""
 
 
+class Lifetime:
+    """When a failure began, and which shared fixture has caused it, if any. See `disruptions/recovery.py`."""
+
+    def __init__(self, began_ms: int) -> None:
+        self.began_ms = began_ms
+        self.fixture_began_ms: int | None = None
+
+
 class Disturbance:
     """The pause or isolation of a node. The node is "returning" from its end until it has caught up.
 
     `repeated` is what `ControlledCluster.repeated` had at the beginning, and so shows what the node has missed since.
     """
 
-    def __init__(self, state: str, repeated: Mapping[Hashable, object]) -> None:
+    def __init__(self, state: NodeState, repeated: Mapping[Hashable, object], began_ms: int) -> None:
         self.state, self.repeated = state, repeated
-        self.is_kept = False
-        """Whether it outlasts the end of a test."""
+        self.lifetime = Lifetime(began_ms)
+        self.is_released = False
+        """Whether the node runs and connects again."""
+        self.return_task: asyncio.Task[None] | None = None
+        """Ends when the node has caught up."""
 
 
 class ControlledCluster:
@@ -167,8 +180,7 @@ class ControlledCluster:
         """All broker nodes, including those that are not running."""
         return [node for node in self.nodes.values() if node.serving.is_broker]
 
-    def state_of(self, node: ControlledNode) -> str:
-        """Return "stopped", "paused", "isolated", "returning" or "running"."""
+    def state_of(self, node: ControlledNode) -> NodeState:
         if not node.is_ready:
             return "stopped"
         disturbance = self.disturbed.get(node.serving.node_id)
@@ -224,8 +236,8 @@ class ControlledCluster:
             [each for each in self.brokers if self.state_of(each) != "paused"], function, arguments
         )
 
-    async def read_from_brokers(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
-        """Run a function that only reads what a broker has recorded, also inside paused brokers."""
+    async def run_even_if_paused(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
+        """Like `run_on_running_brokers`, but also in paused brokers. The function must not affect any request."""
         return await self._run_on(self.brokers, function, arguments)
 
     async def _run_on(
@@ -476,7 +488,7 @@ class ControlCall:
         """Wait until all available brokers have the newest metadata that an available node has applied."""
 
         async def attempt() -> None:
-            offsets = await asyncio.gather(*(self.run_on(node, _metadata_offset) for node in self.available))
+            offsets = await asyncio.gather(*(self.run_on(node, metadata_offset) for node in self.available))
             await self.run_on_brokers(_applied, max(offsets, default=0))
 
         await self.retry(attempt)
@@ -522,7 +534,7 @@ def _run_with_retries(
     return function(context.retrying_for(time_ms), *arguments)
 
 
-def _metadata_offset(context: NodeContext) -> int:
+def metadata_offset(context: NodeContext) -> int:
     return context.broker.metadata.current_offset
 
 

@@ -309,9 +309,9 @@ class Moved(TypedDict):
 class NodeState(TypedDict):
     """Whether a node is running.
 
-    After `pause`, `resume`, `isolate` and `rejoin`, `state` is "paused", "isolated" or "running". After `pause` and
-    `isolate`, `has_failed_over` says whether the other nodes have replaced this one. After `relocate`, `address` is the
-    node's new address, and `bootstrap_servers` has the addresses of all brokers.
+    After `pause`, `resume`, `isolate` and `rejoin`, `state` is "paused", "isolated", "running", or "returning" if the
+    node cannot catch up yet. After `pause` and `isolate`, `has_failed_over` says whether the other nodes have replaced
+    this one. After `relocate`, `address` is the node's new address, and `bootstrap_servers` has those of all brokers.
     """
 
     id: int

@@ -306,8 +306,9 @@ class KafkaNodeContext(Engine):
         yield lambda: real_time.sleep(_UNSEEN_FETCH_S)
         return held
 
-    def unload_shares(self, group_id: str) -> None:
-        """Do nothing: Kafka reads the start offsets again only when the group's last share session has ended."""
+    def unload_shares(self, group_id: str) -> Work[bool]:
+        """Kafka reads a share group's start offsets again only when its last share session has ended."""
+        return (yield from self.group_type(group_id)) != "share"
 
     def expel_members(self, group_id: str, client_id: str) -> Work[list[results.Member]]:
         group = yield from self.group(group_id)

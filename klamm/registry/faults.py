@@ -58,7 +58,6 @@ def _disturb(faults: BrokerFaults, rule: Rule) -> Work[None]:
         raise CloseConnection
     if rule.do == rules.RUN:
         yield rule.run_control()
-        yield  # continue in the node's scheduler, because the control may have paused the node
     elif rule.do == rules.HOLD or rule.delay_ms:
         yield from faults.hold(rule, rule.delay_ms if rule.do == rules.DELAY else None)
 

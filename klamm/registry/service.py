@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from klamm.http.client import HttpClient
-from klamm.http.message import Handler, Request, Response, is_lookup, pipeline
+from klamm.http.message import CloseConnection, Handler, Request, Response, is_lookup, pipeline
 from klamm.kproto import errors
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.kproto.messages.incremental_alter_configs import (
@@ -122,6 +122,8 @@ class RegistryService(HttpService):
 
     def intercept(self, request: Request, following: Handler) -> Response | Reply[Response]:
         """Apply the fault rules. A forwarded request has already passed the rules on the node that received it."""
+        if self._broker.runtime.is_isolated and FORWARDED in request.headers:
+            raise CloseConnection  # it is from another node
         faults = None if self._broker.policies is None else self._broker.policies.faults
         if faults is None or not faults.registry_rules or FORWARDED in request.headers or is_lookup(request):
             return following(request)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, TypeVar, cast
 from weakref import WeakSet
 
 from klamm.runtime.advances import Advances
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
     from klamm.runtime.network import Network
     from klamm.runtime.pause import Pause
-    from klamm.runtime.sockets import Sockets
+    from klamm.runtime.sockets import Sockets, WatchedNetwork
 
 R = TypeVar("R")
 
@@ -105,13 +105,18 @@ class Runtime:
         """Return the network that the node must use in place of `network`, so that its sockets can be paused."""
         if self._sockets is None:
             return network
-        from klamm.runtime.sockets import WatchedNetwork
+        from klamm.runtime import sockets
 
-        return WatchedNetwork(network, self._sockets)
+        return sockets.WatchedNetwork(network, self._sockets)
+
+    def unwatched(self, network: Network) -> Network:
+        """Return the network that was passed to `watched`."""
+        return network if self._sockets is None else cast("WatchedNetwork", network).inner
 
     def begin_pause(self) -> None:
         """Hold the node's timers, the results of its threads, and its sockets' events."""
         assert self.pause is not None and self._sockets is not None
+        self.steps.is_paused = True
         self.pause.begin()
         self._sockets.pause()
 
@@ -127,6 +132,7 @@ class Runtime:
     def end_disturbance(self) -> None:
         """End a pause or an isolation, if there is one."""
         if self.pause is not None and self._sockets is not None:
+            self.steps.is_paused = False
             self._sockets.rejoin()
             self.pause.end()
             self._sockets.resume()
@@ -135,6 +141,7 @@ class Runtime:
         """Let a paused node run again so that it can halt, but serve nothing that has arrived during the pause."""
         if self.pause is not None and self._sockets is not None and self.pause.is_on:
             self._sockets.abort_paused()
+            self.steps.is_paused = False
             self.pause.end()
 
     # -- the node's state --

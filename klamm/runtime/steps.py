@@ -45,6 +45,8 @@ class Scheduler:
         self._timer: Timer | None = None
         self._is_in_turn = False
         self.is_closed = False
+        self.is_paused = False
+        """Whether the clock holds this scheduler's turns. Work whose reply resolves meanwhile is queued."""
 
     def begin(self, work: Work[R], scope: Scope | None = None) -> R | Reply[R]:
         """Start `work` by running its first step now.
@@ -139,6 +141,9 @@ class _RunningWork(Generic[R]):
     def step(self, result: Any = None) -> None:
         self.keep_alive = None
         if self.steps.is_closed or (self.scope is not None and self.scope.is_closed):
+            return
+        if self.steps.is_paused:
+            self.steps.queue(partial(self.step, result))
             return
         try:
             waits_for = self._throw(result) if isinstance(result, BaseException) else self.work.send(result)

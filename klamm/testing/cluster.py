@@ -222,7 +222,8 @@ class Cluster(Controls["testing.Fault"]):
         topics: The topics to create at startup and after each reset, as in `["orders:6"]`, `{"orders": 6}` or
             `{"prices": {"partitions": 2, "config": {"cleanup.policy": "compact"}, "records": ["tea"]}}`.
         groups: The groups to create at startup and after each reset, as in `["workers:share"]` or
-            `{"workers": {"type": "share", "config": {"share.auto.offset.reset": "earliest"}}}`.
+            `{"workers": {"type": "share", "config": {"share.auto.offset.reset": "earliest"}}}`. An unused group
+            expires as in Kafka, but its settings stay.
         seed: The topics, groups, schemas and records to create at startup and after each reset: a file, or its
             content as a dict.
         engine: "klamm", or Apache Kafka as "kafka" or "kafka-4.1". The default is pytest's `--klamm-engine`.

@@ -11,7 +11,7 @@ import contextlib
 import os
 import sys
 import threading
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder
 from typing import TYPE_CHECKING, Any, Final, get_args
 from weakref import WeakKeyDictionary
@@ -266,6 +266,8 @@ class _Watcher(testing.Watcher):
         self._is_in_test = self._has_passed = False
         self._fixture: Any = None
         """The definition of the fixture that is being set up."""
+        self._with_failures: dict[Any, int] = {}
+        """The shared fixtures that have paused a node or the like, each with the time at which its setup began."""
         self._wider_fixtures = 0
         """The number of class, module or session fixtures that are being set up at the moment.
 
@@ -361,9 +363,8 @@ class _Watcher(testing.Watcher):
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
         """Undo the test's failures, remove its fault rules unless it has passed, and raise a crash that it missed."""
         self._item = None
-        self._end_failures()  # first, because a fixture that closes a client could wait for a paused broker
+        self._end_failures(None)  # first, because a fixture that closes a client could wait for a paused broker
         outcome = yield
-        self._end_failures()
         has_passed = self._has_passed and outcome.excinfo is None
         for rules in list(self._rules.values()):
             if has_passed:
@@ -384,24 +385,27 @@ class _Watcher(testing.Watcher):
                 error.add_note(f"Also, an application has crashed: {crash!r}")
         self._applications = []
 
-    def _end_failures(self) -> None:
-        """Undo the pauses, isolations and expired certificates, except those of shared fixtures."""
-        if self._running:
-            from klamm.control.disruptions.recovery import end_test
-
-            self._run_unlisted(end_test)
-
-    def _keep_failures(self) -> None:
-        if self._running:
-            from klamm.control.disruptions.recovery import keep_failures
-
-            self._run_unlisted(keep_failures)
-
-    def _run_unlisted(self, function: Callable[..., Any]) -> None:
-        """Run a function like a control on each cluster. As a variant of `report`, it stays out of the timeline."""
+    def _end_failures(self, fixture_began_ms: int | None) -> None:
+        """Undo the pauses, isolations and expired certificates of a shared fixture, or with None those of the test."""
         for cluster in list(self._running):
-            with contextlib.suppress(testing.ClusterError):  # the cluster has stopped or hangs
-                cluster._control("report", function)
+            from klamm.control.disruptions.recovery import end_failures
+            from klamm.testing.doubts import warn
+
+            try:
+                cluster._control("report", end_failures, since=fixture_began_ms)  # `report` stays out of the timeline
+            except TimeoutError as error:
+                warn(f"the cluster has not recovered from a pause or an isolation: {error}", may_raise=False)
+            except testing.ClusterError:  # it has stopped, or belongs to another process
+                pass
+
+    def _claim_failures(self, fixturedef: Any, began_ms: int) -> None:
+        """Let the failures that a shared fixture's setup has caused last as long as that fixture."""
+        for cluster in list(self._running):
+            from klamm.control.disruptions.recovery import claim_failures
+
+            with contextlib.suppress(testing.ClusterError):
+                if cluster._control("report", claim_failures, since=began_ms):
+                    self._with_failures[fixturedef] = began_ms
 
     def _warn_of_late_checks(self) -> None:
         """Warn of the failed checks that a passed test has caught, or that belong to its teardown."""
@@ -419,12 +423,12 @@ class _Watcher(testing.Watcher):
         if self._running:
             from klamm.system import real_time
 
-            now_ms = real_time.time_ns() // 1_000_000
+            now_ms = _now_ms()
             self._running = dict.fromkeys(self._running, now_ms)
             # The report omits this millisecond, in which the previous test may have run. So begin in the next one.
             # The wall clock has steps of 16 ms on Windows. The deadline is for a frozen clock, as with libfaketime.
             deadline = real_time.monotonic() + 0.02
-            while real_time.time_ns() // 1_000_000 == now_ms and real_time.monotonic() < deadline:
+            while _now_ms() == now_ms and real_time.monotonic() < deadline:
                 real_time.sleep(0.0005)
 
     @pytest.hookimpl(tryfirst=True)
@@ -438,16 +442,19 @@ class _Watcher(testing.Watcher):
         is_wider = fixturedef.scope != "function"
         self._wider_fixtures += is_wider
         outer, self._fixture = self._fixture, fixturedef
+        began_ms = _now_ms() if is_wider and self._running else 0
         yield
         self._fixture = outer
         if is_wider:
             for rules in list(self._rules.values()):
                 rules.discover(is_shared=True)
-            self._keep_failures()
+            self._claim_failures(fixturedef, began_ms)
         self._wider_fixtures -= is_wider
 
     def pytest_fixture_post_finalizer(self, fixturedef: Any) -> None:
-        """Detach the applications from a fixture that has ended, because it can be set up again."""
+        """Undo an ended fixture's failures, and detach its applications, because it can be set up again."""
+        if fixturedef in self._with_failures:
+            self._end_failures(self._with_failures.pop(fixturedef))
         for application, fixture in list(self._shared_applications.items()):
             if fixture is fixturedef:
                 self._shared_applications[application] = None
@@ -478,6 +485,12 @@ class _Watcher(testing.Watcher):
         self.is_tearing_down = False
         earlier = [f"before the reset, {text}" for text in self._before_reset.values() if text]
         return "\n\n".join(filter(None, [*earlier, *self._reports, *map(self._report, list(self._running))]))
+
+
+def _now_ms() -> int:
+    from klamm.system import real_time
+
+    return real_time.time_ns() // 1_000_000
 
 
 def _uses(item: pytest.Item, fixturedef: Any) -> bool:

@@ -56,7 +56,7 @@ def cluster():
         ("move", {"topic": "t"}, 409, "no other broker is running"),
         ("move", {"topic": "t", "to": 7}, 404, "7 is not a running broker; these are 1"),
         ("node", {"id": 2, "do": "kill"}, 404, "there is no node 2"),
-        ("node", {"id": 1, "do": "pause"}, 400, "do must be one of kill, stop, start, restart"),
+        ("node", {"id": 1, "do": "freeze"}, 400, "do must be one of kill, stop, start, restart"),
         ("node", {"id": 1, "do": "start"}, 409, "node 1 is already running"),
         ("create_topic", {"topic": "t"}, 409, "TOPIC_ALREADY_EXISTS"),
         ("create_topic", {"topic": "u", "config": {"x": 1}}, 400, "Unknown topic config name: x"),

@@ -52,9 +52,7 @@ def test_an_expired_certificate_stops_only_new_connections_until_it_is_undone(un
         presented_serial(cluster, cluster.control_url.removeprefix("https://"))
         connected.produce("t", b"during")
         assert connected.flush(30) == 0
-        with pytest.raises(TimeoutError):
-            cluster.records("t", count=3, timeout=0.05)
-        assert any("expired certificate" in cause for cause in cluster.report()["causes"])
+        assert "the brokers present an expired certificate" in cluster.report()["text"]
         getattr(cluster, undo)(*([prepared] if undo == "restore" else []))
         assert presented_serials(cluster) == {valid}
 

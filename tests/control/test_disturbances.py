@@ -186,6 +186,30 @@ def test_without_a_majority_it_returns_and_says_so():
         produce(cluster, "t", b"tea")
 
 
+def test_a_node_that_cannot_catch_up_is_not_believed():
+    with Cluster(brokers=2, controllers=1, topics=["t:1:2"]) as cluster:
+        cluster.move("t", to=1)
+        cluster.node(1, "isolate")
+        cluster.node(101, "kill")
+        with pytest.warns(KlammWarning, match="cannot catch up"):
+            assert cluster.node(1, "rejoin")["state"] == "returning"
+        assert (leader_according_to(cluster, 1), cluster.leader("t")) == (1, 2)
+        cluster.node(101, "start")
+        assert cluster.node(1, "rejoin", timeout=60)["state"] == "running"
+
+
+def test_an_isolated_registry_refuses_other_nodes():
+    def ask(headers):
+        return urllib.request.urlopen(urllib.request.Request(f"{url}/subjects", headers=headers), timeout=30)
+
+    with Cluster(brokers=3, registry=True, config=NEVER) as cluster:
+        url = cluster.nodes[1].urls["registry"]
+        ask({}).close()
+        cluster.node(1, "isolate", failover=False)
+        with pytest.raises(ConnectionError):
+            ask({"X-Forward": "true"})
+
+
 @pytest.mark.parametrize("process", [False, True])
 def test_queued_requests_meet_the_rules_that_were_added_during_the_pause(process):
     with Cluster(process=process) as cluster, connect(cluster, 1) as client:

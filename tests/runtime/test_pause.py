@@ -7,6 +7,7 @@ import pytest
 
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
+from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from klamm.server.network.event_loop import new_event_loop
 
@@ -48,6 +49,23 @@ def test_timers_and_thread_results_wait_and_can_still_be_cancelled(run):
         runtime.end_disturbance()
         await until(lambda: len(seen) >= 3)
         assert sorted(seen) == ["kafka", "soon", "thread"]
+
+    run(test)
+
+
+def test_work_whose_reply_resolves_during_a_pause_waits(run):
+    async def test(runtime):
+        seen, reply = [], Reply()
+
+        def work():
+            seen.append((yield reply))
+
+        runtime.steps.begin(work())
+        runtime.begin_pause()
+        reply.resolve("continued")
+        assert seen == []
+        runtime.end_disturbance()
+        await until(lambda: seen == ["continued"])
 
     run(test)
 

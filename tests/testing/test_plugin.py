@@ -358,11 +358,8 @@ from confluent_kafka import Producer
 pytestmark = pytest.mark.klamm(secure="tls", topics=["t"])
 
 def state(cluster):
-    return cluster._running().nodes()[1].is_disturbed, "expired" in " ".join(causes(cluster))
-
-def causes(cluster):
-    cluster.note("waited", topic="t")
-    return cluster.report()["causes"]
+    lines = cluster.report(timeout=0)["text"].splitlines()
+    return "node 1 is paused" in lines, "the brokers present an expired certificate" in lines
 
 @pytest.fixture
 def producer(klamm_module_cluster):
@@ -387,6 +384,9 @@ class TestShared:
     @pytest.mark.parametrize("_", range(2))
     def test_a_shared_fixtures_failure_stays(self, klamm_module_cluster, _):
         assert state(klamm_module_cluster) == (True, False)
+
+def test_it_ends_with_its_fixture(klamm_module_cluster):
+    assert state(klamm_module_cluster) == (False, False)
 """
 
 
@@ -395,4 +395,4 @@ def test_the_end_of_a_test_undoes_its_failures_before_its_fixtures_end(tmp_path:
     command = [sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "4 passed" in done.stdout
+    assert "5 passed" in done.stdout

@@ -60,6 +60,8 @@ class ClusterAges:
 async def advance(call: ControlCall, *, by: int, details: bool) -> results.Advanced | results.AdvanceDetails:
     await call.require_all_brokers(includes_stopped=True)
     await call.retry(partial(_check_leaders, call))
+    if call.cluster.disturbed and not call.cluster.has_quorum():
+        call.warnings.append("advance does not age the sessions and locks that paused or isolated brokers still hold")
     await catch_up(call, scopes.all_available)
     await _next_millisecond(call)  # lets brokers notice connections that clients have just closed
     await call.retry(lambda: call.run_on_brokers(group_timers.check_known, by))

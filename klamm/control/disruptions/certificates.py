@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from klamm.control.call import Lifetime
 from klamm.control.errors import CONFLICT, ControlError
 
 if TYPE_CHECKING:
@@ -22,7 +23,8 @@ class Rotations:
 
     def __init__(self) -> None:
         self.valid: Mapping[str, str] = {}
-        self.is_expired = self.is_kept = False
+        self.expiry: Lifetime | None = None
+        """Set while the brokers present an expired certificate."""
 
 
 async def rotate_certificates(call: ControlCall, *, expired: bool) -> results.Certificate:
@@ -31,7 +33,7 @@ async def rotate_certificates(call: ControlCall, *, expired: bool) -> results.Ce
         raise ControlError(CONFLICT, 'the cluster has no certificates of klamm: start it with secure="tls"')
     if cluster.available_brokers:
         await call.retry(call.require_all_brokers)
-    for paths in await cluster.read_from_brokers(_key_store_paths):
+    for paths in await cluster.run_even_if_paused(_key_store_paths):
         if str(files.server) not in paths:
             raise ControlError(CONFLICT, f"a broker's settings replace the preset's key store, {files.server}")
     from klamm.presets.certificates import rotated_certificate
@@ -42,7 +44,7 @@ async def rotate_certificates(call: ControlCall, *, expired: bool) -> results.Ce
         raise ControlError(CONFLICT, str(error)) from None
     key_stores = {str(files.server): issued.pem}
     rotations = cluster.singleton(Rotations)
-    rotations.is_expired, rotations.is_kept = expired, False
+    rotations.expiry = Lifetime(cluster.clock.time_ms()) if expired else None
     if not expired:
         rotations.valid = key_stores
     await _present(cluster, key_stores)
@@ -52,7 +54,7 @@ async def rotate_certificates(call: ControlCall, *, expired: bool) -> results.Ce
 async def end_expiry(cluster: ControlledCluster) -> None:
     """Present the last valid certificate again."""
     rotations = cluster.singleton(Rotations)
-    rotations.is_expired = False
+    rotations.expiry = None
     await _present(cluster, rotations.valid)
 
 

@@ -8,13 +8,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-from klamm.control.call import Disturbance, end_disturbance
+from klamm.control.call import Disturbance, end_disturbance, metadata_offset
 from klamm.control.disruptions.failover import announce_controller, fail_over
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.kproto.errors import KafkaError
+from klamm.runtime.tasks import spawn
 
 if TYPE_CHECKING:
     from klamm.control import results
@@ -33,7 +35,7 @@ async def disturb(call: ControlCall, node: ControlledNode, state: State, *, fail
     is_alone = len(cluster.nodes) == 1 and not await call.run_on(node, _has_other_nodes)
     if is_alone and state == "isolated":
         raise ControlError(CONFLICT, f"node {node_id} has no other nodes to lose: use several brokers, or pause")
-    cluster.disturbed[node_id] = disturbance = Disturbance(state, dict(cluster.repeated))
+    cluster.disturbed[node_id] = disturbance = Disturbance(state, dict(cluster.repeated), cluster.clock.time_ms())
     await call.run_on(node, _pause if state == "paused" else _isolate)
     await cluster.announce_disturbed()
     has_failed_over = False
@@ -51,26 +53,64 @@ async def undo(call: ControlCall, node: ControlledNode, state: State) -> results
     actual = cluster.state_of(node)
     if actual in UNDO_ACTIONS and actual != state:
         raise ControlError(CONFLICT, f"node {node_id} is {actual}, not {state}: use {UNDO_ACTIONS[actual]}")
-    if actual == state:
+    if actual in (state, "returning"):
         await bring_back(call, node)
     elif others := [str(each) for each, other in cluster.nodes.items() if cluster.state_of(other) == state]:
         raise ControlError(CONFLICT, f"node {node_id} is not {state}, but node {', '.join(others)} is")
-    return {"id": node_id, "is_running": True, "state": "running"}
+    return {"id": node_id, "is_running": node.is_ready, "state": cluster.state_of(node)}
 
 
 async def bring_back(call: ControlCall, node: ControlledNode) -> None:
-    """End a node's disturbance, and wait until the node has caught up, if the controllers have a majority."""
+    """End a node's disturbance, and wait until it has caught up. If that needs a majority that is missing, warn.
+
+    The return goes on in the background after a timeout or a warning, so that no control takes a stale node's word.
+    """
     cluster, node_id = call.cluster, node.serving.node_id
-    disturbance = cluster.disturbed[node_id]
-    disturbance.state = "returning"
-    try:
-        await _release(cluster, node, disturbance)
-        await call.retry(lambda: _check_back(call, node))
-    finally:
-        if cluster.disturbed.get(node_id) is disturbance:
-            await asyncio.shield(cluster.forget_disturbance(node))
+    if (disturbance := cluster.disturbed.get(node_id)) is None:
+        return
+    if disturbance.return_task is None:
+        disturbance.state = "returning"
+        disturbance.return_task = spawn(_return(cluster, node, disturbance), f"bring node {node_id} back")
+    returning = disturbance.return_task
+
+    async def attempt() -> None:
+        if not returning.done():
+            if disturbance.is_released and not cluster.has_quorum() and await _is_behind(call, node):
+                call.warnings.append(f"node {node_id} cannot catch up, because the controllers have no majority")
+                return
+            raise NotYet(f"node {node_id} has not caught up with the metadata")
+        if cluster.has_quorum() and cluster.available_brokers:
+            # That concerns all brokers: if the node was the active controller, it has missed their heartbeats.
+            await call.run_on_brokers(_check_unfenced)
+
+    await call.retry(attempt)
     if cluster.has_quorum() and cluster.available_brokers:
         await call.wait_for_metadata()
+
+
+async def _return(cluster: ControlledCluster, node: ControlledNode, disturbance: Disturbance) -> None:
+    """Release a node, and rely on it again once it has the metadata that the available nodes have."""
+    call, node_id = cluster.new_call(math.inf), node.serving.node_id
+
+    def is_replaced() -> bool:
+        return not node.is_ready or cluster.disturbed.get(node_id) is not disturbance
+
+    async def attempt() -> None:
+        if not is_replaced():
+            await announce_controller(call, node)
+            if await _is_behind(call, node):
+                raise NotYet("it lacks the latest metadata")
+
+    await _release(cluster, node, disturbance)
+    disturbance.is_released = True
+    await call.retry(attempt)
+    if not is_replaced():
+        await cluster.forget_disturbance(node)
+
+
+async def _is_behind(call: ControlCall, node: ControlledNode) -> bool:
+    offsets = [await call.run_on(each, metadata_offset) for each in call.available]
+    return await call.run_on(node, metadata_offset) < max(offsets, default=0)
 
 
 async def _release(cluster: ControlledCluster, node: ControlledNode, disturbance: Disturbance) -> None:
@@ -88,20 +128,6 @@ async def _release(cluster: ControlledCluster, node: ControlledNode, disturbance
             await node.call(function, arguments)
 
     await asyncio.gather(*(run(function, arguments) for function, arguments in [*missed, (end_disturbance, ())]))
-
-
-async def _check_back(call: ControlCall, node: ControlledNode) -> None:
-    """Raise NotYet until a returning node has the current metadata, and no broker that works is fenced.
-
-    That concerns the other brokers too: if the node was the active controller, it has missed their heartbeats.
-    """
-    cluster = call.cluster
-    if not cluster.has_quorum() or cluster.state_of(node) != "returning":
-        return
-    await announce_controller(call, node)
-    offsets = [await call.run_on(each, _controller_offset) for each in [node, *call.available]]
-    broker_ids = [each.serving.node_id for each in [node, *call.available] if each.serving.is_broker]
-    await call.run_on(node, _check_current, max(offsets), broker_ids)
 
 
 # -- inside a node --
@@ -123,21 +149,10 @@ def _isolate(context: NodeContext) -> None:
     context.interrupt_calls(f"node {context.broker.node_id} is isolated")
 
 
-def _controller_offset(context: NodeContext) -> int:
-    """Return the offset of the node's metadata. Raises NotYet if it knows no active controller."""
-    metadata = context.broker.metadata
-    if metadata.controller_id < 0:
-        raise NotYet(f"node {context.broker.node_id} knows no active controller")
-    return metadata.current_offset
-
-
-def _check_current(context: NodeContext, offset: int, broker_ids: list[int]) -> None:
+def _check_unfenced(context: NodeContext) -> None:
+    """Raise NotYet while this broker is fenced, and send the heartbeat that ends that."""
     broker = context.broker
-    if broker.metadata.current_offset < offset:
-        raise NotYet(f"node {broker.node_id} lacks the latest metadata")
     cluster = broker.metadata.image.cluster
-    fenced = [each for each in broker_ids if each in cluster.brokers and each not in cluster.unfenced]
-    if broker.lifecycle is not None and broker.node_id in fenced:
+    if broker.lifecycle is not None and broker.node_id in cluster.brokers and broker.node_id not in cluster.unfenced:
         broker.lifecycle.send_heartbeat_now()
-    if fenced:
-        raise NotYet(f"broker {fenced[0]} is still fenced")
+        raise NotYet(f"broker {broker.node_id} is still fenced")

@@ -6,6 +6,7 @@ node's broker session, which fences the broker and elects other partition leader
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 from klamm.control.errors import NotYet
@@ -47,7 +48,13 @@ async def fail_over(call: ControlCall, node: ControlledNode, disturbance: Distur
                 await call.run_on(each, _check_applied, offset)
         return ""
 
-    if obstacle := await call.retry(attempt):
+    try:
+        obstacle = await call.retry(attempt)
+    except (TimeoutError, asyncio.CancelledError):  # the latter is the control's hard time limit
+        reason = call.silence if call.missing is None else call.missing.reason
+        call.waits_for(f"{reason}; node {node_id} stays {disturbance.state}")
+        raise
+    if obstacle:
         call.warnings.append(f"no other node has taken over from node {node_id}: {obstacle}")
     return not obstacle
 
@@ -79,10 +86,11 @@ async def _elect_controller(call: ControlCall, lost_id: int) -> ControlledNode:
             return call.node(view.node_id)
     voters = [view for view in views if view.node_id in view.voter_ids]
     if voters and all(view.is_following and view.leader_id == lost_id for view in voters):
-        # Only one voter stands, or the votes could split. It comes last, so that the others are ready to vote for it.
+        # Only one voter starts an election, or the votes could split. It comes last, so that the others are ready.
         voters.sort(key=lambda view: view.log_end)
         for view in voters:
-            await call.run_on(call.node(view.node_id), _tell_quorum, LeaderLost(lost_id, stands=view is voters[-1]))
+            news = LeaderLost(lost_id, starts_election=view is voters[-1])
+            await call.run_on(call.node(view.node_id), _tell_quorum, news)
     raise NotYet("the controllers have not elected a leader yet")
 
 

@@ -325,7 +325,7 @@ class FaultLedger:
         Returns the number of requests that did match and are still being handled.
         """
         underway = 0
-        for rows in await cluster.read_from_brokers(_rule_misses, [rule.id for rule in chosen]):
+        for rows in await cluster.run_even_if_paused(_rule_misses, [rule.id for rule in chosen]):
             for rule_id, count, near_misses, others in rows:
                 underway += count
                 kept_near_misses, kept_others = self._misses.setdefault(rule_id, ({}, {}))

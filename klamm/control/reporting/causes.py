@@ -117,15 +117,11 @@ class Diagnosis:
         if not overview.has_broker and not overview.disturbed:
             yield "No broker is running, so clients cannot connect. end_outage starts the nodes again."
         elif not overview.has_broker:
-            yield f"{failed}, and no other broker is available. recover ends pauses and isolations."
+            yield f"{failed}, and no other broker is available."
         elif not overview.has_quorum:
             yield f"{failed}, so the controllers have no majority, and the metadata cannot change."
         elif states and offline:
             yield f"{failed}, and topic {listed(offline)} has a partition without a leader."
-        elif overview.disturbed and self._has_failed:
-            yield f"{failed}. A client may stay with a paused or isolated broker until one of its own timeouts ends."
-        if overview.has_expired_certificate and self._has_failed:
-            yield "The brokers present an expired certificate, so clients that check it cannot connect."
 
     # -- names --
 

@@ -70,6 +70,17 @@ async def skipped_by_share_groups(overview: Overview, entries: Sequence[Entry], 
     return causes
 
 
+def _has_no_other_gaps(overview: Overview, name: str) -> bool:
+    """Return whether a new group that starts at a topic's beginning would acquire its first offsets.
+
+    In an earlier run, the group may have acknowledged them. Offsets without committed records are never acquired.
+    """
+    topic = overview.topics.get(name)
+    if topic is None or name in overview.earlier_topics:
+        return False
+    return topic.records == sum(end - start for start, end in topic.ranges.values())
+
+
 def _skipped(
     facts: GroupFacts,
     overview: Overview,
@@ -94,7 +105,8 @@ def _skipped(
         written_ms: list[float] = [each.time for each in entries if each.control == "produce" and each.topic == name]
         written_ms += [each.time for each in produces if name in each.topics]
         if key in acquired:
-            has_skipped = min(acquired[key]) > start and any(each <= fetched_ms for each in written_ms)
+            has_gap = min(acquired[key]) > start and _has_no_other_gaps(overview, name)
+            has_skipped = has_gap and any(each <= fetched_ms for each in written_ms)
         else:
             # A stored start offset may be from an earlier run, and a later record may still be delivered.
             has_skipped = end > start and key not in stored and all(each <= fetched_ms for each in written_ms)

@@ -126,8 +126,8 @@ class MissingSteps:
                 sentences.append(_rebalancing(group))
             elif group.state == "NotReady":
                 sentences.append(
-                    f"Streams group {group.group_id} is not ready: a topic of its topology is missing, or has the "
-                    "wrong number of partitions."
+                    f"Streams group {group.group_id} is not ready. Usually a topic of its topology is missing, or "
+                    "has the wrong number of partitions."
                 )
             elif group.members and not any(member.partitions for member in group.members):
                 sentences.append(f"The members of group {group.group_id} have no partitions: check their subscription.")

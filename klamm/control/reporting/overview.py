@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client import configs, groups, offsets, topics, transactions
 from klamm.client.reading import Reader
-from klamm.control.disruptions.certificates import Rotations
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
+from klamm.control.rollback.baseline import Baseline
 from klamm.control.topic_data.positions import SoughtGroups, group_offsets
 from klamm.control.topic_data.topics import CreatedTopics, is_automatic
 from klamm.control.tracking.timeline import Timeline
@@ -72,8 +72,9 @@ class Overview:
         self.stopped: list[int] = []
         self.disturbed: dict[int, str] = {}
         """The state of each node that is paused or isolated."""
+        self.earlier_topics: Collection[str] = ()
+        """The topics that a data directory had at startup."""
         self.has_broker = self.has_quorum = True
-        self.has_expired_certificate = False
         self.foreign_addresses: list[str] = []
         """The addresses that brokers advertise, and that differ from those of their listeners."""
         self.topic_names: list[str] | None = None
@@ -150,7 +151,7 @@ async def take_overview(call: ControlCall) -> Overview:
     overview, entries = Overview(cluster.clock.time_ms()), [*cluster.singleton(Timeline).entries][-_TOPICS_MAX:]
     overview.stopped = [node_id for node_id, node in cluster.nodes.items() if not node.is_ready]
     overview.disturbed = disturbed_nodes(cluster)
-    overview.has_expired_certificate = cluster.singleton(Rotations).is_expired
+    overview.earlier_topics = cluster.singleton(Baseline).earlier_topics
     overview.has_broker, overview.has_quorum = bool(cluster.available_brokers), cluster.has_quorum()
     if cluster.fault_rules:
         from klamm.faults.rules import HOLD

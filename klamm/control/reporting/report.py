@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.control.disruptions.certificates import Rotations
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.reporting.overview import disturbed_nodes
 from klamm.control.tracking.failure_log import recorded_rows
@@ -78,6 +79,8 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     if down := [str(node_id) for node_id, node in cluster.nodes.items() if not node.is_ready]:
         lines.append(f"nodes that are not running: {', '.join(down)}")
     disturbed = [f"node {node_id} is {state}" for node_id, state in disturbed_nodes(cluster).items()]
+    if cluster.singleton(Rotations).expiry is not None:
+        disturbed.append("the brokers present an expired certificate")
     lines += disturbed
     has_activity = bool(disturbed) or bool(recorded["events"] if is_earlier("report") else has_requests or entries)
     if has_activity or doubts or down or result["causes"] or errors or result["warnings"] or faults:
@@ -269,7 +272,7 @@ def _group_line(row: results.GroupSummary) -> str:
     partitions = sorted(row["partitions"], key=lambda each: not each["lag"])
     places = [
         f"{each['topic']}-{each['partition']} "
-        + ("has no offset" if each["offset"] is None else f"at offset {each['offset']}")
+        + ("has no commit" if each["offset"] is None else f"at offset {each['offset']}")
         + f", ends at {each['end']}"
         for each in partitions[:_PARTITIONS_SHOWN]
     ]

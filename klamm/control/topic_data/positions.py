@@ -12,6 +12,7 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.names import suggestion
 from klamm.control.node_context import per_engine
 from klamm.control.topic_data.topics import existing_partitions
+from klamm.control.tracking.timeline import Timeline
 from klamm.control.waiting.waits import catch_up_with_group, group_lags, partitions_read
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -62,7 +63,10 @@ async def seek(
         await call.run_on_any_broker(_commit, group, partitions, to, type)
 
     await call.retry(attempt)
-    await call.cluster.run_on_running_brokers(_unload_shares, group)
+    is_unloaded = all(await call.run_on_brokers(_unload_shares, group))
+    entries = call.cluster.singleton(Timeline).entries
+    if not is_unloaded and any(each.control == "expel" and each.group == group for each in entries):
+        call.warnings.append(f"seek: Kafka keeps the old offsets of {group} while an expelled consumer is connected")
     call.cluster.singleton(SoughtGroups).add(call, group)
     return await call.retry(lambda: group_offsets(call, group, topic))
 
@@ -96,14 +100,16 @@ async def _of_existing_group(call: ControlCall, group_id: str, attempt: Awaitabl
 
 
 @per_engine(lambda engine: engine.unload_shares)
-def _unload_shares(context: NodeContext, group_id: str) -> None:
-    """Make a leader read a share group's start offsets again, as it does after a change of leader.
+def _unload_shares(context: NodeContext, group_id: str) -> Work[bool]:
+    """Make a leader read a share group's start offsets again, and return whether the engine can do that.
 
     It would keep the old ones for as long as an expelled member has its connection open.
     """
+    yield from ()
     for partition in context.broker.shares.partitions if context.broker.has_shares else ():
         if partition.key.group_id == group_id and partition.failure is None:
             partition.close(KafkaError(errors.NOT_LEADER_OR_FOLLOWER))
+    return True
 
 
 def _group_ids(context: NodeContext) -> Work[list[str]]:

@@ -33,7 +33,7 @@ async def save_events(cluster: ControlledCluster, node: ControlledNode) -> None:
 async def group_events(cluster: ControlledCluster, group_id: str | None) -> list[results.GroupEvent]:
     """Return the events of one group, or of all groups, oldest first."""
     rows = [row for row in cluster.singleton(SavedEvents).rows if group_id in (None, row["group"])]
-    for of_broker in await cluster.read_from_brokers(_events, group_id):
+    for of_broker in await cluster.run_even_if_paused(_events, group_id):
         rows += of_broker
     return sorted(rows, key=lambda row: row["time"])
 

@@ -24,7 +24,7 @@ from klamm.control.catching_up.barrier import catch_up
 from klamm.control.disruptions.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.engine_interface import PartitionReader
-from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ClusterError, ControlError, NotYet
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import are_siblings, is_clear_typo, misspelling_of, partition_names
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.consumers import former_topics, has_looked_up_end
@@ -183,8 +183,7 @@ async def _wait_until_stable(
         await call.run_on_brokers(watch_fetches, id(call), True)
         return await call.retry(attempt)
     finally:
-        with contextlib.suppress(KafkaError, ClusterError):
-            await call.run_on_brokers(watch_fetches, id(call), False)
+        await call.cluster.run_even_if_paused(watch_fetches, id(call), False)
 
 
 async def _check_missing_group(call: ControlCall, group_id: str) -> None:

@@ -68,7 +68,7 @@ def give_up_leader(raft: RaftReplica, event: LeaderLost, now_ms: float) -> None:
     state = raft.state
     if isinstance(state, Follower) and state.leader_id == event.leader_id:
         state.has_fetched = False
-        if event.stands:
+        if event.starts_election:
             state.fetch_deadline_ms = now_ms
 
 

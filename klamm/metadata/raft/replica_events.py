@@ -48,11 +48,11 @@ class Shutdown(NamedTuple):
 class LeaderLost(NamedTuple):
     """Input: a test has paused or isolated the leader, so a follower need not wait for its fetch timeout.
 
-    The follower grants PreVotes from now on. If it `stands`, it also starts an election.
+    The follower grants PreVotes from now on.
     """
 
     leader_id: int
-    stands: bool
+    starts_election: bool
 
 
 class LeaderFound(NamedTuple):

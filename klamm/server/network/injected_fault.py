@@ -433,7 +433,6 @@ class InjectedFault:
             self._faults.stalled.setdefault(connection, {})[self._request.api_key] = rule
         if rule.do == rules.RUN:
             yield rule.run_control()
-            yield  # continue in the node's scheduler, because the control may have paused the node
         elif delay_ms or effect.is_held:
             yield from self._faults.hold(rule, delay_ms or None)
         if effect.closes_connection:

@@ -52,8 +52,7 @@ class TlsNetwork(TcpNetwork):
 def follow_stores(broker: Broker) -> None:
     """Make new connections to other nodes use the key and trust stores from the dynamic settings."""
     for channels in (broker.controller.channels, *([broker.channels] if broker.lifecycle is not None else [])):
-        network = getattr(channels.network, "inner", channels.network)  # a `WatchedNetwork` wraps it
-        if isinstance(network, TlsNetwork):
+        if isinstance(network := broker.runtime.unwatched(channels.network), TlsNetwork):
             network.current.follow(broker, broker.config.of_listener(network.listener))
 
 
