@@ -351,7 +351,7 @@ def test_a_report_has_the_first_request_of_a_test_and_none_of_the_previous_test(
                 assert "from current" in report and "from previous" not in report
 
 
-FAILURES = """
+PAUSES = """
 import pytest
 from confluent_kafka import Producer
 
@@ -391,7 +391,7 @@ def test_it_ends_with_its_fixture(klamm_module_cluster):
 
 
 def test_the_end_of_a_test_undoes_its_failures_before_its_fixtures_end(tmp_path: Path) -> None:
-    (tmp_path / "test_it.py").write_text(FAILURES)
+    (tmp_path / "test_it.py").write_text(PAUSES)
     command = [sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
