@@ -35,10 +35,18 @@ def not_passed(found):
 @pytest.mark.parametrize("engine", ["klamm", "kafka"])
 def test_the_recipes(engine, tmp_path):
     (tmp_path / "test_recipes.py").write_text(blocks(ROOT / "docs/guides/recipes.md", "python"))
-    found, reason = outcomes(engine, tmp_path, "test_recipes.py"), "advance is not offered with Kafka"
-    skipped = {"test_retention", "test_transaction_timeout"} if engine == "kafka" else set()
-    assert len(found) == 7
-    assert not_passed(found) == dict.fromkeys(skipped, f"skipped: {reason}: its clock is the real one")
+    found = outcomes(engine, tmp_path, "test_recipes.py")
+    only_klamm = {
+        "test_retention": "advance",
+        "test_transaction_timeout": "advance",
+        "test_isolated_leader": "the action isolate of node",
+        "test_frozen_broker": "the action pause of node",
+    }
+    skipped = only_klamm if engine == "kafka" else {}
+    assert len(found) == 10
+    assert not_passed(found).keys() == skipped.keys()
+    for name, feature in skipped.items():
+        assert found[name].startswith(f"skipped: {feature} is not offered with Kafka: ")
 
 
 @pytest.mark.parametrize("engine", ["klamm", "kafka"])

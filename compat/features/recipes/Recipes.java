@@ -17,10 +17,14 @@ import java.util.Set;
 import java.util.TreeSet;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicBoolean;
+import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.CommitFailedException;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
@@ -66,9 +70,11 @@ public final class Recipes {
             case "death_at_a_record" -> deathInABatch();
             case "failed_commit" -> failedCommit();
             case "moved_leader" -> movedLeader();
+            case "isolated_leader" -> isolatedLeader();
             case "retention" -> retention();
             case "transaction_timeout" -> transactionTimeout();
             case "poison_record" -> poisonRecord();
+            case "released_record" -> releasedRecord();
             default -> throw new IllegalArgumentException(recipe);
         }
     }
@@ -259,6 +265,24 @@ public final class Recipes {
         assertEquals(List.of("tea", "milk"), values("orders"));
     }
 
+    private void isolatedLeader() throws Exception {
+        try (var hasty = producer(Map.of("acks", "1")); var careful = producer(Map.of("acks", hasBug ? "1" : "all"))) {
+            int former = hasty.partitionsFor("orders").get(0).leader().id();
+            Future<?> lost;
+            Future<?> kept;
+            try (var held = new Fault(Map.of("do", "hold", "api", "Produce", "side", "request", "times", 2))) {
+                lost = hasty.send(new ProducerRecord<>("orders", "lost"));
+                kept = careful.send(new ProducerRecord<>("orders", "kept"));
+                control("wait", Map.of("fault", held.id, "hits", 2));
+                control("node", Map.of("id", former, "do", "isolate"));
+            }
+            lost.get();
+            control("node", Map.of("id", former, "do", "rejoin"));
+            kept.get();
+        }
+        assertEquals(List.of("kept"), values("orders"));
+    }
+
     private void retention() throws Exception {
         var charges = new ArrayList<String>();
         Step<String> runWith = order -> {
@@ -324,5 +348,38 @@ public final class Recipes {
             }
         }
         assertEquals(List.of("tea", "milk"), charges);
+    }
+
+    private AcknowledgeType decide(ConsumerRecord<String, String> order) {
+        if (order.value().equals("{oops")) {
+            return AcknowledgeType.REJECT;
+        }
+        if (order.deliveryCount().orElseThrow() == 1) {
+            return hasBug ? AcknowledgeType.REJECT : AcknowledgeType.RELEASE;
+        }
+        return AcknowledgeType.ACCEPT;
+    }
+
+    private void releasedRecord() throws Exception {
+        var deliveries = new ArrayList<String>();
+        var test = new FutureTask<>(() -> {
+            control("wait", Map.of("group", "workers"));
+            send("orders", "{oops", "tea");
+            return control("wait", Map.of("group", "workers", "lag", 0));
+        });
+        Map<String, Object> settings = Map.of("bootstrap.servers", servers, "group.id", "workers",
+            "share.acknowledgement.mode", "explicit");
+        try (var consumer = new KafkaShareConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of("orders"));
+            new Thread(test).start();
+            while (!test.isDone()) {
+                for (var order : consumer.poll(Duration.ofMillis(50))) {
+                    deliveries.add(order.value());
+                    consumer.acknowledge(order, decide(order));
+                }
+            }
+        }
+        test.get();
+        assertEquals(List.of("{oops", "tea", "tea"), deliveries);
     }
 }

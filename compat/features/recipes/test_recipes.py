@@ -1,4 +1,4 @@
-"""Each recipe of docs/guides/recipes.md passes with three clients, and fails with the bug that it is about.
+"""Each recipe of docs/guides/recipes.md passes with up to three clients, and fails with the bug that it is about.
 
 `pytest compat/features/recipes --soak -k passes --durations=0` shows their times, with start and stop of the cluster.
 """
@@ -26,9 +26,12 @@ BUGS = {
     "death_at_a_record": (r"( +charge\(order.value.*\n)(.*\n.*commit.*\n)", r"\2\1"),
     "failed_commit": ("if order not in charges", "if True"),
     "moved_leader": (r'(acks\W+)"all"', r"\g<1>0"),
+    "isolated_leader": (r"(acks\W+)-1", r"\g<1>1"),
+    "frozen_broker": (r"list_topics\(timeout=0.2\)", "list_topics()"),
     "retention": ('"earliest"', '"latest"'),
     "transaction_timeout": (r"range\(3\)", "range(1)"),
     "poison_record": (r'producer.\w+\("dead-orders".*', "pass"),
+    "released_record": (r"AcknowledgeType\.RELEASE", "AcknowledgeType.REJECT"),
 }
 """A pattern in the source of the application in Python, and its replacement."""
 SYMPTOMS = {
@@ -36,15 +39,31 @@ SYMPTOMS = {
     "death_at_a_record": r"got 0|got \[tea\]",
     "failed_commit": r"\[tea, tea\]",
     "moved_leader": "has 1 of 2 committed records",
+    "isolated_leader": r"got \[\]",
+    "frozen_broker": "check_health",
     "retention": r"\[tea, rice\]|has a lag of [12]",
     "transaction_timeout": r"got \[\]",
     "poison_record": r"got \[\]",
+    "released_record": r"got \[\{oops, tea\]",
 }
+LACKING = {
+    "librdkafka": set(),
+    "kafka-python": {"frozen_broker", "released_record"},
+    "java": {"frozen_broker"},
+}
+"""The recipes that a client lacks. Java and kafka-python have default timeouts, and kafka-python has no share consumer."""
 JAVA_CLUSTERS = {
     **{name: {"topics": ["orders", "dead-orders", "ledger"]} for name in BUGS},
     "moved_leader": {"brokers": 3, "topics": ["orders"]},
+    "isolated_leader": {"brokers": 3, "topics": ["orders:1:3"], "config": {"replica.lag.time.max.ms": 60_000}},
 }
-CLIENTS = [*SOURCES, pytest.param("java", marks=pytest.mark.needs("java", "javac", "mvn"))]
+NEEDS = {"java": [pytest.mark.needs("java", "javac", "mvn")]}
+CASES = [
+    pytest.param(client, recipe, marks=NEEDS.get(client, []))
+    for client, lacking in LACKING.items()
+    for recipe in BUGS
+    if recipe not in lacking
+]
 
 
 def recipes_in(source):
@@ -77,7 +96,7 @@ def _imported():
     Cluster(topics=["orders"]).start().stop()
 
 
-@pytest.fixture(params=CLIENTS)
+@pytest.fixture
 def client(request):
     """A source in Python, or the process of Java. Starting that is no part of a recipe's time."""
     return SOURCES.get(request.param) or request.getfixturevalue("java")
@@ -103,18 +122,18 @@ def run(client, recipe, *, has_bug):
 
 @pytest.mark.parametrize("name", SOURCES)
 def test_no_recipe_is_missing_or_sleeps(name):
-    assert recipes_in(SOURCES[name]).keys() == BUGS.keys()
+    assert recipes_in(SOURCES[name]).keys() == BUGS.keys() - LACKING[name]
     assert "sleep" not in SOURCES[name] + (HERE / "Recipes.java").read_text("utf-8")
 
 
-@pytest.mark.parametrize("recipe", BUGS)
+@pytest.mark.parametrize(("client", "recipe"), CASES, indirect=["client"])
 def test_passes(client, recipe):
     run(client, recipe, has_bug=False)
 
 
-@pytest.mark.parametrize("recipe", BUGS)
+@pytest.mark.parametrize(("client", "recipe"), CASES, indirect=["client"])
 def test_fails_with_its_bug(client, recipe, monkeypatch):
     # The plugin would fail this test for a rule that the bug avoids.
     monkeypatch.setattr("klamm.testing.hook.watchers", [])
-    with pytest.raises((AssertionError, ControlError), match=SYMPTOMS[recipe]):
+    with pytest.raises((AssertionError, ControlError, TimeoutError), match=SYMPTOMS[recipe]):
         run(client, recipe, has_bug=True)

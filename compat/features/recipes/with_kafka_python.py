@@ -55,6 +55,20 @@ def test_moved_leader(klamm_cluster):
             klamm_cluster.move("orders")
 
 
+@pytest.mark.klamm(brokers=3, topics=["orders:1:3"], config={"replica.lag.time.max.ms": 60_000})
+def test_isolated_leader(klamm_cluster):
+    former, config = klamm_cluster.leader("orders"), klamm_cluster.kafka_python_config
+    with closing(KafkaProducer(**config, acks=1)) as hasty, closing(KafkaProducer(**config, acks=-1)) as careful:
+        with klamm_cluster.fault("hold", api="Produce", side="request", times=2) as held:
+            lost, kept = hasty.send("orders", b"lost"), careful.send("orders", b"kept")
+            klamm_cluster.wait(fault=held, hits=2)
+            klamm_cluster.node(former, "isolate")
+        lost.get()
+        klamm_cluster.node(former, "rejoin")
+        kept.get()
+    assert [record.value for record in klamm_cluster.records("orders")] == [b"kept"]
+
+
 @pytest.mark.klamm(topics={"orders": {"records": ["too old"]}})
 def test_retention(klamm_cluster):
     klamm_cluster.advance("8d")
