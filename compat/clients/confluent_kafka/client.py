@@ -26,13 +26,10 @@ def _settings(bootstrap: str) -> dict[str, Any]:
     return {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500, "log_level": 3}
 
 
-class _Producer:
-    def __init__(self, bootstrap: str, compression: str, idempotent: bool, transactional_id: str | None) -> None:
-        settings = {"compression.type": compression, "enable.idempotence": idempotent, "acks": "all", "linger.ms": 5}
-        if transactional_id:
-            settings["transactional.id"] = transactional_id
+class Producer:
+    def __init__(self, bootstrap: str, settings: dict[str, Any]) -> None:
         self._producer = confluent_kafka.Producer(_settings(bootstrap) | settings)
-        if transactional_id:
+        if "transactional.id" in settings:
             self._producer.init_transactions(TIMEOUT_S)
         self._acks: list[Fetched] = []
         self._failures: list[str] = []
@@ -56,7 +53,8 @@ class _Producer:
 
     def flush(self) -> list[Fetched]:
         left = self._producer.flush(60)
-        assert not left and not self._failures, f"{left} not acknowledged, failures: {self._failures}"
+        failures, self._failures = self._failures, []
+        assert not left and not failures, f"{left} not acknowledged, failures: {failures}"
         acks, self._acks = self._acks, []
         return acks
 
@@ -150,8 +148,11 @@ class Client:
 
     def producer(
         self, bootstrap: str, *, compression: str, idempotent: bool, transactional_id: str | None = None
-    ) -> _Producer:
-        return _Producer(bootstrap, compression, idempotent, transactional_id)
+    ) -> Producer:
+        settings = {"compression.type": compression, "enable.idempotence": idempotent, "acks": "all", "linger.ms": 5}
+        if transactional_id:
+            settings["transactional.id"] = transactional_id
+        return Producer(bootstrap, settings)
 
     def consumer(
         self, bootstrap: str, *, group: str | None, protocol: str = "eager", read_committed: bool = False

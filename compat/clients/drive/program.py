@@ -218,11 +218,18 @@ class DrivenClient:
         self.program.call("create_topic", bootstrap=bootstrap, topic=topic, partitions=partitions, **self._options)
 
     def producer(
-        self, bootstrap: str, *, compression: str, idempotent: bool, transactional_id: str | None = None
+        self,
+        bootstrap: str,
+        *,
+        compression: str,
+        idempotent: bool,
+        transactional_id: str | None = None,
+        **own: object,
     ) -> _Producer:
+        """Open a producer. `own` are arguments that only this program takes."""
         handle = next(self._handles)
         self.program.call("producer.open", handle=handle, bootstrap=bootstrap, compression=compression,
-                          idempotent=idempotent, transactional_id=transactional_id, **self._options)  # fmt: skip
+                          idempotent=idempotent, transactional_id=transactional_id, **self._options, **own)  # fmt: skip
         return _Producer(self.program, handle)
 
     def consumer(

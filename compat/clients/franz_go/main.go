@@ -6,6 +6,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -27,7 +28,7 @@ var codecs = map[string]func() kgo.CompressionCodec{
 }
 
 func connect(bootstrap string, options ...kgo.Opt) (*kgo.Client, error) {
-	common := []kgo.Opt{kgo.SeedBrokers(bootstrap), kgo.ClientID("compat-franz-go")}
+	common := []kgo.Opt{kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.ClientID("compat-franz-go")}
 	if drive.IsTuned {
 		backoff := kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond })
 		common = append(common, kgo.MetadataMinAge(100*time.Millisecond), backoff)
@@ -72,6 +73,9 @@ type openProducer struct {
 	Compression     string `json:"compression"`
 	Idempotent      bool   `json:"idempotent"`
 	TransactionalID string `json:"transactional_id"`
+	LeaderAck       bool   `json:"leader_ack"`
+	NoRetries       bool   `json:"no_retries"`
+	TimeoutMs       int64  `json:"request_timeout_ms"`
 }
 
 func runOpenProducer(_ context.Context, args openProducer) (any, error) {
@@ -87,6 +91,16 @@ func runOpenProducer(_ context.Context, args openProducer) (any, error) {
 	}
 	if !args.Idempotent {
 		options = append(options, kgo.DisableIdempotentWrite())
+	}
+	if args.LeaderAck {
+		options = append(options, kgo.RequiredAcks(kgo.LeaderAck()))
+	}
+	if args.NoRetries {
+		options = append(options, kgo.RecordRetries(0))
+	}
+	if args.TimeoutMs > 0 {
+		timeout := time.Duration(args.TimeoutMs) * time.Millisecond
+		options = append(options, kgo.ProduceRequestTimeout(timeout), kgo.RequestTimeoutOverhead(timeout))
 	}
 	if args.TransactionalID != "" {
 		options = append(options, kgo.TransactionalID(args.TransactionalID))

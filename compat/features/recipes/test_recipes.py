@@ -12,7 +12,7 @@ import pytest
 from compat.clients.java.jvm import compiled
 from compat.features.programs.pages import blocks
 from compat.harness import kafka_jars
-from klamm.testing import Cluster, ControlError
+from klamm.testing import ApplicationError, Cluster, ControlError
 
 pytestmark = pytest.mark.soak("runs each recipe with three clients, with and without its bug")
 
@@ -40,7 +40,7 @@ SYMPTOMS = {
     "failed_commit": r"\[tea, tea\]",
     "moved_leader": "has 1 of 2 committed records",
     "isolated_leader": r"got \[\]",
-    "frozen_broker": "check_health",
+    "frozen_broker": "check_health is still running",
     "retention": r"\[tea, rice\]|has a lag of [12]",
     "transaction_timeout": r"got \[\]",
     "poison_record": r"got \[\]",
@@ -117,7 +117,10 @@ def run(client, recipe, *, has_bug):
                 assert line, "Java has ended"
             assert line == "outcome: passed\n", line
         else:
-            test(cluster)
+            try:
+                test(cluster)
+            finally:
+                cluster.recover()  # as the pytest plugin does, so that hanging clients return
 
 
 @pytest.mark.parametrize("name", SOURCES)
@@ -135,5 +138,5 @@ def test_passes(client, recipe):
 def test_fails_with_its_bug(client, recipe, monkeypatch):
     # The plugin would fail this test for a rule that the bug avoids.
     monkeypatch.setattr("klamm.testing.hook.watchers", [])
-    with pytest.raises((AssertionError, ControlError, TimeoutError), match=SYMPTOMS[recipe]):
+    with pytest.raises((AssertionError, ControlError, ApplicationError), match=SYMPTOMS[recipe]):
         run(client, recipe, has_bug=True)
