@@ -51,7 +51,7 @@ LACKING = {
     "kafka-python": {"frozen_broker", "released_record"},
     "java": {"frozen_broker"},
 }
-"""The recipes that a client lacks. Java and kafka-python have default timeouts, and kafka-python has no share consumer."""
+"""The recipes that a client lacks. Java and kafka-python have default timeouts. kafka-python has no share consumer."""
 JAVA_CLUSTERS = {
     **{name: {"topics": ["orders", "dead-orders", "ledger"]} for name in BUGS},
     "moved_leader": {"brokers": 3, "topics": ["orders"]},
