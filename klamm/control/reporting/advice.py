@@ -71,8 +71,9 @@ FOR_ERROR: Final = {
     "NOT_ENOUGH_REPLICAS": _REPLICAS,
     "NOT_ENOUGH_REPLICAS_AFTER_APPEND": _REPLICAS,
     "INVALID_REPLICATION_FACTOR": "The replication factor must be between 1 and the number of running brokers.",
-    "COORDINATOR_NOT_AVAILABLE": "The coordinator's internal topic is not available. It needs as many running "
-    "brokers as offsets.topic.replication.factor or transaction.state.log.replication.factor says.",
+    "COORDINATOR_NOT_AVAILABLE": "The coordinator's internal topic is not available. Usually the coordinator is cut "
+    "off from its followers, or the topic needs as many running brokers as offsets.topic.replication.factor or "
+    "transaction.state.log.replication.factor says.",
     "PRODUCER_FENCED": _FENCED,
     "INVALID_PRODUCER_EPOCH": _FENCED,
     "INVALID_TRANSACTION_TIMEOUT": "The producer's transaction.timeout.ms must not exceed the broker's "
