@@ -2,40 +2,42 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from klamm.control.errors import CONFLICT, ControlError
+from klamm.launch.ports import Ports
 from klamm.server.config.listeners import ADVERTISED, LISTENERS
 from klamm.server.security.node_secret import is_for_nodes
 from klamm.system.addresses import CURRENT
 
 if TYPE_CHECKING:
+    from klamm.launch.node import NodeRunner
     from klamm.launch.plan import NodePlan
-    from klamm.launch.runner import Runner
+    from klamm.presets.preset import Preset
     from klamm.server.config.listeners import Endpoint
 
 
 class RunnerPlans:
     """Implements `klamm.control.call.NodePlans`."""
 
-    def __init__(self, runner: Runner) -> None:
-        self._runner = runner
-        self.certificate_files = None if runner.preset is None else runner.preset.files
+    def __init__(
+        self, nodes: Sequence[NodeRunner], preset: Preset | None, ports: Ports | None, on_relocated: Callable[[], None]
+    ) -> None:
+        self._nodes, self._ports, self._on_relocated = nodes, ports, on_relocated
+        self.certificate_files = None if preset is None else preset.files
 
     def replace_key_stores(self, key_stores: Mapping[str, str]) -> None:
-        for node in self._runner.nodes:
+        for node in self._nodes:
             node.plan = node.plan._replace(replaced_key_stores=key_stores)
 
     @contextmanager
     def relocating(self, node_id: int) -> Iterator[None]:
-        from klamm.launch.ports import Ports
-
         if CURRENT.port_map is not None:
             raise ControlError(CONFLICT, "a container's ports are fixed, so its node cannot be relocated")
-        node = next(each for each in self._runner.nodes if each.serving.node_id == node_id)
-        ports = self._runner.ports or Ports()
+        node = next(each for each in self._nodes if each.serving.node_id == node_id)
+        ports = self._ports or Ports()
         try:
             config = node.plan.config()
             listeners = config.listeners
@@ -55,7 +57,7 @@ class RunnerPlans:
             yield
         finally:
             ports.nodes_listen()
-        self._runner.on_relocated()
+        self._on_relocated()
 
 
 def _refuse_mapped_ports(bound: Sequence[Endpoint], advertised: Sequence[Endpoint]) -> None:

@@ -118,7 +118,7 @@ class Runner:
     def _plans(self) -> NodePlans:
         from klamm.launch.plan_changes import RunnerPlans
 
-        return RunnerPlans(self)
+        return RunnerPlans(self.nodes, self.preset, self.ports, self.on_relocated)
 
     def _issuer_refused(self, request: Request, response: Response) -> None:
         if self.controlled is not None:

@@ -180,9 +180,11 @@ class ClusterSpec(NamedTuple):
                 if isinstance(text, str):
                     parse_topic(text, spell("--topic"))
         if self.groups:
-            from klamm.launch.seed_file import parse_groups
+            from klamm.control.seed import parse_group
 
-            parse_groups(self.groups)
+            for text in self.groups:
+                if isinstance(text, str):
+                    parse_group(text)
         if self.faults:
             from klamm.faults.rules import broker_rules
 

@@ -906,8 +906,8 @@ def _integer(name: str, value: Any) -> int:
 
 
 def _check_inline_seed(spec: ClusterSpec) -> None:
-    """Validate the seed and topics that are given as Python data. Raises ValueError or OSError."""
-    if isinstance(spec.seed, Mapping) or any(isinstance(each, Mapping) for each in spec.topics):
+    """Validate the seed, topics and groups that are given as Python data. Raises ValueError or OSError."""
+    if isinstance(spec.seed, Mapping) or spec.groups or any(isinstance(each, Mapping) for each in spec.topics):
         from klamm.launch.initial_topics import initial_seed
 
         initial_seed(spec, {})

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from klamm.client import configs, empty_groups, groups
 from klamm.client.operation import FindLeaders
 from klamm.control.errors import BAD_ARGUMENT, ControlError
-from klamm.control.topic_data.seeding import may_grow
+from klamm.control.topic_data.topics import may_grow
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError

@@ -14,10 +14,10 @@ from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import partitions_of
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
-from klamm.control.node_context import NodeContext, per_engine
+from klamm.control.node_context import NodeContext
 from klamm.control.seed import NewTopic, Seed
 from klamm.control.topic_data.producing import NotedWrites, Rows, encode_rows, keep_writes, note_writes
-from klamm.control.topic_data.topics import DeletedTopics, create
+from klamm.control.topic_data.topics import DeletedTopics, create, may_grow
 from klamm.http.message import Request
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -71,16 +71,6 @@ async def _create(call: ControlCall, topic: NewTopic) -> None:
 
 def _partition_count(context: NodeContext, name: str) -> Work[int]:
     return len((yield from context.run(partitions_of([name]))))
-
-
-@per_engine(lambda engine: engine.may_grow)
-def may_grow(context: NodeContext, own_nodes: list[int]) -> Work[bool]:
-    """Return whether more brokers may still be starting.
-
-    That is assumed if the quorum has voters that are not in `own_nodes`, and so were started elsewhere.
-    """
-    yield
-    return not set(context.broker.metadata.log.raft.history.voters.ids) <= set(own_nodes)
 
 
 def _register(context: NodeContext, subject: str, body: Mapping[str, Any]) -> Work[None]:

@@ -207,3 +207,13 @@ def _replace(context: NodeContext, new: NewTopic) -> Work[bool]:
     if count > len(known):
         yield from context.run(topics.add_partitions(new.name, count))
     return True
+
+
+@per_engine(lambda engine: engine.may_grow)
+def may_grow(context: NodeContext, own_nodes: list[int]) -> Work[bool]:
+    """Return whether more brokers may still be starting.
+
+    That is assumed if the quorum has voters that are not in `own_nodes`, and so were started elsewhere.
+    """
+    yield
+    return not set(context.broker.metadata.log.raft.history.voters.ids) <= set(own_nodes)
