@@ -391,7 +391,8 @@ class ControlCall:
         for node in self.cluster.brokers:
             if node.is_ready:
                 state = f"broker {node.serving.node_id} is {self.cluster.state_of(node)}"
-                raise ControlError(CONFLICT, f"{state}, and no other broker is available: recover ends that")
+                way_out = "It needs recover, and a majority of the controllers"
+                raise ControlError(CONFLICT, f"{state}, and no other broker is available. {way_out}")
         raise ControlError(CONFLICT, "no broker of the cluster is running: start one")
 
     def node(self, node_id: int) -> ControlledNode:

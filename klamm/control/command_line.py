@@ -24,6 +24,8 @@ def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
             value = remaining.pop(0)
         elif not equals:
             key, value = CONTROLS[name].first, word
+            if name == "node" and word.isdecimal():  # as in Python: `node 2 pause`
+                key = "id"
             if not key or key in arguments:
                 raise ValueError(f"{word!r} must have the form NAME=VALUE")
         key = key.replace("-", "_")

@@ -852,7 +852,9 @@ class Cluster(Controls["testing.Fault"]):
             if node._node.is_available:
                 return node._connect(timeout_s)
         if any(node.is_running for node in self._brokers):
-            raise ClusterError("all running brokers are paused or isolated: cluster.recover() ends that")
+            raise ClusterError(
+                "all running brokers are paused or isolated, or have not caught up since: call recover()"
+            )
         raise ClusterError("no broker of the cluster is running: start one with cluster.nodes[id].start()")
 
 

@@ -365,6 +365,7 @@ class _Watcher(testing.Watcher):
         self._item = None
         self._end_failures(None)  # first, because a fixture that closes a client could wait for a paused broker
         outcome = yield
+        self._end_failures(None)  # those of the fixtures' teardown
         has_passed = self._has_passed and outcome.excinfo is None
         for rules in list(self._rules.values()):
             if has_passed:

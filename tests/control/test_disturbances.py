@@ -79,7 +79,7 @@ def test_a_paused_broker_answers_old_and_new_connections_only_after_resume(proce
 def test_a_request_whose_rule_pauses_its_broker_waits_for_the_resume():
     topic = FetchRequest.FetchTopic(topic="t", partitions=[FetchRequest.FetchTopic.FetchPartition(partition=0)])
     with Cluster(topics=["t"]) as cluster, connect(cluster, 1) as client:
-        with cluster.fault("run", api="Fetch", control="node pause id=1") as rule:
+        with cluster.fault("run", api="Fetch", control="node 1 pause") as rule:
             number = client.send(FetchRequest(max_wait_ms=1, min_bytes=1, topics=[topic]), 12)
             cluster.wait(fault=rule)
         assert is_silent(client)
@@ -196,6 +196,24 @@ def test_a_node_that_cannot_catch_up_is_not_believed():
         assert (leader_according_to(cluster, 1), cluster.leader("t")) == (1, 2)
         cluster.node(101, "start")
         assert cluster.node(1, "rejoin", timeout=60)["state"] == "running"
+
+
+@pytest.mark.parametrize("do", ["pause", "kill"])
+def test_a_node_that_returns_alone_is_not_believed(do):
+    with Cluster(brokers=3) as cluster:
+        cluster.node(1, "pause")
+        cluster.create_topic("dlq", replication_factor=2)
+        cluster.produce("dlq", "bad")
+        for node_id in (2, 3):
+            cluster.node(node_id, do, failover=False if do == "pause" else None)
+        with pytest.warns(KlammWarning, match="cannot catch up"):
+            cluster.node(1, "resume")
+        with pytest.raises(ControlError, match="no other broker is available"):
+            cluster.wait(topic="dlq", max_records=0)
+        if do == "kill":
+            cluster.end_outage()
+        cluster.recover(timeout=60)
+        assert values(cluster, "dlq") == [b"bad"]
 
 
 def test_an_isolated_registry_refuses_other_nodes():

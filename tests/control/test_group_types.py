@@ -416,3 +416,12 @@ def test_a_restart_keeps_a_group_as_it_is(tmp_path, caplog):
 def test_a_bad_declaration_is_refused(options, message):
     with pytest.raises(Exception, match=message), Cluster(**options):
         pass
+
+
+@pytest.mark.parametrize("group_type", ["classic", "share"])
+def test_a_group_beyond_the_end_has_not_caught_up(group_type):
+    with Cluster(topics=["t"]) as cluster:
+        cluster.produce("t", "tea")
+        cluster.seek("g", "t", to=99, type=group_type)
+        with pytest.raises(ControlError, match="is beyond the end"):
+            cluster.wait(group="g", lag=0, timeout=0.5)

@@ -373,6 +373,13 @@ def test_leaves_failures(klamm_module_cluster, producer):
     producer.produce("t", b"tea")
     assert state(klamm_module_cluster) == (True, True)
 
+@pytest.fixture
+def late(klamm_module_cluster):
+    yield
+    klamm_module_cluster.node(1, "pause")
+
+def test_leaves_a_failure_in_its_teardown(late): ...
+
 def test_they_are_undone(klamm_module_cluster):
     assert state(klamm_module_cluster) == (False, False)
 
@@ -395,4 +402,4 @@ def test_the_end_of_a_test_undoes_its_failures_before_its_fixtures_end(tmp_path:
     command = [sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "5 passed" in done.stdout
+    assert "6 passed" in done.stdout

@@ -89,7 +89,7 @@ async def bring_back(call: ControlCall, node: ControlledNode) -> None:
 
 
 async def _return(cluster: ControlledCluster, node: ControlledNode, disturbance: Disturbance) -> None:
-    """Release a node, and rely on it again once it has the metadata that the available nodes have."""
+    """Release a node, and rely on it again once it has the metadata that the other nodes have."""
     call, node_id = cluster.new_call(math.inf), node.serving.node_id
 
     def is_replaced() -> bool:
@@ -109,7 +109,12 @@ async def _return(cluster: ControlledCluster, node: ControlledNode, disturbance:
 
 
 async def _is_behind(call: ControlCall, node: ControlledNode) -> bool:
-    offsets = [await call.run_on(each, metadata_offset) for each in call.available]
+    """Return whether another node has newer metadata, or may have it. Paused and isolated nodes count too."""
+    cluster = call.cluster
+    has_stopped_node = len(call.running) < len(cluster.nodes)
+    if has_stopped_node and not call.available and not cluster.has_quorum():
+        return True
+    offsets = [await call.run_on(each, metadata_offset) for each in call.running]
     return await call.run_on(node, metadata_offset) < max(offsets, default=0)
 
 

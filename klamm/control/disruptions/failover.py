@@ -64,7 +64,7 @@ def _obstacle(call: ControlCall, voter_ids: list[int]) -> str:
         return f"controller {foreign[0]} was started elsewhere, so the configured timeouts decide"
     available_count = sum(each.serving.node_id in voter_ids for each in call.available)
     if 2 * available_count <= len(voter_ids):
-        return "the controllers have no majority. If that is intended, pass failover=False"
+        return "the controllers have no majority. If that is intended, set failover to false"
     return ""
 
 

@@ -12,6 +12,9 @@ _CLIENT_LOG: Final = (
     "the certificate, or if its names lack the host that they have connected to."
 )
 _PROTOCOL: Final = f"Correct the client's security.protocol, or the scheme of its URL. {_SETTINGS}"
+FOR_EXPIRED_CERTIFICATE: Final = (
+    "The server needs a valid certificate. After rotate_certificates, recover provides one."
+)
 FOR_PROBLEM: Final = {
     Problem.UNEXPECTED_TLS: _PROTOCOL,
     Problem.MISSING_TLS: _PROTOCOL,

@@ -355,9 +355,10 @@ def _rejection_text(rows: Sequence[ReportRow]) -> str:
     row, rejection = rows[-1], rows[-1]["facts"]
     client = f"client {rejection.client_id}" if rejection.client_id else "a client"
     subject = f"connection from {client} to {row['place']}" if "place" in row else f"{row['api']} request from {client}"
-    return (
-        f"A {subject} has failed{_times(rows)}: {rejection}. {advice.FOR_PROBLEM.get(rejection.problem, '')}".rstrip()
-    )
+    way_out = advice.FOR_PROBLEM.get(rejection.problem, "")
+    if rejection.problem is Problem.SERVER_CERTIFICATE and "certificate expired" in str(rejection):
+        way_out = advice.FOR_EXPIRED_CERTIFICATE
+    return f"A {subject} has failed{_times(rows)}: {rejection}. {way_out}".rstrip()
 
 
 def _http_text(rows: Sequence[ReportRow]) -> str:

@@ -144,6 +144,7 @@ async def produce(
         return await call.run_on(broker, _prepare_topic, broker.serving.node_id, topic, encoded)
 
     await catch_up(call)
+    call.waits_for(f"topic {topic} does not accept records yet, for example because a partition has no leader")
     partitions = await call.retry(prepare)
     await call.wait_for_metadata()
     if gap:

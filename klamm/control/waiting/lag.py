@@ -69,9 +69,11 @@ def lags_of(
         offset = committed[partition].offset if partition in committed else None
         watermark, log_end = watermarks[partition].offset, log_ends[partition].offset
         # A consumer without a valid offset may start from the beginning.
-        position = start if offset is None or offset > log_end else max(offset, start)
+        is_beyond_end = offset is not None and offset > log_end
+        position = start if offset is None or is_beyond_end else max(offset, start)
+        processed = () if is_beyond_end else finished.get(partition, ())
         readable = blocked = 0
-        for part in _without(range(position, watermark), finished.get(partition, ())):
+        for part in _without(range(position, watermark), processed):
             reader = Reader({partition: part.start}, {partition: min(part.stop, stable_end)}, is_committed=True)
             readable += yield from count_records(reader, limit)
             blocked += yield from _count_blocked(partition, max(part.start, stable_end), part.stop, ongoing)
